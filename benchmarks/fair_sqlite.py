@@ -30,11 +30,11 @@ from redrive import Redrive
 from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.ledger.sqlite import reserve as reserving
 from redrive.ledger.sqlite.fair import SqliteRotation
-from redrive.ledger.sqlite.statements import numbered, sql
+from redrive.ledger.sqlite.statements import parse_numbered_sql, sql
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.worker.settings import WorkerSettings
 
-FIFO = numbered((Path(__file__).resolve().parent / "fifo_sqlite.sql").read_text())
+FIFO = parse_numbered_sql((Path(__file__).resolve().parent / "fifo_sqlite.sql").read_text())
 ORDER = "SELECT d.tenant FROM attempt a JOIN delivery d ON d.seq = a.seq ORDER BY a.started_at, a.worker, a.seq"
 CLAIMS = "SELECT count(*) FROM (SELECT DISTINCT started_at, worker FROM attempt)"
 

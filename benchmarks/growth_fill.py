@@ -124,8 +124,8 @@ def fill(
         "handler": handler,
         "destination": destination,
         "delay": delay_us,
-        "route": identity.route_of(handler, 1),
-        "flow": identity.flow_of(handler, 1, destination, "default"),
+        "route": identity.compute_route_id(handler, 1),
+        "flow": identity.compute_flow_id(handler, 1, destination, "default"),
     }
     statements = (*FACTS, *(FINISHED if finished else DEAD if dead else (WAITING,)))
     with psycopg.connect(url, autocommit=True) as conn:
@@ -146,7 +146,7 @@ def fill(
 
 def doubt(url: str, numbers: range) -> None:
     """Let waiting deliveries have been attempted once, without an answer: each may have taken effect."""
-    params = {"share": identity.share_of("default"), "first": numbers[0], "last": numbers[-1]}
+    params = {"share": identity.compute_share_id("default"), "first": numbers[0], "last": numbers[-1]}
     with psycopg.connect(url) as conn:
         for statement in DOUBTED:
             conn.execute(statement.encode(), params if "%(" in statement else None)

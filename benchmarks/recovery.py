@@ -68,7 +68,7 @@ def halt(app: Redrive, plan: str, in_flight: int) -> float:
     app.releases.start(plan)
     worker = threading.Thread(target=app.run, kwargs={"burst": True, "linger": 5})
     worker.start()
-    while app.plans.show(plan).progress.under_way < in_flight:
+    while app.plans.show(plan).progress.in_flight < in_flight:
         time.sleep(0.1)
     started = time.monotonic()
     app.releases.halt(plan, reason="benchmark")

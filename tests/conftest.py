@@ -76,9 +76,9 @@ def logging_not_set_up() -> Iterator[None]:
 @pytest.fixture(autouse=True)
 def dead_letter_log_reset() -> None:
     """Reset the process-wide rate limit, which an earlier test may have exhausted."""
-    from redrive.ledger.lifecycle.dead_letter_log import DEATHS
+    from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
 
-    DEATHS._since, DEATHS._count = -60.0, 0
+    DEAD_LETTER_LOGGER._since, DEAD_LETTER_LOGGER._count = -60.0, 0
 
 
 def _reset_logger(log: logging.Logger) -> None:

@@ -27,10 +27,10 @@ from tree import report
 
 from redrive.bridge import settings as queue_settings
 from redrive.cleanup import options as cleanup_options
-from redrive.cli.command import ALWAYS, GLOBAL
+from redrive.cli.command import COMMON_SETTINGS, GLOBAL_OPTIONS
 from redrive.cli.main import application
 from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
-from redrive.config.settings import DECLARED, env_of, flag_of
+from redrive.config.settings import DECLARATIONS, env_var_name, flag_name
 from redrive.domain.gates import Rate
 from redrive.domain.options import Option, options_of
 from redrive.domain.outcome import Category
@@ -174,9 +174,9 @@ def option_row(key: str, option: Option) -> list[str]:
 def settings() -> Iterator[str]:
     """List the top-level settings."""
     rows = []
-    for name, setting in DECLARED.items():
+    for name, setting in DECLARATIONS.items():
         key, default, text = option_row(name, setting.option)
-        overrides = "File only" if setting.type.metavar is None else f"`{env_of(name)}`, `{flag_of(name)}`"
+        overrides = "File only" if setting.type.metavar is None else f"`{env_var_name(name)}`, `{flag_name(name)}`"
         rows.append((key, f"See [{name}](#{name})" if setting.type.is_table else default, text, overrides))
     yield table(("Setting", "Default", "Description", "Variable and option"), rows)
 
@@ -280,7 +280,9 @@ def command(path: str, item: Any) -> Iterator[str]:
     for paragraph in (item.help or MISSING).split("\n\n"):
         example = paragraph.removeprefix("Example: ")
         yield prose(paragraph) if example == paragraph else f"```sh\n{example}\n```"
-    shared = {tuple(parameter.opts) for parameter in cli().params if parameter.name in (*ALWAYS, *GLOBAL)}
+    shared = {
+        tuple(parameter.opts) for parameter in cli().params if parameter.name in (*COMMON_SETTINGS, *GLOBAL_OPTIONS)
+    }
     yield parameters(parameter for parameter in item.params if tuple(parameter.opts) not in shared)
     for name, child in getattr(item, "commands", {}).items():
         if not child.hidden:

@@ -8,7 +8,7 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from redrive.config.limits import configured
+from redrive.config.limits import validate_limits
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.ledger.base import EnqueueRequest, PublishRequest
@@ -118,7 +118,7 @@ class Redrive(TaskRegistry, QueueRegistry):
         )
         self.mechanism = check_mechanism(mechanism)
         self.retention = None if retention is None else RetentionRules.parse(retention)
-        self.configured_limits: Mapping[Gate, Limit] | None = None if limits is None else configured(limits)
+        self.configured_limits: Mapping[Gate, Limit] | None = None if limits is None else validate_limits(limits)
         self.recovery = RecoveryRules.parse(recovery or {})
         self._address_policy = address_policy
         self.check_schemas = check_schemas
@@ -227,10 +227,10 @@ class Redrive(TaskRegistry, QueueRegistry):
 
         Every process returns the same values, so scrape only one.
         """
-        from redrive.insight.metrics import exposition
+        from redrive.insight.metrics import render_metrics
 
         backlogs = dict if self._cleaning is None else self.sweeps.backlogs
-        return exposition(self.ledger, backlogs, self.queue_status, self.retention)
+        return render_metrics(self.ledger, backlogs, self.queue_status, self.retention)
 
     def queue_status(self) -> list[QueueStatus]:
         """Return the depth and state of each configured queue. Blocks while querying the brokers."""

@@ -36,7 +36,7 @@ _context_enabled = False
 """Whether a :class:`JsonFormatter` has been created. Log context is tracked only then."""
 
 
-def begin(lease: Lease) -> None:
+def set_log_context(lease: Lease) -> None:
     """Set the log context for the current task and for the threads and tasks that inherit its context."""
     if not _context_enabled:
         return

@@ -15,7 +15,7 @@ from tests.acceptance.console_rig import ConsoleRig
 
 from redrive.api import Api
 from redrive.api.openapi import openapi
-from redrive.api.router import BELOW
+from redrive.api.router import API_PREFIX
 from redrive.domain.actor import Role
 
 
@@ -82,7 +82,7 @@ class ApiUser:
 
     def ask(self, method: str, path: str, **options: Any) -> Any:
         """One request; its answer is as described, or the test fails."""
-        response = self.send(method, BELOW + path, **options)
+        response = self.send(method, API_PREFIX + path, **options)
         route = _route(path)
         if route is not None and method.lower() in strict_openapi()["paths"][route] and response.status_code != 500:
             _validator(method.lower(), route, str(response.status_code)).validate(response.json())

@@ -63,7 +63,7 @@ def call_route(user: ApiUser, route: ApiRoute, values: Mapping[str, Any]) -> Any
     """Use a route with these values, and with ones of the table for whatever else it needs."""
     path, arguments = route.path, {}
     for name in route.fields.shapes:
-        if name in route.in_path:
+        if name in route.path_parameters:
             path = path.replace(f"{{{name}}}", values.get(name) or f"{IDS.get(name, name)}_{MISSING}")
         elif name in values:
             arguments[name] = values[name]
@@ -83,7 +83,7 @@ LIMITS: Final[Mapping[str, Mapping[str, list[str]]]] = {
 
 def allows_restricted_token(route: ApiRoute, restriction: str) -> bool:
     """Whether a route is for those, too, who may see some tenants or event types only."""
-    return {"all": True, "tenant": route.of_tenants, "event type": route.of_events}[restriction]
+    return {"all": True, "tenant": route.allows_tenant_scope, "event type": route.allows_event_scope}[restriction]
 
 
 @pytest.mark.promise("api-access", "api-event-types")
@@ -97,7 +97,7 @@ def test_every_route_enforces_its_role_and_scope(access_rig: ApiRig) -> None:
                 refused = (
                     role < route.role
                     or not allows_restricted_token(route, restriction)
-                    or (restriction != "all" and "schedule" in route.in_path)
+                    or (restriction != "all" and "schedule" in route.path_parameters)
                 )
                 status = call_route(user, route, {}).status_code
                 if (status == 403) is not refused or status in (401, 405, 500):
@@ -185,7 +185,9 @@ def test_restricted_token_cannot_see_count_or_infer_other_work(access_rig: ApiRi
     def read_all(person: ApiUser) -> dict[str, str]:
         responses = {
             route.name: call_route(
-                person, route, {"subject": own_ids["destination"]} | {name: own_ids[name] for name in route.in_path}
+                person,
+                route,
+                {"subject": own_ids["destination"]} | {name: own_ids[name] for name in route.path_parameters},
             )
             for route in get_routes
         }
@@ -213,7 +215,7 @@ def test_restricted_token_cannot_see_count_or_infer_other_work(access_rig: ApiRi
         if not allows_restricted_token(route, restriction):
             continue
         for name, prefix in IDS.items():
-            if name in route.fields.shapes and not (name == "destination" and name not in route.in_path):
+            if name in route.fields.shapes and not (name == "destination" and name not in route.path_parameters):
                 checked += 1
                 missing = f"{prefix}_{MISSING}"
                 as_argument = (lambda id_: [id_]) if name == "deliveries" else (lambda id_: id_)
@@ -273,11 +275,13 @@ def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
             ada = desk.person("ada", Role.ADMIN, ["acme"])
             plan = ada.post("/redrives", deliveries=dead, reason="well again")["id"]
             ids = {"delivery": dead[0], "destination": console.ids["acme-hooks"], "redrive": plan}
-            get_routes = [route for route in routes() if route.method == "GET" and route.of_tenants]
-            bodies = [call_route(ada, route, {name: ids[name] for name in route.in_path}).text for route in get_routes]
+            get_routes = [route for route in routes() if route.method == "GET" and route.allows_tenant_scope]
+            bodies = [
+                call_route(ada, route, {name: ids[name] for name in route.path_parameters}).text for route in get_routes
+            ]
             paged = [route for route in get_routes if "limit" in route.fields.shapes]
             bodies += [
-                call_route(ada, route, {**{name: ids[name] for name in route.in_path}, "limit": 1}).text
+                call_route(ada, route, {**{name: ids[name] for name in route.path_parameters}, "limit": 1}).text
                 for route in paged
             ]
             assert sum('"next":null' not in body for body in bodies) >= 4, "there are cursors to look at"

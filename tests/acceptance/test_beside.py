@@ -110,7 +110,10 @@ def test_application_collations_and_user_version_are_left_alone(app: Redrive, sh
 def test_name_collision_is_reported_and_changes_nothing(shop: Path, statement: str, expected_name: str) -> None:
     query(shop, statement)
     before = shop.read_bytes()
-    for attempt in (Redrive(f"sqlite:///{shop}").init, lambda: opening.script(f"sqlite:///{shop}", "development")):
+    for attempt in (
+        Redrive(f"sqlite:///{shop}").init,
+        lambda: opening.migration_script(f"sqlite:///{shop}", "development"),
+    ):
         with pytest.raises(Conflict) as caught:
             attempt()
         assert str(caught.value).startswith(f"ledger {shop}: ")
@@ -135,7 +138,7 @@ def test_later_migrations_are_checked_for_name_collisions(shop: Path, monkeypatc
 
 
 def test_printed_migration_sql_works_in_a_shared_file(shop: Path) -> None:
-    text = opening.script(f"sqlite:///{shop}", "development")
+    text = opening.migration_script(f"sqlite:///{shop}", "development")
     with contextlib.closing(sqlite3.connect(shop)) as conn:
         conn.executescript(text)
     assert header_pragmas(shop) == (0, 0)

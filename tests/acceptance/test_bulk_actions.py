@@ -150,7 +150,7 @@ def test_console_cancels_only_previewed_deliveries_of_its_tenant(testbed: Consol
 
 
 def test_console_previews_a_large_retry_in_the_background(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(bulk, "QUICK", 2)
+    monkeypatch.setattr(bulk, "MAX_INLINE_DELIVERIES", 2)
     testbed.publish(3)
     testbed.work(BUSY)
     browser = testbed.browser("ann", Role.OPERATOR)

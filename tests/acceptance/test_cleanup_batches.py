@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from tests.acceptance.cleanup_rig import Shop
 
 from redrive import Redrive
-from redrive.cleanup.batch import take
+from redrive.cleanup.batch import process_batch
 
 HOLDS = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"}
 NOTES: dict[str, Any] = {"table": "note", "tenant": "tenant_id", "age": "created_at", "keep": "180d", "holds": HOLDS}
@@ -26,8 +26,8 @@ def test_rows_receipt_and_completion_marker_are_one_transaction(shop: Shop) -> N
         (partition,) = shop.rows("redrive_partition")
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         rows = target.rows(rule)
-        with suppress(ConnectionError), target.writing() as db:
-            batch = take(db, rows, rule, partition.delivery, 1, 10, lambda: 7)
+        with suppress(ConnectionError), target.write_transaction() as db:
+            batch = process_batch(db, rows, rule, partition.delivery, 1, 10, lambda: 7)
             raise ConnectionError  # before it is committed
         assert (batch.deleted, batch.result) == (3, "done")
         assert (shop.notes(), shop.rows("redrive_partition")) == (set(notes), [partition])
@@ -42,8 +42,8 @@ def test_batch_resumes_from_the_previous_cursor(shop: Shop) -> None:
         (partition,) = shop.rows("redrive_partition")
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         for last in (notes[1], notes[3], None):
-            with target.writing() as db:
-                take(db, target.rows(rule), rule, partition.delivery, 1, 2, lambda: 7)
+            with target.write_transaction() as db:
+                process_batch(db, target.rows(rule), rule, partition.delivery, 1, 2, lambda: 7)
             ((cursor, result),) = [(row.cursor, row.result) for row in shop.rows("redrive_partition")]
             assert (cursor and int(cursor[1]), result) == (last, None if last else "done")
 

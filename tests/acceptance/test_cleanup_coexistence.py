@@ -73,7 +73,7 @@ def test_a_batch_loses_a_deadlock_with_a_hold(shop: Shop) -> None:
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app, ThreadPoolExecutor() as pool:
         with shop.engine.begin() as application:
             application.execute(sa.select(shop.note).with_for_update())
-            with app.cleanup_policies.target("notes").writing(lock_ms=900) as batch:
+            with app.cleanup_policies.target("notes").write_transaction(lock_ms=900) as batch:
                 share_guard(batch, "notes", "acme")
                 hold = pool.submit(application.execute, sa.insert(shop.hold).values(tenant_id="acme", note_id=note))
                 until(lambda: guard_locks(shop, granted=False))

@@ -15,7 +15,7 @@ from tests.acceptance.test_cleanup_moments import shop
 
 from redrive.cleanup.policy import Holds
 from redrive.cleanup.tables import hold_version, share_guard
-from redrive.cleanup.target import SweptDatabase, in_the_way
+from redrive.cleanup.target import SweptDatabase, is_lock_conflict
 
 __all__ = ["shop"]
 HOLDS = Holds("legal_hold", tenant="tenant_id")
@@ -29,7 +29,7 @@ def target(shop: Shop) -> Iterator[SweptDatabase]:
 
 @contextmanager
 def batch(target: SweptDatabase, tenant: str, lock_ms: int = 30_000) -> Iterator[sa.Connection]:
-    with target.writing(lock_ms=lock_ms, idle_ms=60_000) as db:
+    with target.write_transaction(lock_ms=lock_ms, idle_ms=60_000) as db:
         share_guard(db, "notes", tenant)
         yield db
 
@@ -103,7 +103,7 @@ def test_a_batch_that_times_out_leaves_no_lock_behind(shop: Shop, target: SweptD
         db.execute(sa.text("SELECT pg_advisory_xact_lock(hashtextextended('redrive tenant acme', 0))"))
         with pytest.raises(sa.exc.DBAPIError) as error, batch(target, "acme", lock_ms=20):
             pass
-    assert in_the_way(error.value)
+    assert is_lock_conflict(error.value)
     until(lambda: advisory_locks(shop, granted=True) == 0)
 
 
@@ -127,7 +127,7 @@ def test_overlapping_writers_and_batches_exclude_each_other_and_all_progress(sho
                     assert hold_version(db, HOLDS, "acme") == before
                 batches[number] += 1
             except sa.exc.DBAPIError as error:
-                assert in_the_way(error)  # noqa: PT017
+                assert is_lock_conflict(error)  # noqa: PT017
 
     with ThreadPoolExecutor(7) as pool:
         threads = [*(pool.submit(write, n) for n in range(4)), *(pool.submit(sweep, n) for n in range(3))]

@@ -21,9 +21,9 @@ from tests.acceptance.cli_rig import ok, run, until
 from tests.services.postgres import PostgresServer
 
 from redrive import Redrive, Retry
-from redrive.cleanup.batch import take
+from redrive.cleanup.batch import process_batch
 from redrive.cleanup.check import hidden_health
-from redrive.cleanup.health import worry
+from redrive.cleanup.health import find_health_problem
 from redrive.worker.context import LeaseLost
 
 HOLDS = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"}
@@ -280,8 +280,8 @@ def test_verify_and_report_read_a_consistent_snapshot_during_a_sweep(shop: Shop)
         rows = target.rows(rule)
 
         def batch() -> None:
-            with target.writing() as db:
-                take(db, rows, rule, partition.delivery, 1, 2, lambda: 7)
+            with target.write_transaction() as db:
+                process_batch(db, rows, rule, partition.delivery, 1, 2, lambda: 7)
 
         with before_statement("FROM redrive_receipt", batch):
             assert app.sweeps.verify(sweep).problems == ()
@@ -299,10 +299,10 @@ def test_attempt_with_a_stale_fence_deletes_nothing(shop: Shop) -> None:
         rule = app.sweeps.policy("notes")
         target = app.cleanup_policies.target("notes")
         rows = target.rows(rule)
-        with target.writing() as db:
-            assert take(db, rows, rule, partition.delivery, 2, 1, lambda: 0).deleted == 1
-        with pytest.raises(LeaseLost), target.writing() as db:
-            take(db, rows, rule, partition.delivery, 1, 1, lambda: 0)
+        with target.write_transaction() as db:
+            assert process_batch(db, rows, rule, partition.delivery, 2, 1, lambda: 0).deleted == 1
+        with pytest.raises(LeaseLost), target.write_transaction() as db:
+            process_batch(db, rows, rule, partition.delivery, 1, 1, lambda: 0)
     assert len(shop.notes()) == len(notes) - 1
 
 
@@ -311,8 +311,8 @@ def test_health_checks_read_the_server_state(shop: Shop) -> None:
     health = {"replica_lag": "10s", "vacuum": True, "wal_backlog": 1}
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "health": health}}) as app:
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
-        with target.reading() as db:
-            assert worry(db, rule) is None
+        with target.read_transaction() as db:
+            assert find_health_problem(db, rule) is None
             assert list(hidden_health(db, rule)) == []
             db.execute(sa.text("SET LOCAL ROLE pg_signal_backend"))
             ((stops, _, hint),) = hidden_health(db, rule)
@@ -324,8 +324,8 @@ def test_health_checks_read_the_server_state(shop: Shop) -> None:
         shop.do(f"SELECT pg_create_physical_replication_slot('{slot}', true)")
         try:
             shop.add("acme", 200, 100)
-            with target.reading() as db:
-                assert "replication slot" in str(worry(db, rule))
+            with target.read_transaction() as db:
+                assert "replication slot" in str(find_health_problem(db, rule))
         finally:
             shop.do(f"SELECT pg_drop_replication_slot('{slot}')")
 
@@ -346,11 +346,11 @@ def test_a_batch_reads_no_dead_rows_however_many_there_are(shop: Shop) -> None:
             sa.select(shop.note.c.id).limit(1)
         ).all()
         for _ in range(9):  # while somebody still sees what is deleted: none of it can be forgotten
-            with target.writing() as db:
+            with target.write_transaction() as db:
                 for scan_type in ("seqscan", "bitmapscan"):  # as on a table that is large
                     db.execute(sa.text(f"SET LOCAL enable_{scan_type} = off"))
                 before = db.scalar(read)
-                assert take(db, target.rows(rule), rule, partition.delivery, 1, 200, lambda: 7).deleted == 200
+                assert process_batch(db, target.rows(rule), rule, partition.delivery, 1, 200, lambda: 7).deleted == 200
                 entries_read.append(db.scalar(read) - before)
     assert min(entries_read) >= 200
     assert max(entries_read) <= 210, "entries of the index, those of dead rows too"
@@ -370,8 +370,8 @@ def test_a_sweep_waits_while_its_table_is_being_vacuumed(shop: Shop) -> None:
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
 
         def health_problem() -> str | None:
-            with target.reading() as db:
-                return worry(db, rule)
+            with target.read_transaction() as db:
+                return find_health_problem(db, rule)
 
         assert health_problem() is None
         thread = threading.Thread(target=vacuum)
@@ -395,8 +395,8 @@ def test_a_sweep_waits_for_a_standby_that_is_behind(own_postgres: PostgresServer
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
 
         def health_problem() -> str | None:
-            with target.reading() as db:
-                return worry(db, rule)
+            with target.read_transaction() as db:
+                return find_health_problem(db, rule)
 
         until(lambda: health_problem() is None)
         follower.execute("SELECT pg_wal_replay_pause()")

@@ -18,7 +18,7 @@ from tests.acceptance.engine_support import running_worker, until
 from tests.wording import mentions
 
 from redrive import Redrive
-from redrive.cleanup.batch import take
+from redrive.cleanup.batch import process_batch
 from redrive.cleanup.options import parse_policies
 from redrive.domain.units import DAY, SECOND
 from redrive.testing.clock import Clock
@@ -264,7 +264,7 @@ def test_nothing_is_deleted_while_the_hold_trigger_is_missing(database: str, tmp
 @pytest.mark.promise("retention-check")
 @pytest.mark.full
 def test_missing_indexes_fail_the_check_and_block_the_sweep(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.cleanup.indexes.SMALL", 0)
+    monkeypatch.setattr("redrive.cleanup.indexes.SMALL_TABLE_ROWS", 0)
     assert "no problems found" in ok("retention", "check").out
     shop.do(
         "DROP INDEX note_age",
@@ -441,8 +441,8 @@ def test_forecast_excludes_time_between_batches(shop: Shop) -> None:
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         for began_at in (DAY, 4 * DAY):
             clock = count(began_at, SECOND).__next__
-            with target.writing() as db:
-                take(db, target.rows(rule), rule, partition.delivery, 1, 2, clock)
+            with target.write_transaction() as db:
+                process_batch(db, target.rows(rule), rule, partition.delivery, 1, 2, clock)
         assert 2 * SECOND <= (app.sweeps.forecast("notes").partition_us or 0) < 10 * SECOND
 
 

@@ -202,7 +202,7 @@ def test_connection_errors_omit_the_password(command: str, postgres: PostgresSer
     ],
 )
 def test_displayed_url_omits_possible_passwords(url: str, redacted_url: str) -> None:
-    assert opening.where(url) == redacted_url
+    assert opening.redact_url(url) == redacted_url
 
 
 @pytest.mark.parametrize("password", ["hun#ter2", "hun@ter2", "hun/ter2", "hun?ter2"])
@@ -274,10 +274,10 @@ def test_server_connection_errors_are_mapped_to_hints(server_message: str, hint:
 
 
 def test_equivalent_ledger_urls_compare_as_the_same() -> None:
-    assert opening.same("postgres://a:x@h/d", "postgresql://b:y@h/d?schema=redrive")
-    assert not opening.same("postgresql://h/d", "postgresql://h/d?schema=other")
-    assert not opening.same("postgresql://h/d", "sqlite:///d")
-    assert opening.same("sqlite:///a.db", "sqlite:///./a.db")
+    assert opening.is_same_ledger("postgres://a:x@h/d", "postgresql://b:y@h/d?schema=redrive")
+    assert not opening.is_same_ledger("postgresql://h/d", "postgresql://h/d?schema=other")
+    assert not opening.is_same_ledger("postgresql://h/d", "sqlite:///d")
+    assert opening.is_same_ledger("sqlite:///a.db", "sqlite:///./a.db")
 
 
 @pytest.mark.promise("postgres-url")

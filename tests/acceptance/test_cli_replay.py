@@ -219,7 +219,7 @@ def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
     assert run("dead", "discard", first, "--reason", "test data").code == 3  # nobody is there to be asked
     assert "discarded 1 dead letter" in ok("dead", "discard", first, "--reason", "test data", "--yes").err
     with Redrive() as app:
-        (seq,) = app.ledger.read_sync(lambda tx: search.seqs(tx, [second]))
+        (seq,) = app.ledger.read_sync(lambda tx: search.resolve_seqs(tx, [second]))
         late = (seq, app.ledger.estimate(), "evidence_delivered", 0, 1, "ok", None, None)
         app.ledger.transact_sync(lambda tx, now: tx.run(sql("transition_insert"), late))
     stderr = " ".join(ok("replay", *ACCOUNTING).err.split())

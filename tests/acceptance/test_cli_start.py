@@ -16,7 +16,7 @@ from tests.services.needs import required
 from tests.wording import mentions
 
 from redrive import __version__
-from redrive.config.settings import NAMES, env_of
+from redrive.config.settings import NAMES, env_var_name
 from redrive.ledger.sqlite.migrate import migrations
 
 
@@ -123,7 +123,7 @@ def test_every_setting_has_a_flag_and_a_variable() -> None:
     text = ok("config", "--help", env={"COLUMNS": "200", "TERM": "dumb"}).out
     for name in (name for name in NAMES if name not in TABLES):
         assert f"--{name.replace('_', '-')}" in text.replace("--no-", "")
-        assert env_of(name).startswith("REDRIVE_")
+        assert env_var_name(name).startswith("REDRIVE_")
 
 
 def test_options_may_stand_before_or_after_the_command(folder: Path) -> None:

@@ -119,7 +119,7 @@ def ledger_driver(tmp_path: Path) -> Iterator[LedgerHarness]:
 
 def explanation(desk: LedgerHarness, seq: int) -> str:
     view, attempts, entries = desk.ledger.read_sync(
-        lambda tx: (timeline.show(tx, seq), timeline.attempts(tx, seq), timeline.timeline(tx, seq))
+        lambda tx: (timeline.load_delivery(tx, seq), timeline.load_attempts(tx, seq), timeline.timeline(tx, seq))
     )
     assert view.disposition == "dead"
     text = explain(ExplanationInput(view, attempts, entries, {"dst_1": "orders"}, desk.now))

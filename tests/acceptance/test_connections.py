@@ -84,7 +84,7 @@ def test_child_inherits_no_swept_database_connection(dialect: str, tmp_path: Pat
     with closing(SweptDatabase(url, url)) as target:
 
         def works() -> bool:
-            with target.writing() as db:
+            with target.write_transaction() as db:
                 return db.exec_driver_sql("SELECT 1").scalar() == 1
 
         before = open_files()

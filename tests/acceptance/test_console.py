@@ -257,7 +257,7 @@ def test_uncounted_unknown_outcomes_are_not_shown_as_zero(testbed: ConsoleRig, m
 
 
 def test_truncated_backlog_is_not_shown_as_empty(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.ledger.stats.load.LOOKED", 5)
+    monkeypatch.setattr("redrive.ledger.stats.load.MAX_SCANNED", 5)
     testbed.destination("portal")
     testbed.publish(9)
     jobs = [JobSpec("job", {}, key=1, destination="far", policy=Policy(max_age="30d"))]
@@ -472,7 +472,7 @@ class BlockedPlans:
             assert not should_block(selection) or self.go.wait(30)
             return original(plans, selection, **options)
 
-        monkeypatch.setattr("redrive.console.background_queries.QUICK", 2)
+        monkeypatch.setattr("redrive.console.background_queries.MAX_INLINE_DELIVERIES", 2)
         monkeypatch.setattr(Plans, name, blocking)
 
 
@@ -484,7 +484,7 @@ def fail_next_call(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
         monkeypatch.setattr(Plans, name, original)
         raise LedgerUnavailable("the connection was lost")
 
-    monkeypatch.setattr("redrive.console.background_queries.QUICK", 2)
+    monkeypatch.setattr("redrive.console.background_queries.MAX_INLINE_DELIVERIES", 2)
     monkeypatch.setattr(Plans, name, lost)
 
 
@@ -647,7 +647,7 @@ def test_secret_rotation_is_offered_only_to_unrestricted_admins(testbed: Console
 @pytest.mark.promise("console-as-shown")
 @pytest.mark.parametrize("quick", [3_000, 1], ids=["few", "very many"])
 def test_stale_preview_creates_no_plan(testbed: ConsoleRig, quick: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.console.background_queries.QUICK", quick)
+    monkeypatch.setattr("redrive.console.background_queries.MAX_INLINE_DELIVERIES", quick)
     for name in ("portal", "bank"):
         testbed.destination(name)
     testbed.publish(3)
@@ -1516,7 +1516,7 @@ def test_unexpected_error_is_logged_with_a_request_id(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     ops = testbed.browser()
-    monkeypatch.setattr("redrive.insight.overview.Overview.situation", lambda *args, **kwargs: 1 / 0)
+    monkeypatch.setattr("redrive.insight.overview.Overview.system_summary", lambda *args, **kwargs: 1 / 0)
     page = page_text(ops, "/", 500)
     assert mentions(page, "bug", "Nothing was changed")
     number = re.search(r"request (\w+)\.", page)

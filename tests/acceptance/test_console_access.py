@@ -237,10 +237,10 @@ def test_excess_denials_are_counted_instead_of_audited(testbed: ConsoleRig, monk
     monkeypatch.setattr("redrive.auth.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
     refusals, before = DenialRecorder(testbed.app), audit_count(testbed)
     for name in ["ada"] * 100 + ["ben"]:
-        refusals.tell(name, "look", "a viewer may not do that")
+        refusals.record(name, "look", "a viewer may not do that")
     assert audit_count(testbed) == before + 61
     clock[0] = 60.0
-    refusals.tell("ada", "look", "no")
+    refusals.record("ada", "look", "no")
     (record,) = testbed.app.audit.list(limit=1).items
     assert mentions(record.change, "no;", "40 more")
 

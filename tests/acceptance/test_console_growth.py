@@ -66,7 +66,7 @@ class Reader:
 
 def record_runs(tx: Tx, now: int, seqs: Sequence[int]) -> None:
     """Record deliveries as runs of a schedule."""
-    schedules.begin(tx, now, "nightly", "0 2 * * *", "bill", 0, now)
+    schedules.insert_schedule(tx, now, "nightly", "0 2 * * *", "bill", 0, now)
     schedules.record(tx, now, "nightly", [(now - number, DueDecision.RUN, seq) for number, seq in enumerate(seqs)])
 
 

@@ -11,7 +11,7 @@ from starlette.testclient import TestClient
 from tests.acceptance.cli_rig import SECRET, Receiver, receiver
 from tests.acceptance.console_rig import INVALID, ConsoleRig, console_rig
 
-from redrive.console.application import ACTIONS, OF_EVENTS
+from redrive.console.application import ACTIONS, EVENT_SCOPED_VIEWS
 from redrive.domain.actor import Role
 from redrive.recovery.preview import Selection
 
@@ -113,7 +113,7 @@ def test_every_form_enforces_its_role_and_scope(form_rig: FormRig, endpoint: Rec
             user = form_rig.here.browser(f"{role.label} of {restriction}", role, **limits)
             for path, filled, min_role in FORMS:
                 refused = role < min_role
-                refused |= restriction == "lease events" and ACTIONS[path].act not in OF_EVENTS
+                refused |= restriction == "lease events" and ACTIONS[path].act not in EVENT_SCOPED_VIEWS
                 refused |= restriction == "acme" and path.endswith(
                     ("/secret", "/limits", "/pauses", "/confirm")
                 )  # resources shared by all tenants

@@ -217,12 +217,12 @@ def test_a_failing_ledger_stops_receiving_and_acknowledging(source: Source, app:
         commits.append(arguments)
         raise LedgerUnavailable("the database is down")
 
-    take = app.ledger.take_async
-    monkeypatch.setattr(app.ledger, "take_async", fail)
+    take = app.ledger.submit_async
+    monkeypatch.setattr(app.ledger, "submit_async", fail)
     with running_worker(app):
         until(lambda: len(commits) >= 3)
         assert (source.remaining(), source.client.xpending(source.queue, "redrive")["pending"]) == (20, 5)
-        monkeypatch.setattr(app.ledger, "take_async", take)
+        monkeypatch.setattr(app.ledger, "submit_async", take)
         until(lambda: len(attempts) == 20)
 
 

@@ -78,7 +78,7 @@ def history(app: Redrive, gate: Gate) -> list[str]:
 
 
 def run_disabling(app: Redrive, after_us: int | None = None) -> None:
-    AutoDisabler(app.ledger, app.destinations, app.publish_system_event, after_us=after_us).look()
+    AutoDisabler(app.ledger, app.destinations, app.publish_system_event, after_us=after_us).run_once()
 
 
 # --- blocks ---------------------------------------------------------------------------------------------
@@ -397,7 +397,7 @@ def test_disabled_event_is_sent_once_despite_a_crash(url: str) -> None:
             app.publish_system_event(*args)
             raise Crashed("after the event, before the mark")
 
-        AutoDisabler(app.ledger, app.destinations, publish, after_us=None).look()
+        AutoDisabler(app.ledger, app.destinations, publish, after_us=None).run_once()
         assert execute(url, "SELECT announced_at FROM {s}destination WHERE enabled = 0") == [(None,)]
         run_disabling(app)
         ((announced, disabled),) = execute(
@@ -441,7 +441,7 @@ def test_destination_is_probed_even_if_the_announcement_fails(url: str) -> None:
             raise Crashed("before the event")
 
         execute(url, "UPDATE {s}destination SET probe_at = 1, announced_at = NULL")
-        AutoDisabler(app.ledger, app.destinations, publish, after_us=None).look()
+        AutoDisabler(app.ledger, app.destinations, publish, after_us=None).run_once()
         assert history(app, Gate(GateKind.DESTINATION, destination.destination_id)) == ["disabled", "probed"]
 
 
@@ -579,7 +579,7 @@ def test_probe_interval_backs_off_only_when_a_probe_is_sent(url: str) -> None:
 @pytest.mark.full
 def test_worker_announces_probes_and_reenables_automatically(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The receiver says 410, later works again: an event tells of it, a try brings it back, nothing is lost."""
-    monkeypatch.setattr(periodic, "DISABLING_S", 0.1)
+    monkeypatch.setattr(periodic, "AUTO_DISABLE_INTERVAL_S", 0.1)
     recovered = asyncio.Event()
 
     def respond(request: ReceivedRequest, number: int) -> Reply:
@@ -612,7 +612,7 @@ def test_worker_announces_probes_and_reenables_automatically(url: str, monkeypat
 @pytest.mark.promise("disabled-told-once")
 @pytest.mark.full
 def test_worker_disables_a_destination_whose_breaker_stays_open(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(periodic, "DISABLING_S", 0.1)
+    monkeypatch.setattr(periodic, "AUTO_DISABLE_INTERVAL_S", 0.1)
     rules = BreakerRules(volume=3, open_us=100_000, open_most_us=100_000, disable_us=1_500_000)
     worker = WorkerSettings(slots=5, reap_s=0.05, poll_s=0.1, breaker=rules)
     with app_with_receiver(url, lambda request, number: 200 if request.path == "/ops" else 500, worker=worker) as (

@@ -37,11 +37,11 @@ from redrive.domain.envelope import decode_json
 from redrive.domain.ports import LIVE_US
 from redrive.errors import LedgerBusy, LedgerVersion
 from redrive.ledger.postgres.ledger import PostgresLedger
-from redrive.ledger.postgres.polling import LOOK_S
-from redrive.ledger.postgres.statements import text_of
+from redrive.ledger.postgres.polling import POLL_INTERVAL_S
+from redrive.ledger.postgres.statements import get_statement
 from redrive.ledger.records import Count
 from redrive.ledger.sqlite.connect import connect
-from redrive.ledger.sqlite.statements import arranged, sql
+from redrive.ledger.sqlite.statements import order_params, sql
 from redrive.ledger.stats import fleet
 from redrive.worker.heartbeat import Heartbeat
 from redrive.worker.settings import WorkerSettings
@@ -67,7 +67,7 @@ def test_workers_are_listed_with_what_they_handle_and_hold(url: str) -> None:
         assert app.operations.workers()[1].seen_at >= second.seen_at, "a heartbeat is seen"
         execute(url, f"UPDATE {{s}}worker SET seen_at = seen_at - {LIVE_US + 1_000_000} WHERE worker = {old}")
         assert [worker.stale for worker in app.operations.workers()] == [False, True]
-        execute(url, f"UPDATE {{s}}worker SET seen_at = seen_at - {fleet.LISTED_US} WHERE worker = {old}")
+        execute(url, f"UPDATE {{s}}worker SET seen_at = seen_at - {fleet.LOST_WORKER_LISTED_US} WHERE worker = {old}")
         assert [worker.name for worker in app.operations.workers()] == ["wrk_1"], "forgotten after a day"
         asyncio.run(app.ledger.retire_worker(new))
         assert app.operations.workers() == ()
@@ -143,7 +143,7 @@ def test_due_query_cost_does_not_grow_with_the_backlog(url: str) -> None:
                 return 0
 
             conn.set_progress_handler(count, 100)
-            conn.execute(sql("due"), arranged(sql("due"), (due.now_at, 100_001, 1000))).fetchall()
+            conn.execute(sql("due"), order_params(sql("due"), (due.now_at, 100_001, 1000))).fetchall()
             conn.close()
             assert steps[0] * 100 < 20_000, "instructions of SQLite's machine"
             return
@@ -151,7 +151,7 @@ def test_due_query_cost_does_not_grow_with_the_backlog(url: str) -> None:
             app.ledger.read_sync(lambda tx: None)
             for name in ("enable_seqscan", "enable_bitmapscan"):
                 session.execute(f"SET {name} = off")
-            text = "EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + text_of("due", "redrive").dollar
+            text = "EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + get_statement("due", "redrive").dollar
             cursor = psycopg.RawCursor(session)
             ((plan,),) = cursor.execute(text, (due.now_at, 100_001, 1000)).fetchall()
             assert rows_read(plan[0]["Plan"]) < 500, "rows"
@@ -376,7 +376,7 @@ def test_without_notify_new_work_is_found_within_one_check_interval(database: st
 
         asyncio.run(main())
     # The machine may be busy: most of them, not each.
-    assert sorted(latencies_s)[2] < LOOK_S + 0.05, latencies_s
+    assert sorted(latencies_s)[2] < POLL_INTERVAL_S + 0.05, latencies_s
     assert max(latencies_s) < 10, "none waited for the poll"
 
 
@@ -385,7 +385,7 @@ def test_idle_workers_stagger_their_checks(database: str) -> None:
     make_fleet_app(database).close()
     ledgers = [PostgresLedger(database, "development") for _ in range(6)]
     try:
-        deadline = time.monotonic() + 2 * LOOK_S
+        deadline = time.monotonic() + 2 * POLL_INTERVAL_S
         last = [ledger.stamp() for ledger in ledgers]
         changed: list[set[float]] = [set() for _ in ledgers]
         while time.monotonic() < deadline:
@@ -393,7 +393,7 @@ def test_idle_workers_stagger_their_checks(database: str) -> None:
             for index, ledger in enumerate(ledgers):
                 if ledger.stamp() != last[index]:
                     last[index] = ledger.stamp()
-                    changed[index].add(now % LOOK_S)
+                    changed[index].add(now % POLL_INTERVAL_S)
             time.sleep(0.001)
         assert all(changed), "each looks in every quarter of a second"
         first = [min(moments) for moments in changed]

@@ -154,7 +154,7 @@ def test_child_can_write_after_its_parent_closes_the_file(
 def test_late_starting_child_can_write_after_its_parent_closes_the_file(tmp_path: Path) -> None:
     """On a busy machine the parent goes on first. Its log would go with its last connection."""
     late = threading.Event()
-    fork.in_child(late, lambda _: time.sleep(0.3))
+    fork.register_after_fork(late, lambda _: time.sleep(0.3))
     with fork_child.application(f"sqlite:///{tmp_path / 'l.db'}") as app:
         app.init()
         wait_for_child = app.ledger.read_sync(lambda tx: in_child(lambda: app.enqueue("job", key="child")))
@@ -186,7 +186,7 @@ def test_a_transaction_that_was_open_at_the_fork_is_the_parents(
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
 def test_fork_stops_waiting_for_a_reading_thread(app: Redrive, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.process.fork.PATIENCE_S", 0.2)
+    monkeypatch.setattr("redrive.process.fork.FORK_TIMEOUT_S", 0.2)
     reading, enough = threading.Event(), threading.Event()
 
     def read(tx: Any) -> None:

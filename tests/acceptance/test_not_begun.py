@@ -28,7 +28,7 @@ from tests.services.threads import TOO_LARGE
 from redrive import Context, Policy, Redrive, Unknown
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import LedgerUnavailable
-from redrive.webhooks.catalog import STALE_S, DestinationCache
+from redrive.webhooks.catalog import CACHE_TTL_S, DestinationCache
 from redrive.worker import jobs
 from redrive.worker.settings import WorkerSettings
 
@@ -85,7 +85,7 @@ def test_failing_ledger_is_queried_once_for_all_starting_webhooks(tmp_path: Path
             now[0] += silent_s / 3
         assert ledger.refused["read_sync"] == 1
         ledger.refuse.clear()
-        now[0] += STALE_S
+        now[0] += CACHE_TTL_S
         assert catalog.destination("a") is None
 
 
@@ -186,7 +186,7 @@ def test_confirm_is_deferred_when_no_thread_can_be_started(tmp_path: Path) -> No
 def test_pause_after_a_negative_confirm_does_not_count_as_an_attempt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(jobs, "LATE_S", 0.0)  # every job looks, as one does that has waited long for a thread
+    monkeypatch.setattr(jobs, "RECHECK_AFTER_S", 0.0)  # every job looks, as one does that has waited long for a thread
     gate = Gate(GateKind.HANDLER, "job")
     calls: list[int] = []
     with make_app(tmp_path) as app:

@@ -163,7 +163,7 @@ def test_dead_idle_connection_is_replaced_transparently(database: str, monkeypat
 
         async def main() -> None:
             worker, leases = await claim_leases(app, 2)
-            monkeypatch.setattr("redrive.ledger.postgres.connections.PLANS_S", 0)  # the plan check runs first
+            monkeypatch.setattr("redrive.ledger.postgres.connections.PLAN_TTL_S", 0)  # the plan check runs first
             with psycopg.connect(database, autocommit=True) as admin_conn:
                 admin_conn.execute(
                     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"

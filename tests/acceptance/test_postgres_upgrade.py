@@ -98,7 +98,7 @@ def ledger_state(url: str) -> tuple[dict[str, int], dict[str, str]]:
     app.close()
     states = {
         finding.check: finding.state
-        for finding in opening.look(url, "development")
+        for finding in opening.run_checks(url, "development")
         if finding.check in ("schema", "functions")
     }
     return {disposition: count.count for disposition, count in dispositions.items() if count.count}, states
@@ -144,8 +144,8 @@ def test_upgraded_ledger_has_the_same_schema_as_a_new_one(
 ) -> None:
     filled = old.script(FILL)
     assert filled.returncode == -signal.SIGKILL, filled.stderr
-    pending = [step.label for step in opening.pending(database).todo]
-    failed = {finding.check for finding in opening.look(database, "development") if finding.state == "failed"}
+    pending = [step.label for step in opening.pending_migrations(database).todo]
+    failed = {finding.check for finding in opening.run_checks(database, "development") if finding.state == "failed"}
     if not pending:
         assert ledger_state(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok"})
     elif pending == ["functions"] and "functions" not in failed:  # only their bodies have changed

@@ -118,15 +118,15 @@ def test_closer_reports_unstored_outcomes_until_they_commit() -> None:
         closer = OutcomeWriter(ledger, 1, lambda: None)
         running = asyncio.create_task(closer.run())
         closer.add(AttemptCompletion(7, 3, 0, 1, 0, 0, DELIVERED, 0.0, 1))
-        caught_up = asyncio.create_task(closer.caught_up())
+        caught_up = asyncio.create_task(closer.wait_for_queued())
         for _ in range(5):
             await asyncio.sleep(0)
-        assert [pending.key for pending in closer.kept()] == [(7, 3, 0)]
+        assert [pending.key for pending in closer.pending_leases()] == [(7, 3, 0)]
         assert not caught_up.done()
         ledger.commit.set()
         async with asyncio.timeout(10):
             await caught_up
-        assert closer.kept() == []
+        assert closer.pending_leases() == []
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 

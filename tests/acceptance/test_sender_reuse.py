@@ -427,10 +427,10 @@ def test_o64_ten_thousand_cancelled_sends_leak_no_slot(run):
         assert pools is not None
         assert not pools._pools
         assert not pools._waiting
-        slots = [pools.take(pools.pool(endpoints[n % 3]), fresh=True) for n in range(20)]
+        slots = [pools.acquire(pools.pool(endpoints[n % 3]), fresh=True) for n in range(20)]
         assert slots == [SLOT] * 20
         for n in range(20):
-            pools.free(pools.pool(endpoints[n % 3]))
+            pools.free_slot(pools.pool(endpoints[n % 3]))
         await sender.close()
         await asyncio.sleep(0)
         assert open_files() <= before + server.connections + 8

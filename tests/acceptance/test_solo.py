@@ -25,7 +25,7 @@ from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.ports import LaneDemand
 from redrive.queues.database import DatabaseMechanism
-from redrive.runtime.isolation import spec_of
+from redrive.runtime.isolation import locate_app
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
 from redrive.worker.settings import WorkerSettings
@@ -497,7 +497,7 @@ def test_unimportable_app_runs_isolated_jobs_one_at_a_time_in_process(
         peak_concurrency[payload] = max(peak_concurrency.get(payload, 0), len(running)) if context.attempt > 1 else 0
         running.remove(payload)
 
-    assert spec_of(app) is None
+    assert locate_app(app) is None
     app.enqueue_many([JobSpec("job", n, key=n) for n in range(5)])
 
     async def claim() -> None:

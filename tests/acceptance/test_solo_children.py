@@ -19,8 +19,8 @@ from tests.services.threads import no_new_threads
 
 from redrive.errors import ConfigError
 from redrive.runtime import isolation
-from redrive.runtime.isolation import USELESS, IsolatedProcessPool, spec_of
-from redrive.worker.exclusive import PAUSE_S, IdleBarrier
+from redrive.runtime.isolation import MAX_START_FAILURES, IsolatedProcessPool, locate_app
+from redrive.worker.exclusive import MIN_BACKOFF_S, IdleBarrier
 
 HEAD = """
 import os, sys, time
@@ -61,13 +61,13 @@ class Rig:
         return self.made[-1]
 
     def ended(self, children: IsolatedProcessPool) -> None:
-        until(lambda: all(child.ended for child in children._children))
+        until(lambda: all(child.has_exited for child in children._children))
 
     def begun(self, children: IsolatedProcessPool) -> None:
-        until(lambda: all(child.begun for child in children._children))
+        until(lambda: all(child.is_ready for child in children._children))
 
     def working(self, children: IsolatedProcessPool) -> None:
-        until(lambda: all(child.worked for child in children._children))
+        until(lambda: all(child.has_worked for child in children._children))
 
 
 @pytest.fixture
@@ -83,7 +83,7 @@ def test_child_count_doubles_up_to_the_limit_while_work_remains(rig: Rig) -> Non
     children = rig(max_children=5)
     counts = []
     for _ in range(5):
-        assert children.wanted()
+        assert children.scale_to_demand()
         rig.working(children)
         counts.append(children.started)
     assert counts == [1, 2, 4, 5, 5]
@@ -94,11 +94,11 @@ def test_no_child_is_started_while_another_is_starting(rig: Rig) -> None:
     """One suspect is one child, however often a busy worker is told of it meanwhile."""
     rig.script = SLOW
     children = rig(hello=b"")
-    assert [children.wanted() for _ in range(10)] == [True] * 10
+    assert [children.scale_to_demand() for _ in range(10)] == [True] * 10
     assert children.started == 1
-    children._children[0].joint.send(b"x")
+    children._children[0].socket.send(b"x")
     rig.working(children)
-    assert children.wanted()
+    assert children.scale_to_demand()
     assert children.started == 2
 
 
@@ -107,9 +107,9 @@ def test_no_child_is_started_while_another_has_found_no_work(rig: Rig) -> None:
     """What is due is behind a gate, or another worker's children have it."""
     rig.script = WAITS
     children = rig()
-    assert children.wanted()
+    assert children.scale_to_demand()
     rig.begun(children)
-    assert [children.wanted() for _ in range(10)] == [True] * 10
+    assert [children.scale_to_demand() for _ in range(10)] == [True] * 10
     assert children.started == 1
 
 
@@ -118,10 +118,10 @@ def test_children_that_exit_after_working_are_restarted(rig: Rig) -> None:
     """They end when they have nothing to do. That is no fault, years long."""
     rig.script = WORKS
     children = rig(max_children=2)
-    for _ in range(3 * USELESS):
-        assert children.wanted()
+    for _ in range(3 * MAX_START_FAILURES):
+        assert children.scale_to_demand()
         rig.ended(children)
-    assert children.started == 3 * USELESS
+    assert children.started == 3 * MAX_START_FAILURES
 
 
 @pytest.mark.promise("children-as-they-are-needed")
@@ -130,10 +130,10 @@ def test_child_killed_by_its_job_does_not_count_as_a_startup_failure(rig: Rig, s
     """However it dies: a library may end the process with a status."""
     rig.script = script
     children = rig()
-    for _ in range(3 * USELESS):
-        assert children.wanted(), "the worker would die of it next"
+    for _ in range(3 * MAX_START_FAILURES):
+        assert children.scale_to_demand(), "the worker would die of it next"
         rig.ended(children)
-    assert children.started == 3 * USELESS
+    assert children.started == 3 * MAX_START_FAILURES
 
 
 @pytest.mark.promise("where-no-child-can-begin")
@@ -143,34 +143,38 @@ def test_worker_falls_back_when_children_cannot_start_and_retries_later(
     monkeypatch.setattr(isolation, "PAUSE_S", 0.3)
     rig.script = FAILS_TO_START
     children = rig()
-    for _ in range(USELESS):
-        assert children.wanted()
+    for _ in range(MAX_START_FAILURES):
+        assert children.scale_to_demand()
         rig.ended(children)
-    assert not children.wanted()
-    assert children.started == USELESS
-    until(children.wanted)
+    assert not children.scale_to_demand()
+    assert children.started == MAX_START_FAILURES
+    until(children.scale_to_demand)
     rig.ended(children)
-    assert not children.wanted(), "one try, each time"
-    assert children.started == USELESS + 1
+    assert not children.scale_to_demand(), "one try, each time"
+    assert children.started == MAX_START_FAILURES + 1
     (error_record,) = [record for record in caplog.records if record.levelno == logging.ERROR]
     assert "solo_app" in error_record.message
     rig.script = WORKS
-    until(children.wanted)
+    until(children.scale_to_demand)
     rig.ended(children)
-    assert children.wanted(), "it can again"
+    assert children.scale_to_demand(), "it can again"
 
 
 @pytest.mark.promise("where-no-child-can-begin")
 def test_missing_executable_counts_as_a_startup_failure(rig: Rig) -> None:
     children = IsolatedProcessPool(lambda fd: ["/nonexistent/python"], 8)
-    assert [children.wanted() for _ in range(USELESS)] == [True] * (USELESS - 1) + [False]
+    assert [children.scale_to_demand() for _ in range(MAX_START_FAILURES)] == [True] * (MAX_START_FAILURES - 1) + [
+        False
+    ]
 
 
 @pytest.mark.promise("where-no-child-can-begin", "no-thread-fails-alone")
 def test_thread_exhaustion_counts_as_a_startup_failure(rig: Rig) -> None:
     children = rig()
     with no_new_threads():
-        assert [children.wanted() for _ in range(USELESS)] == [True] * (USELESS - 1) + [False]
+        assert [children.scale_to_demand() for _ in range(MAX_START_FAILURES)] == [True] * (MAX_START_FAILURES - 1) + [
+            False
+        ]
     assert children.started == 0
 
 
@@ -181,7 +185,9 @@ def test_file_descriptor_exhaustion_counts_as_a_startup_failure(rig: Rig) -> Non
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (3, hard))
     try:
-        assert [children.wanted() for _ in range(USELESS)] == [True] * (USELESS - 1) + [False]
+        assert [children.scale_to_demand() for _ in range(MAX_START_FAILURES)] == [True] * (MAX_START_FAILURES - 1) + [
+            False
+        ]
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
     assert children.started == 0
@@ -190,29 +196,29 @@ def test_file_descriptor_exhaustion_counts_as_a_startup_failure(rig: Rig) -> Non
 @pytest.mark.promise("where-no-child-can-begin")
 def test_child_that_never_reports_ready_is_killed(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     """An application that serves as it is imported never comes to the point."""
-    monkeypatch.setattr(isolation, "START_S", 0.2)
+    monkeypatch.setattr(isolation, "START_TIMEOUT_S", 0.2)
     rig.script = "time.sleep(600)"
     children = rig()
-    assert children.wanted()
+    assert children.scale_to_demand()
     (child,) = children._children
-    until(lambda: children.wanted() and child.ended)
+    until(lambda: children.scale_to_demand() and child.has_exited)
     assert child.process.returncode == -9
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
 def test_idle_children_are_restarted_with_exponential_backoff(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     """A paused suspect is due all the time, and cannot be had."""
-    monkeypatch.setattr(isolation, "IDLE_S", 0.2)
+    monkeypatch.setattr(isolation, "IDLE_TIMEOUT_S", 0.2)
     rig.script = IDLES
     children = rig()
-    assert children.wanted()
+    assert children.scale_to_demand()
     rig.ended(children)
-    assert [children.wanted() for _ in range(10)] == [None] * 10
+    assert [children.scale_to_demand() for _ in range(10)] == [None] * 10
     assert children.started == 1
-    until(lambda: children.wanted() is True and children.started == 2)
+    until(lambda: children.scale_to_demand() is True and children.started == 2)
     rig.ended(children)
     started_at = time.monotonic()
-    until(lambda: children.wanted() is True and children.started == 3)
+    until(lambda: children.scale_to_demand() is True and children.started == 3)
     assert time.monotonic() - started_at >= 0.35, "twice as long"
 
 
@@ -220,7 +226,7 @@ def test_idle_children_are_restarted_with_exponential_backoff(rig: Rig, monkeypa
 def test_a_child_that_has_ended_is_no_zombie(rig: Rig) -> None:
     rig.script = IDLES
     children = rig()
-    assert children.wanted()
+    assert children.scale_to_demand()
     pid = children._children[0].process.pid
     until(lambda: not psutil.pid_exists(pid))
 
@@ -230,7 +236,7 @@ def test_ledger_url_is_sent_over_the_socket_instead_of_the_command_line(rig: Rig
     received_file = tmp_path / "told"
     rig.script = f"open({str(received_file)!r}, 'wb').write(os.read(fd, 100)); begin(); os.read(fd, 1)"
     children = rig(hello=b"postgresql://redrive:secret@db/shop\n")
-    assert children.wanted()
+    assert children.scale_to_demand()
     rig.begun(children)
     assert received_file.read_bytes() == b"postgresql://redrive:secret@db/shop\n"
 
@@ -238,7 +244,7 @@ def test_ledger_url_is_sent_over_the_socket_instead_of_the_command_line(rig: Rig
 @pytest.mark.promise("children-end-with-their-work")
 def test_children_drain_when_their_worker_does_and_are_killed_when_that_takes_too_long(rig: Rig) -> None:
     children = rig()
-    assert children.wanted()
+    assert children.scale_to_demand()
     rig.working(children)  # it has said all that it says: let go of, it only waits
     (draining_child,) = children._children
     children.drain(60.0)
@@ -246,11 +252,11 @@ def test_children_drain_when_their_worker_does_and_are_killed_when_that_takes_to
     assert draining_child.process.returncode == 0
     rig.script = IGNORES_DRAIN
     children = rig()
-    assert children.wanted()
+    assert children.scale_to_demand()
     rig.begun(children)
     (stubborn_child,) = children._children
     children.drain(0.1)
-    assert children.wanted()
+    assert children.scale_to_demand()
     assert children.started == 1, "none is started any more"
     children.close(60.0)
     assert stubborn_child.process.returncode == -9
@@ -274,10 +280,10 @@ def test_app_is_found_in_the_module_that_defines_it(modules: Path) -> None:
     (modules / "solo_shop.py").write_text("class App: pass\napp = App()\n")
     (modules / "solo_console.py").write_text("from solo_shop import app as used\n")
     importlib.import_module("solo_console")
-    spec = spec_of(sys.modules["solo_console"].used)
+    spec = locate_app(sys.modules["solo_console"].used)
     assert spec is not None
     assert (spec.module, spec.file, spec.name) == ("solo_shop", None, "app")
-    assert spec_of(object()) is None
+    assert locate_app(object()) is None
 
 
 @pytest.mark.promise("children-find-the-application")
@@ -303,11 +309,11 @@ def test_an_application_of_a_script_is_found_by_its_file_and_of_a_run_module_by_
 
 @pytest.mark.promise("no-worker-in-a-child")
 def test_worker_cannot_start_in_a_child_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    isolation.check_no_child()
+    isolation.check_not_in_child()
     monkeypatch.setattr(isolation, "_child", type(isolation._child)())
-    isolation.be_a_child()
+    isolation.mark_as_child()
     with pytest.raises(ConfigError, match="importing"):
-        isolation.check_no_child()
+        isolation.check_not_in_child()
 
 
 # --- a worker that attempts it itself
@@ -318,14 +324,14 @@ def test_quiet_period_is_not_repeated_immediately_after_finding_no_isolated_work
     now = 1000.0
     quiet = IdleBarrier(lambda: now)
     assert quiet.begin(30.0)
-    assert quiet.found(True)
+    assert quiet.record_claim(True)
     assert quiet.begin(30.0)
-    assert not quiet.found(False)
+    assert not quiet.record_claim(False)
     assert not quiet.begin(30.0)
-    now += PAUSE_S
+    now += MIN_BACKOFF_S
     assert quiet.begin(30.0)
     now += 29.9
-    assert quiet.lasts()
+    assert quiet.has_time_left()
     now += 0.1
-    assert not quiet.lasts()
+    assert not quiet.has_time_left()
     assert not quiet.begin(30.0)

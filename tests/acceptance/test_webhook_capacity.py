@@ -15,7 +15,7 @@ from tests.acceptance.engine_support import DEADLINE_S, loopback_policy, running
 
 from redrive import Context, Event, Redrive
 from redrive.app import JobSpec
-from redrive.worker.settings import SLOTS_OF_THREADS, WorkerSettings
+from redrive.worker.settings import SYNC_HANDLER_SLOTS, WorkerSettings
 from redrive.worker.webhook_slots import SLOT_BYTES
 
 
@@ -116,12 +116,14 @@ def test_healthy_webhooks_and_jobs_run_while_many_requests_hang(url: str) -> Non
                 async with working(customers):
                     await until(lambda: customers.held.total() == 150)
                     await customers.deliver_healthy()
-                    jobs = [JobSpec("block", n, key=n) for n in range(3 * SLOTS_OF_THREADS)]
+                    jobs = [JobSpec("block", n, key=n) for n in range(3 * SYNC_HANDLER_SLOTS)]
                     await asyncio.to_thread(customers.app.enqueue_many, jobs)
-                    await until(lambda: len(started) == SLOTS_OF_THREADS)
+                    await until(lambda: len(started) == SYNC_HANDLER_SLOTS)
                     await customers.deliver_healthy()
-                    assert customers.app.operations.status().dispositions["leased"].count <= 150 + SLOTS_OF_THREADS + 3
-                    assert len(started) == SLOTS_OF_THREADS
+                    assert (
+                        customers.app.operations.status().dispositions["leased"].count <= 150 + SYNC_HANDLER_SLOTS + 3
+                    )
+                    assert len(started) == SYNC_HANDLER_SLOTS
                     assert customers.answered.keys() == {"healthy"}
 
     asyncio.run(main())
@@ -134,9 +136,9 @@ def test_a_backlogged_destination_gets_no_more_requests_than_the_worker_has_job_
             customers.add("hang")
             customers.publish("hang", 100)
             async with working(customers):
-                await until(lambda: customers.held["hang"] >= SLOTS_OF_THREADS)
+                await until(lambda: customers.held["hang"] >= SYNC_HANDLER_SLOTS)
                 await customers.deliver_healthy()
-                assert customers.held["hang"] == SLOTS_OF_THREADS
+                assert customers.held["hang"] == SYNC_HANDLER_SLOTS
                 customers.release.set()
                 await until(lambda: customers.answered["hang"] == 100)
 

@@ -30,7 +30,7 @@ from tests.acceptance.engine_support import (
 
 from redrive import UNIQUE, Conflict, InvalidInput
 from redrive.errors import ForbiddenAddress, NotFound, PayloadInvalid, PayloadTooLarge
-from redrive.webhooks.catalog import STALE_S
+from redrive.webhooks.catalog import CACHE_TTL_S
 from redrive.webhooks.publish import Event
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
@@ -207,7 +207,7 @@ def test_worker_releases_the_lease_and_holds_when_the_destination_is_disabled(tm
                     conn.execute("UPDATE destination SET enabled = 0")
                     conn.execute("UPDATE ledger SET registry = registry + 1")
                     conn.commit()
-                await asyncio.sleep(STALE_S + 0.05)
+                await asyncio.sleep(CACHE_TTL_S + 0.05)
                 second_id = app.publish("order.paid", 1, event_id=2).deliveries[0]
                 with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                     conn.execute("UPDATE delivery_state SET hold = 0 WHERE disposition = 0")
@@ -231,7 +231,7 @@ def test_an_event_published_right_after_enable_is_not_held_by_a_workers_older_vi
             async with running_worker(app):
                 for turn in range(3):
                     await asyncio.to_thread(app.destinations.disable, "a", reason="test")
-                    await asyncio.sleep(STALE_S + 0.05)
+                    await asyncio.sleep(CACHE_TTL_S + 0.05)
                     # The worker looks, and remembers for a while that the destination is disabled.
                     with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                         held = app.publish("order.paid", 1, event_id=("held", turn)).deliveries[0]

@@ -394,7 +394,7 @@ def test_hold_reconciliation_is_retried_without_blocking_other_work(
         return reconcile(self, stop)
 
     monkeypatch.setattr(Destinations, "reconcile", busy)
-    monkeypatch.setattr(periodic, "RECONCILE_S", 0.05)
+    monkeypatch.setattr(periodic, "RECONCILE_INTERVAL_S", 0.05)
     with rig(tmp_path) as (app, receiver):
 
         @app.handler("job")

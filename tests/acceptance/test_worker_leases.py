@@ -341,7 +341,7 @@ def test_unstarted_sync_jobs_are_released_without_using_an_attempt(tmp_path: Pat
 def test_a_pause_stops_sync_jobs_that_are_leased_and_wait_for_a_thread(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(jobs, "LATE_S", 0.0)
+    monkeypatch.setattr(jobs, "RECHECK_AFTER_S", 0.0)
     started_payloads: list[int] = []
     release = threading.Event()
     tenant = Gate(GateKind.TENANT, "default")

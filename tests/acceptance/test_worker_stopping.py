@@ -20,7 +20,7 @@ from tests.services import python
 
 from redrive import Redrive
 from redrive.app import JobSpec
-from redrive.runtime.supervisor import LEAVE_S
+from redrive.runtime.supervisor import EXIT_TIMEOUT_S
 
 JOBS = 5
 DRAIN_S = 2.0
@@ -169,7 +169,7 @@ def _started(folder: Path, *command: str) -> Iterator[subprocess.Popen[str]]:
     [
         ("await asyncio.to_thread(time.sleep, 60)", ["waiting.py"], SOON_S),
         # Python itself waits for this thread as the process ends.
-        ("await loop.run_in_executor(pool, time.sleep, 60)", ["-m", "redrive", "worker"], LEAVE_S + SOON_S),
+        ("await loop.run_in_executor(pool, time.sleep, 60)", ["-m", "redrive", "worker"], EXIT_TIMEOUT_S + SOON_S),
     ],
 )
 @pytest.mark.full

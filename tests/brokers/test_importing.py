@@ -116,7 +116,7 @@ def test_a_broken_consumer_receives_only_the_canary_and_siblings_nothing(rabbit:
     with worker():
         until(halted, TIMEOUT_S)
     view = app.plans.show(replay)
-    assert (len(received), view.failed, view.delivered, view.progress.to_go) == (20, 20, 0, 40)
+    assert (len(received), view.failed, view.delivered, view.progress.remaining) == (20, 20, 0, 40)
     assert [rabbit.depth(queue) for queue in (rabbit.orders, rabbit.sibling, rabbit.dead)] == [0, 0, 0]
     assert ok("dead", "count", "-o", "json").json["total"] == 60
     ok("verify")
@@ -162,7 +162,7 @@ def test_importing_under_sigkills_loses_nothing(rabbit: Rabbit, app: Redrive, co
     import_letters()
     letters = stored_bodies()
     assert sorted(body for body, category in letters if category != "possible_copy") == sorted(bodies)
-    assert 0 < len(letters) - count <= kills * importer.BATCH
+    assert 0 < len(letters) - count <= kills * importer.BATCH_SIZE
     assert rabbit.depth(rabbit.dead) == 0
     ok("verify")
 

@@ -27,8 +27,13 @@ try:
 except ImportError:  # a release from before the alias table
     RENAMED = {}
 
-RELEASED_NAMES: Final = {new: old for renames in RENAMED.values() for old, new in renames.items() if "." not in old}
-"""Descriptions call a renamed class or function by its released name, so that those of all releases are comparable."""
+RELEASED_NAMES: Final = {
+    new: old
+    for renames in RENAMED.values()
+    for old, new in renames.items()
+    if "." not in old and not old.isupper() and not old.islower()
+}
+"""Descriptions call a renamed class by its released name, so that those of all releases are comparable."""
 INTERNAL_MODULES: Final = (
     "redrive.api.route",
     "redrive.cleanup.cleaner",
@@ -142,7 +147,7 @@ def library(
 
 
 def released_names(text: str) -> str:
-    """Replace the names of renamed classes and functions with their released names."""
+    """Replace the names of renamed classes with their released names."""
     return re.sub(r"\w+", lambda word: RELEASED_NAMES.get(word[0], word[0]), text)
 
 
@@ -278,7 +283,9 @@ def default_expression(value: Any) -> str:
         return repr(type(value)(RawRepr(default_expression(element)) for element in value))
     if value is None or isinstance(value, bool | int | float | str | bytes):
         return repr(value)
-    return str(getattr(value, "__name__", f"{type(value).__name__}()"))
+    name = str(getattr(value, "__name__", f"{type(value).__name__}()"))
+    renames = RENAMED.get(getattr(value, "__module__", ""), {})
+    return next((old for old, new in renames.items() if new == name and "." not in old), name)
 
 
 def command_line(app: Typer, name: str = "redrive") -> str:

@@ -30,7 +30,7 @@ def test_requests_keep_their_filters() -> None:
 def test_explanation_uses_served_and_paused(tmp_path: Path) -> None:
     with opened(tmp_path / "ledger.db") as desk:
         seq, now = desk.enqueue("a").seq, desk.now
-        view = desk.ledger.read_sync(lambda tx: timeline.show(tx, seq))
+        view = desk.ledger.read_sync(lambda tx: timeline.load_delivery(tx, seq))
     pause = PauseView(1, "all", "", "ann", "maintenance", "run", now, None, None, None, None)
     assert "redrive up" in explain(Known(view, (), (), {}, now, served=False))
     assert "maintenance" in explain(Known(view, (), (), {}, now, True, [pause]))

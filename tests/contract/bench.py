@@ -35,7 +35,7 @@ from redrive.domain.delivery import (
     lease_key,
 )
 from redrive.domain.outcome import Outcome
-from redrive.domain.ports import LaneDemand, ReapResult, at_once
+from redrive.domain.ports import LaneDemand, ReapResult, no_grace_period
 
 T = TypeVar("T")
 
@@ -177,7 +177,7 @@ class Bench:
         return self.run(self.ledger.extend(worker or self.worker, held, lease_us))
 
     def reap(
-        self, limit: int = 100, u: Sequence[float] = (0.0,), lost_by: Callable[[int], int] = at_once
+        self, limit: int = 100, u: Sequence[float] = (0.0,), lost_by: Callable[[int], int] = no_grace_period
     ) -> ReapResult:
         return self.run(self.ledger.reap(limit, u, [JOB], lost_by))
 

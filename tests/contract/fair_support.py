@@ -40,7 +40,7 @@ class QueueHarness:
             all_fields = {"tenant": "acme", "policy": LONG_LIVED_POLICY, **fields}
             all_fields.setdefault("destination", all_fields["tenant"])
             items.append(self.desk.item(f"k{self._key_count}", **all_fields))
-        enqueued = self.desk.ledger.take(EnqueueRequest("library", "tests", items), {})
+        enqueued = self.desk.ledger.submit(EnqueueRequest("library", "tests", items), {})
         return [result.seq for result in enqueued]
 
     def claim(

@@ -229,7 +229,7 @@ def work(key: str = "k", **overrides: Any) -> NewDelivery:
         "destination": "dst_1",
         "policy": PATIENT,
         "payload": payload,
-        "payload_hash": identity.derive("test-payload", payload),
+        "payload_hash": identity.derive_id("test-payload", payload),
         "key_text": key,
         **overrides,
     }
@@ -245,7 +245,7 @@ def event(key: str = "evt", payload: bytes = b'{"order": 7}', event_type: str = 
         event_type=event_type,
         tenant="acme",
         payload=payload,
-        payload_hash=identity.derive("test-payload", payload),
+        payload_hash=identity.derive_id("test-payload", payload),
         content_type="application/json",
         occurred_at=START - SECOND,
     )

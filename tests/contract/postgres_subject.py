@@ -47,12 +47,12 @@ class ServerClock:
         self._clock = LedgerClock(wall=host.wall, monotonic=host.monotonic)
 
     def __call__(self) -> int:
-        return self._clock.stored(self.known.get(self._name, 0))
+        return self._clock.advance_to(self.known.get(self._name, 0))
 
     def used(self) -> int:
         """As a writing transaction: its time is kept."""
         now = self()
-        self._clock.observed(now)
+        self._clock.observe(now)
         self.known[self._name] = max(now, self.known.get(self._name, 0))
         return now
 
@@ -73,7 +73,7 @@ class PostgresSubject(PostgresLedger):
         def operation(tx: Tx, now: int) -> PublishResult:
             if fan_out:
                 _subscribe(tx, now, event, fan_out)
-            (published,) = accept.take_in(
+            (published,) = accept.write_request(
                 tx, self.environment, PublishRequest("library", "tests", [event], lambda tx, events: [])
             )
             if fail:

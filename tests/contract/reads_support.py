@@ -129,7 +129,7 @@ class LedgerHarness:
         )
 
     def enqueue(self, key: str, body: bytes = b"{}", **fields: Any) -> EnqueueResult:
-        enqueued: list[EnqueueResult] = self.ledger.take(
+        enqueued: list[EnqueueResult] = self.ledger.submit(
             EnqueueRequest("library", "tests", [self.item(key, body, **fields)]), {}
         )
         return enqueued[0]
@@ -157,7 +157,7 @@ class LedgerHarness:
         if self.dialect == "postgresql":
             self._subscribe(tenant, destinations, event_type, policy, scope)
         new = EventToInsert(event, key, event_type, tenant, body, digest, JSON)
-        published = self.ledger.take(PublishRequest("library", "tests", [new], lambda tx, events: [fan_out]), {})[0]
+        published = self.ledger.submit(PublishRequest("library", "tests", [new], lambda tx, events: [fan_out]), {})[0]
         return [delivery.seq for delivery in published.deliveries]
 
     def _subscribe(self, tenant: str, names: Sequence[str], event_type: str, policy: Policy, scope: str | None) -> None:
@@ -181,7 +181,7 @@ class LedgerHarness:
         routes: Sequence[tuple[str, int]] = ROUTES,
         solo: bool = False,
     ) -> list[Lease]:
-        numbers = [identity.route_of(*route) for route in routes]
+        numbers = [identity.compute_route_id(*route) for route in routes]
 
         def operation(tx: Any, now: int) -> list[Lease]:
             if tx.dialect == "sqlite":

@@ -27,7 +27,7 @@ from redrive.ledger.sqlite.checkpoint import checkpoint
 from redrive.ledger.sqlite.ledger import SqliteLedger, create
 from redrive.ledger.sqlite.migrate import migrations
 from redrive.ledger.sqlite.tx import RawTx
-from redrive.ledger.statements import texts
+from redrive.ledger.statements import load_statements
 
 ROOT = Path(__file__).parents[2]
 
@@ -162,7 +162,7 @@ ACTIONS: dict[str, Callable[..., Any]] = {
 
 def drop_privileges(user: int, groups: list[int]) -> None:
     """Give up all rights but those of ``user``, who may not be able to read this program's own files."""
-    texts("sqlite")
+    load_statements("sqlite")
     migrations()
     os.setgroups(groups)
     os.setgid(user)

@@ -9,7 +9,7 @@ import pytest
 from tests.contract.reads_support import LEDGERS, REFUSED, LedgerHarness, ledger_location, opened
 from tests.wording import mentions
 
-from redrive.auth.tokens import LINK, SESSION, Tokens
+from redrive.auth.tokens import LINK_TTL_US, SESSION_TTL_US, Tokens
 from redrive.domain.actor import Actor, Role
 from redrive.domain.event_filter import EventFilter, matches_any
 from redrive.domain.gates import Gate, GateKind
@@ -55,7 +55,7 @@ def test_token_resolves_to_its_actor_and_is_stored_only_as_a_digest(harness: Led
 @pytest.mark.promise("tokens")
 def test_session_ends_when_its_token_is_revoked_or_expires(harness: LedgerHarness) -> None:
     tokens = Tokens(harness.ledger)
-    secret, view = tokens.create("ada", Role.ADMIN, lasts_us=SESSION + 2 * HOUR)
+    secret, view = tokens.create("ada", Role.ADMIN, lasts_us=SESSION_TTL_US + 2 * HOUR)
     first, second = tokens.sign_in(secret), tokens.sign_in(secret)
     assert tokens.authenticate(first, source="console") == "ada"
     with pytest.raises(Unauthenticated):
@@ -85,11 +85,11 @@ def test_a_link_signs_in_once_and_within_the_hour(harness: LedgerHarness) -> Non
     session = tokens.sign_in(link)
     with pytest.raises(Unauthenticated, match="already used"):
         tokens.sign_in(link)
-    harness.pass_time(LINK)
+    harness.pass_time(LINK_TTL_US)
     assert tokens.authenticate(session, source="console").role is Role.ADMIN
     with pytest.raises(Unauthenticated, match="expired"):
         tokens.sign_in(late)
-    harness.pass_time(2 * SESSION)
+    harness.pass_time(2 * SESSION_TTL_US)
     tokens.sign_in(tokens.create_sign_in_link("ada", Role.ADMIN))
     assert harness.ask("SELECT count(*) FROM @operator_token") == [(2,)], "what has run out is taken away"
 

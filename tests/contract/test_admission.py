@@ -22,10 +22,15 @@ from redrive.errors import LedgerError
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.limits import gates
-from redrive.ledger.limits.admission import DEFAULT_ROOM_US, MOST_ROOM_US, room_us, too_much
+from redrive.ledger.limits.admission import (
+    DEFAULT_RETRY_AFTER_US,
+    MAX_RETRY_AFTER_US,
+    estimate_retry_after_us,
+    queue_full_error,
+)
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.queries import timeline
-from redrive.ledger.records import iso
+from redrive.ledger.records import format_iso
 from redrive.operations.pausing import Pausing
 
 ACME = Gate(GateKind.TENANT, "acme")
@@ -50,7 +55,7 @@ def set_depth_limit(
 
 
 def accept_batch(harness: LedgerHarness, *items: NewDelivery) -> list[EnqueueResult]:
-    results: list[EnqueueResult] = harness.ledger.take(EnqueueRequest("library", "tests", list(items)), {})
+    results: list[EnqueueResult] = harness.ledger.submit(EnqueueRequest("library", "tests", list(items)), {})
     return results
 
 
@@ -120,7 +125,7 @@ def test_deliveries_from_an_older_release_count_toward_depth_limits(harness: Led
     set_depth_limit(harness, Gate(GateKind.HANDLER, "job2"), 1)
     columns = "seq, available_at, route, flow, lane, priority, disposition, hold, generation, attempt, max_attempts"
     for seq, (handler, destination) in enumerate((("job", "bank"), ("job2", "d")), 1001):
-        route, flow = identity.route_of(handler, 1), identity.flow_of(handler, 1, destination, "acme")
+        route, flow = identity.compute_route_id(handler, 1), identity.compute_flow_id(handler, 1, destination, "acme")
         harness.change(
             f"INSERT INTO @delivery_state ({columns}, deadline_at, fence)"
             " VALUES (?, ?, ?, ?, 0, 2, 0, 0, 0, 0, 3, ?, 0)",
@@ -188,7 +193,7 @@ def test_batch_larger_than_the_depth_limit_is_not_retryable(harness: LedgerHarne
     result = accept_batch(harness, *(harness.item(f"k{n}") for n in range(3)))[0]
     assert result.refusal is not None
     assert result.refusal[1:5] == (2, 0, 3, None)
-    error = too_much(result.refusal, "enqueued")
+    error = queue_full_error(result.refusal, "enqueued")
     assert (error.retryable, error.retry_after_s, error.http_status, error.exit_status) == (False, None, 429, 1)
     assert "split it" in str(error.hint)
     assert [r.decided for r in accept_batch(harness, harness.item("k0"), harness.item("k1"))] == [
@@ -213,7 +218,7 @@ def test_retry_after_is_estimated_from_recent_throughput(harness: LedgerHarness)
         assert refusal is not None
         return refusal.room_us
 
-    assert expected("a") == DEFAULT_ROOM_US
+    assert expected("a") == DEFAULT_RETRY_AFTER_US
     minute = harness.now - MINUTE
     for worker in (1, 2):
         harness.change(
@@ -231,7 +236,7 @@ def test_retry_after_is_estimated_from_recent_throughput(harness: LedgerHarness)
     refusal = harness.enqueue("h3", handler="job2", tenant="other").refusal
     assert refusal is not None
     assert refusal.room_us == SECOND, "of a handler by what all did: 120 in a minute"
-    assert "about 1 s" in str(too_much(refusal, "enqueued").hint)
+    assert "about 1 s" in str(queue_full_error(refusal, "enqueued").hint)
 
 
 @pytest.mark.promise("admission-ceilings")
@@ -245,7 +250,7 @@ def test_retry_hint_reflects_pauses_and_unknown_throughput(harness: LedgerHarnes
     def retry_hint(seconds: float, **fields: Any) -> str:
         refusal = harness.enqueue("b", **fields).refusal
         assert refusal is not None
-        error = too_much(refusal, "enqueued")
+        error = queue_full_error(refusal, "enqueued")
         assert error.retry_after_s == seconds
         return str(error.hint).removeprefix("nothing was enqueued; ")
 
@@ -265,7 +270,7 @@ def test_retry_hint_reflects_pauses_and_unknown_throughput(harness: LedgerHarnes
     pausing.pause(ACME, reason="x")
     assert re.search(unknown, retry_hint(5)), "nobody knows when it is resumed"
     pausing.pause(ACME, reason="x", for_us=2 * MINUTE, replace=True)
-    resumes_at = iso(pausing.active_pauses().pauses[0].until_at or 0)[:19]
+    resumes_at = format_iso(pausing.active_pauses().pauses[0].until_at or 0)[:19]
     assert f"until {resumes_at}Z" in retry_hint(pytest.approx(120, abs=0.1))
     assert "about 1 s" in retry_hint(1, handler="job2", tenant="other")
     pausing.resume(ACME, reason="x")
@@ -275,10 +280,10 @@ def test_retry_hint_reflects_pauses_and_unknown_throughput(harness: LedgerHarnes
 
 
 def test_retry_after_estimate_is_bounded() -> None:
-    assert room_us(10, None, MINUTE) == room_us(10, 0, MINUTE) == DEFAULT_ROOM_US
-    assert room_us(1, 1_000_000, MINUTE) == SECOND
-    assert room_us(1_000_000, 1, MINUTE) == MOST_ROOM_US
-    assert room_us(7, 2, MINUTE) == 210 * SECOND
+    assert estimate_retry_after_us(10, None, MINUTE) == estimate_retry_after_us(10, 0, MINUTE) == DEFAULT_RETRY_AFTER_US
+    assert estimate_retry_after_us(1, 1_000_000, MINUTE) == SECOND
+    assert estimate_retry_after_us(1_000_000, 1, MINUTE) == MAX_RETRY_AFTER_US
+    assert estimate_retry_after_us(7, 2, MINUTE) == 210 * SECOND
 
 
 # --- flagged --------------------------------------------------------------------------------------------
@@ -330,7 +335,7 @@ def test_delivery_stores_its_tenant_share_and_is_asleep_until_due(harness: Ledge
         name: harness.ask("SELECT share, stage FROM @delivery_state WHERE seq = ?", seq)[0]
         for name, seq in seqs.items()
     }
-    acme, cafe = identity.share_of("acme"), identity.share_of("caf\u00e9")
+    acme, cafe = identity.compute_share_id("acme"), identity.compute_share_id("caf\u00e9")
     assert stored == {"due": (acme, 0), "past": (acme, 0), "delayed": (acme, 1), "at": (cafe, 1), "event": (acme, 0)}
 
 
@@ -376,7 +381,9 @@ def test_only_coalesced_calls_over_the_depth_limit_are_rejected(harness: LedgerH
     ]
     orders = [EnqueueRequest("library", "tests", items) for items in calls]
     policies = {p.version: p.spec() for p in (POLICY, strict)}
-    results_by_call = harness.ledger.transact_sync(lambda tx, now: accept.take_all(tx, "test", orders, 0, policies))
+    results_by_call = harness.ledger.transact_sync(
+        lambda tx, now: accept.write_requests(tx, "test", orders, 0, policies)
+    )
     assert ["".join(sorted({result.decided.value[0] for result in results})) for results in results_by_call] == [
         *("r", "c", "r", "d", "c"),
         *("c", "c", "r"),
@@ -405,7 +412,7 @@ def test_release_0_2_0_still_accepts_and_writes_shares(harness: LedgerHarness) -
         lambda tx, now: tx.rows(call, (params[0], json.dumps(kinds), *params[2:]))
     )
     assert [(ord_, decided) for ord_, _, decided in accepted_rows] == [(1, "created"), (2, "created")]
-    share = identity.share_of("acme")
+    share = identity.compute_share_id("acme")
     assert harness.ask("SELECT share, stage FROM @delivery_state ORDER BY seq") == [(share, 0), (share, 1)]
     event = identity.event_id("acme", "e")
     harness.publish("first", ["d1", "d2"], tenant="other")

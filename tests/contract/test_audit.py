@@ -26,7 +26,7 @@ from redrive.domain.policy import WEBHOOKS
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import EnvironmentMismatch, InvalidInput, RedriveError
 from redrive.ledger.integrity.audit_chain import Checkpoint, TamperingKind, read_checkpoints
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import GENESIS, append_audit, audit_digest
 from redrive.ledger.tx import Tx
@@ -116,7 +116,7 @@ def test_each_action_records_actor_change_reason_and_source(harness: LedgerHarne
         (
             "changed destination books",
             f"url {masked_url} → {masked_url} (another path), "
-            f"max_attempts {WEBHOOKS.max_attempts} → 99, base {span(WEBHOOKS.base)} → 7 s",
+            f"max_attempts {WEBHOOKS.max_attempts} → 99, base {format_span(WEBHOOKS.base)} → 7 s",
             "they moved",
         ),
         ("changed destination books", "headers X-Shop: *** → X-Shop: *** (another value)", None),

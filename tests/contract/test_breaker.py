@@ -22,7 +22,7 @@ from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate
 from redrive.domain.outcome import THROTTLED, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.domain.worker_report import DestinationTally, TenantTally, WorkerReport
-from redrive.ledger.lifecycle.worker_report import KEPT_US
+from redrive.ledger.lifecycle.worker_report import RETENTION_US
 from redrive.ledger.limits import gates as gate_store
 from redrive.ledger.maintenance import gate_cleaner
 from redrive.worker.tally import WorkerStatistics
@@ -115,8 +115,8 @@ def test_one_failing_worker_does_not_open_the_breaker_when_others_succeed(queue:
             counts = WorkerStatistics()
             for seq in range(50 if number else 20):
                 lease = template._replace(seq=seq, destination="d", started_at=START)
-                counts.ended(lease, OK if number else BUSY, 1000)
-            worker_report = counts.take()
+                counts.record_attempt(lease, OK if number else BUSY, 1000)
+            worker_report = counts.drain_report()
             assert worker_report is not None
             asyncio.run(queue.desk.ledger.report(worker, worker_report, RULES))
             queue.desk.pass_time(SECOND // 10)
@@ -146,9 +146,9 @@ def test_breaker_of_a_hanging_destination_opens_before_the_next_timeout(queue: Q
     counts = WorkerStatistics()
     for seq in range(50):
         lease = template._replace(seq=seq, destination="d", started_at=START)
-        counts.ended(lease, BUSY, 40 * SECOND)
+        counts.record_attempt(lease, BUSY, 40 * SECOND)
     seconds = 0
-    while (worker_report := counts.take()) is not None:
+    while (worker_report := counts.drain_report()) is not None:
         asyncio.run(queue.desk.ledger.report(queue.desk.worker, worker_report, RULES))
         if history(queue):
             break
@@ -342,7 +342,7 @@ def test_old_statistics_are_deleted(queue: QueueHarness) -> None:
     for _ in range(2):
         report_statistics(queue, TenantTally("acme", 1, 0, 0), worker=queue.desk.worker, claims=1)
         queue.desk.pass_time(MINUTE)
-    queue.desk.now = START + KEPT_US + MINUTE
+    queue.desk.now = START + RETENTION_US + MINUTE
     report_statistics(queue, worker=queue.desk.worker, claims=1)
     for table in ("tenant_minute", "worker_minute"):
         minutes = [minute for (minute,) in queue.desk.ask(f"SELECT minute FROM @{table} ORDER BY 1")]
@@ -351,10 +351,10 @@ def test_old_statistics_are_deleted(queue: QueueHarness) -> None:
 
 @pytest.mark.promise("gates-history-bounded")
 def test_gate_history_is_deleted_after_ninety_days(queue: QueueHarness, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(gate_cleaner, "CHUNK", 2)
+    monkeypatch.setattr(gate_cleaner, "CHUNK_SIZE", 2)
 
     def event(tx: Any, now: int) -> None:
-        gate_store.event(tx, now, GATE, "blocked", str(now - START))
+        gate_store.record_event(tx, now, GATE, "blocked", str(now - START))
 
     for _ in range(5):
         queue.desk.ledger.transact_sync(event)
@@ -369,10 +369,10 @@ def test_gate_history_is_deleted_after_ninety_days(queue: QueueHarness, monkeypa
 def test_stopping_worker_leaves_the_rest_of_the_cleanup_to_the_next(
     queue: QueueHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(gate_cleaner, "CHUNK", 1)
+    monkeypatch.setattr(gate_cleaner, "CHUNK_SIZE", 1)
     for reason in ("first", "second", "third"):
         queue.desk.ledger.transact_sync(
-            lambda tx, now, reason=reason: gate_store.event(tx, now, GATE, "blocked", reason)
+            lambda tx, now, reason=reason: gate_store.record_event(tx, now, GATE, "blocked", reason)
         )
     queue.desk.now = START + 91 * DAY
     stop = threading.Event()
@@ -520,7 +520,7 @@ def test_jitter_is_added_to_retry_after(queue: QueueHarness, u: float, jitter_us
 def test_jitter_and_retry_after_are_capped(queue: QueueHarness) -> None:
     policy = replace(LONG_LIVED_POLICY, retry_after_cap=10 * MINUTE)
     attempt_once(queue, retry_outcome(Category.HTTP_429, 429, 24 * HOUR), 0.999, policy=policy)
-    assert blocked_gates(queue)[0][2] == START + 10 * MINUTE + int(0.999 * gates.MOST_JITTER_US)
+    assert blocked_gates(queue)[0][2] == START + 10 * MINUTE + int(0.999 * gates.MAX_JITTER_US)
 
 
 def test_longer_block_wins_and_small_extensions_are_not_recorded(queue: QueueHarness) -> None:

@@ -10,8 +10,8 @@ import pytest
 from redrive import Redrive
 from redrive.ledger import opening
 from redrive.ledger.sqlite import fair
-from redrive.ledger.sqlite.statements import numbered, sql
-from redrive.ledger.statements import texts
+from redrive.ledger.sqlite.statements import parse_numbered_sql, sql
+from redrive.ledger.statements import load_statements
 
 
 def ledger_with_job(url: str) -> str:
@@ -23,7 +23,7 @@ def ledger_with_job(url: str) -> str:
 
 
 def claim_state(url: str) -> str:
-    return {finding.check: finding.state for finding in opening.look(url, "test")}["claim"]
+    return {finding.check: finding.state for finding in opening.run_checks(url, "test")}["claim"]
 
 
 def test_check_leaves_a_sqlite_ledger_unchanged(tmp_path: Path) -> None:
@@ -53,6 +53,6 @@ def test_check_fails_if_sqlite_cannot_claim(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, correct: str, faulty: str
 ) -> None:
     url = ledger_with_job(f"sqlite:///{tmp_path}/ledger.db")
-    broken = numbered(texts("sqlite")["fair_look"].replace(correct, faulty))
+    broken = parse_numbered_sql(load_statements("sqlite")["fair_look"].replace(correct, faulty))
     monkeypatch.setattr(fair, "sql", lambda name: broken if name == "fair_look" else sql(name))
     assert claim_state(url) == "failed"

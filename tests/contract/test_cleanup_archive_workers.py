@@ -37,7 +37,7 @@ def test_a_batch_that_waits_for_an_update_sees_its_hold_and_archives_its_values(
 
 @pytest.mark.full_except("sqlite")
 def test_a_running_worker_erases_archives_without_a_schedule(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(periodic, "ARCHIVES_S", 0.05)
+    monkeypatch.setattr(periodic, "ARCHIVE_INTERVAL_S", 0.05)
     swept.make()
     add_notes(swept, 1)
     with swept.app(notes=ARCHIVED) as app:

@@ -52,9 +52,9 @@ def removable_keys(swept: Swept, policies: dict[str, Any], cutoffs: list[datetim
         for name in policies:
             target = app.cleanup_policies.target(name)
             rows = target.rows(app.sweeps.policy(name))
-            with target.reading() as db:
+            with target.read_transaction() as db:
                 for cutoff in cutoffs:
-                    selected = db.execute(*rows.see(Scope("all", (cutoff - EPOCH) // US), limit=100))
+                    selected = db.execute(*rows.next_positions_query(Scope("all", (cutoff - EPOCH) // US), limit=100))
                     keys[name, cutoff] = {int(key) for _, key in selected}
     return keys
 

@@ -14,7 +14,7 @@ from tests.contract.test_cleanup_rejections import add_notes, reject
 
 from redrive import Redrive
 from redrive.cleanup.row_rate import Throttled, reserve
-from redrive.domain.gates import Rate, blocks
+from redrive.domain.gates import Rate, blocks_destination
 from redrive.domain.outcome import Flag
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import ConfigError
@@ -132,5 +132,5 @@ def test_the_forecast_accounts_for_the_rate(swept: Swept) -> None:
 
 def test_a_throttled_partition_blocks_its_whole_policy_without_using_an_attempt() -> None:
     outcome = outcome_of(Throttled(5 * SECOND))
-    assert (blocks(outcome), outcome.retry_after_us) == (True, 5 * SECOND)
+    assert (blocks_destination(outcome), outcome.retry_after_us) == (True, 5 * SECOND)
     assert Flag.TOLD_TO_WAIT in outcome.flags

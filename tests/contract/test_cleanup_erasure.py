@@ -20,7 +20,7 @@ from tests.contract.archive_support import (
 from tests.contract.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
-from redrive.cleanup.batch import take
+from redrive.cleanup.batch import process_batch
 from redrive.domain.units import DAY, MINUTE
 from redrive.errors import Conflict
 
@@ -164,12 +164,12 @@ def test_jobs_are_enqueued_once_if_and_only_if_the_deletion_commits(swept: Swept
         jobs, target, policy = record_jobs(app), app.cleanup_policies.target("notes"), app.sweeps.policy("notes")
         sweep = app.sweeps.run("notes", AT).id
         deliveries, rows = [view.delivery for view in app.sweeps.tenants(sweep)], target.rows(policy)
-        with target.trying() as db:  # rolled back
-            assert take(db, rows, policy, deliveries[0], 0, 10, app.ledger.estimate).deleted == 2
+        with target.dry_run_transaction() as db:  # rolled back
+            assert process_batch(db, rows, policy, deliveries[0], 0, 10, app.ledger.estimate).deleted == 2
         assert (swept.count("redrive_outbox"), swept.notes()) == (0, [1, 2, 3])
         for delivery in deliveries:
-            with target.writing() as db:
-                take(db, rows, policy, delivery, 0, 10, app.ledger.estimate)
+            with target.write_transaction() as db:
+                process_batch(db, rows, policy, delivery, 0, 10, app.ledger.estimate)
         assert app.sweeps.show(sweep).archive.pending_jobs == 3
 
     # That process ended between the commit and the relay. The next one dies after enqueuing its first jobs.

@@ -165,14 +165,14 @@ def test_sweep_with_an_unknown_policy_is_deferred_for_hours_then_dead_lettered(s
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("sqlite")
 def test_a_large_tenant_is_divided_in_short_transactions(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(admission, "LISTS_S", 0)
+    monkeypatch.setattr(admission, "TARGET_LISTING_S", 0)
     swept.make()
     swept.do(*(f"INSERT INTO note VALUES ({number}, 'acme', '{OLD}')" for number in range(5)))
     batch_sizes: list[int] = []
     with swept.app(notes={**NOTES, "partition": 2}) as app:
         policy, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         now = app.ledger.estimate()
-        sweep = admission.admit(
+        sweep = admission.admit_sweep(
             target, policy, now, lambda: now, lambda partitions: batch_sizes.append(len(partitions))
         )
         assert (batch_sizes, app.sweeps.show(sweep).partitions) == ([1, 1, 1], 3)
@@ -182,7 +182,7 @@ def test_a_large_tenant_is_divided_in_short_transactions(swept: Swept, monkeypat
 def test_large_sweep_resumes_in_short_transactions_and_survives_interruption(
     swept: Swept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sweeps, "CHUNK", 2)
+    monkeypatch.setattr(sweeps, "CHUNK_SIZE", 2)
     swept.make()
     swept.do(*(f"INSERT INTO note VALUES ({number}, 't{number}', '{OLD}')" for number in range(5)))
     updates_per_transaction = [0]

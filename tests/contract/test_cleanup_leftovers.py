@@ -97,7 +97,7 @@ def test_finished_partitions_keep_no_keys(swept: Swept) -> None:
 
 
 def test_the_next_sweep_erases_keys_that_an_earlier_release_left(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(positions, "PAGE", 2)
+    monkeypatch.setattr(positions, "PAGE_SIZE", 2)
     add_people(swept)
     clock = Clock()
     with swept.app(clock, notes=BY_MAIL) as app:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from tests.contract.swept_support import POLICY, Swept
 
-from redrive.cleanup.survey import survey
+from redrive.cleanup.survey import count_sweep_rows
 
 NOTES = {**POLICY, "holds": False}
 
@@ -196,9 +196,9 @@ def test_sqlite_does_not_scan_holds_or_children_for_each_row(tmp_path: Path, opt
         "CREATE TABLE tag (label TEXT UNIQUE, tenant TEXT, number INTEGER, UNIQUE (tenant, number))",
         "INSERT INTO tag SELECT id * 2, tenant, id * 2 FROM note",
     )
-    with swept.app(notes=NOTES | options) as app, app.cleanup_policies.target("notes").reading() as db:
+    with swept.app(notes=NOTES | options) as app, app.cleanup_policies.target("notes").read_transaction() as db:
         rows = app.cleanup_policies.target("notes").rows(app.sweeps.policy("notes"))
         db.connection.set_progress_handler(lambda: steps.append(1), size)
-        assert survey(db, rows, 1_700_000_000_000_000).counts.held == size // 2
+        assert count_sweep_rows(db, rows, 1_700_000_000_000_000).counts.held == size // 2
     swept.engine.dispose()
     assert len(steps) < size, "virtual machine instructions per row"

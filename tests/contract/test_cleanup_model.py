@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from tests.acceptance.cli_rig import until
 from tests.contract.swept_support import HOLDS, POLICY, Swept
 
-from redrive.cleanup.survey import SweepSurvey, survey
+from redrive.cleanup.survey import SweepSurvey, count_sweep_rows
 from redrive.cleanup.tables import PARTITION
 
 pytestmark = pytest.mark.promise("sweep-keeps-what-is-held")
@@ -49,8 +49,8 @@ def sweep(swept: Swept, policy: dict[str, Any], **other_policies: dict[str, Any]
     with swept.app(notes=policy, **other_policies) as app:
         view, target = app.sweeps.run("notes"), app.cleanup_policies.target("notes")
         rows = target.rows(app.sweeps.policy("notes"))
-        with target.reading() as db:
-            preview = survey(db, rows, view.cutoff_at)
+        with target.read_transaction() as db:
+            preview = count_sweep_rows(db, rows, view.cutoff_at)
         app.run(burst=True)
         view = app.sweeps.show(view.id)
         assert (view.open, app.sweeps.verify(view.id).problems) == (0, ())
@@ -148,7 +148,7 @@ def test_references_and_unexpired_children_block_only_their_own_row(swept: Swept
     table(swept, "invoice", "note INTEGER REFERENCES note", (2,), indexes=("note",))
     sweep(swept, NOTES, lines={**UNTENANTED, "table": "line", "keep": "10y"})
     assert (swept.notes(), swept.notes("line")) == ([1, 2], [1])
-    with swept.app(notes=NOTES) as app, app.cleanup_policies.target("notes").reading() as db:
+    with swept.app(notes=NOTES) as app, app.cleanup_policies.target("notes").read_transaction() as db:
         assert db.execute(sa.select(PARTITION.c.bounds)).scalar_one()["blocked_by"] == {"line": 1, "invoice": 1}
 
 

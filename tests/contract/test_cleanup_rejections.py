@@ -99,7 +99,7 @@ def test_work_is_bounded_when_every_row_is_rejected(swept: Swept) -> None:
     reject(swept, "OLD.id > 0")
     errors: list[Any] = []
     with swept.app(notes=NOTES) as app:
-        with app.cleanup_policies.target("notes").reading() as db:
+        with app.cleanup_policies.target("notes").read_transaction() as db:
             sa.event.listen(db.engine, "handle_error", lambda context: errors.append(context.statement))
         _, tenant = run_sweep(app)
     assert (tenant.state, tenant.deleted, tenant.failed) == ("dead", 0, 3000)

@@ -11,7 +11,7 @@ from tests.contract.archive_support import ARCHIVED, AT, add_lines, add_notes, c
 from tests.contract.swept_support import POLICY, Swept
 
 from redrive import Redrive
-from redrive.cleanup.batch import take
+from redrive.cleanup.batch import process_batch
 from redrive.cleanup.options import parse_policies
 from redrive.cleanup.restore import RestoreReport
 from redrive.domain.actor import Actor, Role
@@ -270,8 +270,8 @@ def run_batch(app: Redrive, sweep: str, tenant: str, size: int) -> Any:
     target, policy = app.cleanup_policies.target("notes"), app.sweeps.policy("notes")
     delivery = next(view.delivery for view in app.sweeps.tenants(sweep) if view.tenant == tenant)
     rows = target.rows(policy)
-    with target.writing() as db:
-        return take(db, rows, policy, delivery, 0, size, app.ledger.estimate)
+    with target.write_transaction() as db:
+        return process_batch(db, rows, policy, delivery, 0, size, app.ledger.estimate)
 
 
 @pytest.mark.full_except("sqlite")

@@ -171,7 +171,7 @@ def test_trial_hold_times_out_before_the_deadlock_timeout(swept_postgres: Swept)
     names = "'deadlock_timeout', 'lock_timeout'"
     timeouts_query = sa.text(f"SELECT CAST(setting AS integer) FROM pg_settings WHERE name IN ({names}) ORDER BY name")
     with swept_postgres.app(notes=NOTES) as app:
-        with app.cleanup_policies.target("notes").trying() as db:
+        with app.cleanup_policies.target("notes").dry_run_transaction() as db:
             deadlock_timeout, lock_timeout = db.scalars(timeouts_query)
         assert 0 < lock_timeout < deadlock_timeout
         with swept_postgres.engine.begin() as db:
@@ -186,10 +186,10 @@ def test_snapshot_read_keeps_its_isolation_level_after_reconnecting(swept_postgr
     swept_postgres.make()
     with swept_postgres.app(notes=NOTES) as app:
         target = app.cleanup_policies.target("notes")
-        with target.reading() as db:
+        with target.read_transaction() as db:
             old_pid = db.scalar(sa.text("SELECT pg_backend_pid()"))
         swept_postgres.do(f"SELECT pg_terminate_backend({old_pid})")
-        with target.reading(snapshot=True) as db:
+        with target.read_transaction(snapshot=True) as db:
             row = db.execute(sa.text("SELECT pg_backend_pid(), current_setting('transaction_isolation')")).one()
     assert (row[0] != old_pid, row[1]) == (True, "repeatable read")
 

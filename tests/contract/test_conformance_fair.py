@@ -264,8 +264,8 @@ def test_deliveries_from_an_older_release_count_as_one_extra_tenant(queue: Queue
 
 def test_verify_checks_that_share_is_derived_from_the_tenant(queue: QueueHarness) -> None:
     seq_a, seq_b = queue.add(1, tenant="a")[0], queue.add(1, tenant="b")[0]
-    assert queue.column("share", [seq_a, seq_b]) == [identity.share_of("a"), identity.share_of("b")]
-    queue.change_state([seq_b], share=identity.share_of("a"))
+    assert queue.column("share", [seq_a, seq_b]) == [identity.compute_share_id("a"), identity.compute_share_id("b")]
+    queue.change_state([seq_b], share=identity.compute_share_id("a"))
     (problem,) = verify(queue.desk.ledger).problems
     assert problem.rule == "route"
     assert "share" in str(problem)

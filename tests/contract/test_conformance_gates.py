@@ -226,7 +226,7 @@ def test_rate_tokens_are_used_as_they_refill_and_set_the_next_poll_time(queue: Q
     claimed = queue.claim(50)
     assert (len(claimed.leases), claimed.closed, claimed.full) == (20, True, False)
     interval = 10_000_000
-    chunk = gates.chunk(interval, 20)
+    chunk = gates.token_batch_size(interval, 20)
     assert chunk == 5
     assert claimed.look_at == START + 50_000, "five tokens, a twentieth of a second's worth"
     harness.now = claimed.look_at - 10_000

@@ -281,7 +281,7 @@ def test_expired_plan_finding_counts_only_remaining_dead_letters(where: Path | s
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 def test_doctor_reads_attempts_of_every_generation(where: Path | str, monkeypatch: pytest.MonkeyPatch) -> None:
     """As after two large redrives."""
-    monkeypatch.setattr(ledger, "NEWEST", 2)
+    monkeypatch.setattr(ledger, "MAX_EXAMINED", 2)
     with opened(where) as harness:
         for key in ("a", "b"):
             seq = harness.enqueue(key).seq

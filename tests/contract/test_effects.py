@@ -72,9 +72,9 @@ def test_lists_filters_and_histories_agree(harness: LedgerHarness) -> None:
         dead_letters = search.search_dead(tx, DeadLetterFilter(state=None), limit=1000).items
         assert {view.effect for view in [*views, *dead_letters]} == set(EffectVerdict)
         for view in views:
-            seq = timeline.find(tx, view.id)
-            history = effect_of(timeline.attempts(tx, seq), timeline.timeline(tx, seq))
-            assert timeline.show(tx, seq) == view
+            seq = timeline.resolve_seq(tx, view.id)
+            history = effect_of(timeline.load_attempts(tx, seq), timeline.timeline(tx, seq))
+            assert timeline.load_delivery(tx, seq) == view
             assert (view.effect, view.ambiguous) == (history.verdict, bool(history.open))
         for ambiguous in (True, False):
             matching_deliveries = search.search_deliveries(tx, DeliveryFilter(ambiguous=ambiguous), limit=1000).items
@@ -102,13 +102,13 @@ def test_dead_job_shows_its_exception_and_possible_side_effects(harness: LedgerH
         newest, oldest = search.search_dead(tx, DeadLetterFilter()).items
         assert (oldest.effect, oldest.ambiguous, oldest.last_error) == ("in_doubt", True, "KeyError")
         assert (newest.effect, newest.ambiguous, newest.last_error) == ("none", False, None)
-        delivery = timeline.show(tx, charged)
+        delivery = timeline.load_delivery(tx, charged)
         assert (delivery.effect, delivery.last_category, delivery.last_error) == (
             "in_doubt",
             "handler_error",
             "KeyError",
         )
-        assert [(attempt.error, attempt.excerpt) for attempt in timeline.attempts(tx, charged)] == [
+        assert [(attempt.error, attempt.excerpt) for attempt in timeline.load_attempts(tx, charged)] == [
             ("KeyError", None),
             (None, None),
             ("KeyError", None),
@@ -118,7 +118,7 @@ def test_dead_job_shows_its_exception_and_possible_side_effects(harness: LedgerH
         ]
         assert "ended retryable: handler_error (KeyError), after" in timeline_texts[0]
         assert re.search(r"handler_error; .*may .*effect", timeline_texts[-1])
-        assert timeline.show(tx, refused).effect == "none"
+        assert timeline.load_delivery(tx, refused).effect == "none"
 
     harness.ledger.read_sync(check)
 
@@ -131,7 +131,7 @@ def test_replay_treats_a_raised_exception_as_ambiguous(
 ) -> None:
     """Also where an earlier release has not noted the doubt with the delivery."""
     if release == "0.3.0":
-        monkeypatch.setattr(decide, "may_have_acted", lambda outcome, category: outcome == OutcomeKind.UNKNOWN)
+        monkeypatch.setattr(decide, "may_have_taken_effect", lambda outcome, category: outcome == OutcomeKind.UNKNOWN)
     hold, retry = (replace(POLICY, max_attempts=1, on_unknown=rule) for rule in (OnUnknown.HOLD, OnUnknown.RETRY))
     harness.enqueue("held", policy=hold)
     job = harness.enqueue("made", policy=retry)
@@ -170,23 +170,25 @@ def test_deferral_clears_the_last_error_but_stays_ambiguous(harness: LedgerHarne
     seq = harness.enqueue("k").seq
     harness.attempt(RAISED)
     harness.attempt(Outcome(OutcomeKind.DEFERRED, Category.THROTTLED))
-    delivery = harness.ledger.read_sync(lambda tx: timeline.show(tx, seq))
+    delivery = harness.ledger.read_sync(lambda tx: timeline.load_delivery(tx, seq))
     assert (delivery.last_category, delivery.last_error, delivery.effect) == ("throttled", None, "in_doubt")
     harness.attempt(UNSURE)
-    assert harness.ledger.read_sync(lambda tx: timeline.show(tx, seq)).effect == "in_doubt"
+    assert harness.ledger.read_sync(lambda tx: timeline.load_delivery(tx, seq)).effect == "in_doubt"
 
 
 @pytest.mark.promise("job-dead-letter-told")
 def test_each_dead_letter_is_logged_after_commit(
     harness: LedgerHarness, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dead_letter_log.DEATHS, "_since", -60.0)  # its minute is over
-    monkeypatch.setattr(dead_letter_log.DEATHS, "_count", 0)  # and what is told here leaves the next tests theirs
+    monkeypatch.setattr(dead_letter_log.DEAD_LETTER_LOGGER, "_since", -60.0)  # its minute is over
+    monkeypatch.setattr(
+        dead_letter_log.DEAD_LETTER_LOGGER, "_count", 0
+    )  # and what is told here leaves the next tests theirs
     raised = harness.enqueue("raised")
     harness.kill([RAISED] * 3)
     refused = harness.enqueue("refused")
     harness.kill([REFUSED])
-    aged = [harness.enqueue(f"aged {number}") for number in range(dead_letter_log.MOST)]
+    aged = [harness.enqueue(f"aged {number}") for number in range(dead_letter_log.MAX_LINES_PER_MINUTE)]
     harness.pass_time(2 * HOUR)
     harness.reap()
     messages = [record.getMessage() for record in caplog.records if record.name == "redrive.dead"]
@@ -197,7 +199,7 @@ def test_each_dead_letter_is_logged_after_commit(
     ]
     # Those whose age ended at the same moment have no order.
     assert messages[2] in {f"{name} is a dead letter: handler job, age_exhausted, last age" for name in names[2:]}
-    (summary,) = messages[dead_letter_log.MOST :]
+    (summary,) = messages[dead_letter_log.MAX_LINES_PER_MINUTE :]
     assert re.search(r"\b100 .*redrive dead count", summary)
 
     def failing_transaction(tx: Any, now: int) -> None:
@@ -248,14 +250,14 @@ def test_in_doubt_counts_waiting_deliveries_that_may_have_taken_effect(
     harness.change("UPDATE @destination SET credential = 'shared'")
     assert count_in_doubt(GateKind.CREDENTIAL, "shared") == Count(4)
     with monkeypatch.context() as patch:
-        patch.setattr("redrive.ledger.limits.credentials.SHARING", 0)
+        patch.setattr("redrive.ledger.limits.credentials.MAX_DESTINATIONS", 0)
         assert count_in_doubt(GateKind.CREDENTIAL, "shared") == Count(0, more=True), "of very many, some are looked at"
-    name = harness.ledger.read_sync(lambda tx: timeline.show(tx, held)).id
+    name = harness.ledger.read_sync(lambda tx: timeline.load_delivery(tx, held)).id
     Pausing(harness.ledger).hold(name, reason="asking", actor="ann")
     assert count_in_doubt() == Count(3)
     harness.hold("bank", hold=True)
     assert count_in_doubt() == Count(3), "of a disabled destination: it lets them go once it is enabled"
-    monkeypatch.setattr(in_doubt, "LOOKED", 3)
+    monkeypatch.setattr(in_doubt, "MAX_EXAMINED", 3)
     assert count_in_doubt() == Count(3, more=True), "of more, those with the mark of a doubt, and after a 500"
-    monkeypatch.setattr(in_doubt, "LOOKED", 2)
+    monkeypatch.setattr(in_doubt, "MAX_EXAMINED", 2)
     assert count_in_doubt() == Count(2, more=True)

@@ -100,7 +100,7 @@ def test_approving_halting_and_resuming_a_resend_leaves_no_dead_letters(scenario
     releases.start(plan)
     releases.step(plan)
     assert states(scenario, redrive=plan) == ["waiting"] * 2
-    assert releases.halt(plan, reason="wait").progress.to_go == 11
+    assert releases.halt(plan, reason="wait").progress.remaining == 11
     assert scenario.work() == 0
     releases.resume(plan, reason="go")
     scenario.release()
@@ -113,7 +113,7 @@ def test_failing_canary_halts_a_resend(scenario: ConsoleRig) -> None:
     plan = start_plan(scenario, CRM)
     scenario.release(INVALID)
     view = scenario.app.plans.show(plan)
-    assert (view.state, view.failed, view.progress.to_go) == ("halted", 2, 4)
+    assert (view.state, view.failed, view.progress.remaining) == ("halted", 2, 4)
     assert len(scenario.app.operations.dead_letters(DeadLetterFilter(redrive=plan)).items) == 2
 
 

@@ -221,7 +221,7 @@ def test_stopped_replay_sends_nothing_when_the_destination_is_reenabled(
     assert stop(Releases(harness.ledger), view).progress == (4, 0, 0, 0, 0)
     assert len(Operations(harness.ledger).dead_letters().items) == 4
     harness.pass_time(2 * SECOND)
-    AutoDisabler(harness.ledger, app.destinations, lambda *_: None, after_us=None, probe_us=SECOND).look()
+    AutoDisabler(harness.ledger, app.destinations, lambda *_: None, after_us=None, probe_us=SECOND).run_once()
     assert harness.reserve(10) == [], "nothing is left for a probe to send"
     app.destinations.enable("billing", tenant="acme")
     assert harness.reserve(10) == []
@@ -254,7 +254,7 @@ def test_remainder_of_an_ended_replay_can_be_replayed_by_another_plan(harness: L
     assert Releases(harness.ledger).end(view.id, reason="enough").progress == (4, 2, 0, 0, 0)
     harness.end(started_lease, REFUSED)
     view = step_replay(harness, view)
-    assert (view.state, view.progress, view.progress.to_go) == (ReplayState.ENDED, (4, 2, 0, 1, 1), 2)
+    assert (view.state, view.progress, view.progress.remaining) == (ReplayState.ENDED, (4, 2, 0, 1, 1), 2)
     second_replay = start_replay(harness)
     attempt_all(harness)
     assert step_replay(harness, second_replay).progress == (3, 3, 0, 3, 0)
@@ -300,10 +300,10 @@ def test_resumed_replay_starts_with_a_canary_at_the_new_rate(harness: LedgerHarn
         attempt_all(harness)
         harness.pass_time(SECOND)
         view = step_replay(harness, view)
-    while view.progress.under_way < 20:
+    while view.progress.in_flight < 20:
         harness.pass_time(SECOND // 10)
         view = step_replay(harness, view)
-    assert releases.halt(view.id, reason="wrong secret").progress.under_way == 0
+    assert releases.halt(view.id, reason="wrong secret").progress.in_flight == 0
     releases.resume(view.id, reason="try", rate=Rate(2, SECOND))
     assert harness.reserve(100) == []
     started_count = 0
@@ -515,11 +515,11 @@ def test_stopped_replay_sends_nothing_under_random_operations(harness: LedgerHar
     harness.reap()
     harness.reap()
     for view in views:
-        while plans.show(view.id).progress.under_way and releases.step(view.id) == 0.0:
+        while plans.show(view.id).progress.in_flight and releases.step(view.id) == 0.0:
             pass
         progress = plans.show(view.id).progress
         states = [item.state for item in plans.items(view.id)[0]]
-        assert (states.count("to_go"), states.count("under_way")) == (progress.to_go, progress.under_way)
+        assert (states.count("to_go"), states.count("under_way")) == (progress.remaining, progress.in_flight)
         assert (states.count("delivered"), states.count("failed")) == (progress.delivered, progress.failed)
     final_progress = [plans.show(view.id).progress for view in views]
     for counted, actual in (

@@ -34,7 +34,7 @@ def test_enable_or_disable_stops_when_it_is_reversed_concurrently(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, first: str
 ) -> None:
     """The later decision stands for every delivery, whichever of the two is still at its chunks."""
-    monkeypatch.setattr(switching, "CHUNK", 10)
+    monkeypatch.setattr(switching, "CHUNK_SIZE", 10)
     with create_app(tmp_path) as app, Redrive(f"sqlite:///{tmp_path / 'l.db'}") as other_app:
         app.destinations.add("d", DestinationSettings(url="https://example.com/x", event_types=("*",)))
         for n in range(35):
@@ -65,7 +65,7 @@ def test_enable_or_disable_stops_when_it_is_reversed_concurrently(
 
 
 def test_interrupted_disable_is_finished_by_reconcile(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(switching, "CHUNK", 10)
+    monkeypatch.setattr(switching, "CHUNK_SIZE", 10)
     with create_app(tmp_path) as app:
         destination = app.destinations.add("d", DestinationSettings(url="https://example.com/x", event_types=("*",)))
         for n in range(35):

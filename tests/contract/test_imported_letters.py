@@ -19,7 +19,7 @@ from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import parse_queues
 from redrive.domain.gates import Rate
 from redrive.domain.outcome import Outcome
-from redrive.domain.release import ReplayProgress, may_go
+from redrive.domain.release import ReplayProgress, releasable_count
 from redrive.domain.units import DAY, MINUTE, SECOND
 from redrive.errors import Conflict
 from redrive.ledger.integrity.verify import verify
@@ -160,7 +160,7 @@ def test_canary_waits_for_the_watch_period_and_an_empty_dead_letter_queue(import
 
 def test_watched_messages_do_not_use_up_the_limit_on_unfinished_deliveries() -> None:
     progress = ReplayProgress(selected=1000, released=620, skipped=0, delivered=20, failed=0)
-    assert [may_go(progress, progress, 20, Rate.parse("10/s"), 0, watched) for watched in (0, 600)] == [0, 10]
+    assert [releasable_count(progress, progress, 20, Rate.parse("10/s"), 0, watched) for watched in (0, 600)] == [0, 10]
 
 
 @pytest.mark.full_except("sqlite")
@@ -175,7 +175,7 @@ def test_one_early_failure_among_many_watched_messages_does_not_halt(imports: Im
     imports.store(message(10))
     imports.app.releases.step(replay)
     view = imports.app.plans.show(replay)
-    assert view.progress.to_go
+    assert view.progress.remaining
     assert (view.state, view.delivered, view.failed) == ("releasing", 1, 1)
 
 

@@ -24,7 +24,7 @@ from redrive.ledger.integrity.verify import verify
 from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.operations.operator_api import Operations
 from redrive.recovery import steps
-from redrive.recovery.dead_letters import DeadLetters, close_letters
+from redrive.recovery.dead_letters import DeadLetters, close_dead_letters
 from redrive.recovery.obstacles import Scanner
 from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.preview import Selection
@@ -136,10 +136,10 @@ def test_only_one_of_a_concurrent_replay_and_discard_wins(harness: LedgerHarness
 
     releases = Releases(harness.ledger)
     if first == "release":
-        step: Any = lambda tx, now: steps.step(tx, now, plan.id, Scanner())  # noqa: E731
+        step: Any = lambda tx, now: steps.advance_replay(tx, now, plan.id, Scanner())  # noqa: E731
         second = lambda: dead_letter_api(harness).discard(Selection(), reason="test data", seen=preview)  # noqa: E731
     else:
-        step = lambda tx, now: close_letters(tx, preview.numbers, ("discarded", now, None, "ann", "test data"))  # noqa: E731
+        step = lambda tx, now: close_dead_letters(tx, preview.numbers, ("discarded", now, None, "ann", "test data"))  # noqa: E731
         second = lambda: releases.step(plan.id)  # noqa: E731
     with ThreadPoolExecutor(2) as threads:
         first_future = threads.submit(harness.ledger.transact_sync, hold, "operator")

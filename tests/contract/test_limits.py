@@ -390,7 +390,7 @@ def test_uncommitted_claim_counts_under_a_concurrently_set_limit(
         if tx.dialect == "sqlite":  # whose ledger has one writer at a time: what counts is what it finds
             return len(tx.rows("SELECT 1"))
         legacy_claim_sql = "SELECT seq FROM {schema}.reserve_1($1, ARRAY[$2::bigint], '{0}', 2, $3, 0, false)"
-        return len(tx.rows(legacy_claim_sql, (harness.worker, identity.route_of(*JOB), LEASE)))
+        return len(tx.rows(legacy_claim_sql, (harness.worker, identity.compute_route_id(*JOB), LEASE)))
 
     claimed_count, _ = race.during(claim, lambda: limits.set(ACME, concurrency=3))
     expected_in_use = claimed_count if harness.dialect == "postgresql" else 0
@@ -444,15 +444,19 @@ def test_a_credentials_leases_count_whatever_their_destination(harness: LedgerHa
     harness.reserve(3)
     shared = Gate(GateKind.CREDENTIAL, "shared")
     assert limits.set(shared, concurrency=2).in_use == 2
-    matching_gates = harness.ledger.read_sync(lambda tx: gates.over(tx, harness.now, "webhook", "d1", "acme"))
+    matching_gates = harness.ledger.read_sync(
+        lambda tx: gates.gates_for_delivery(tx, harness.now, "webhook", "d1", "acme")
+    )
     assert [view.gate for view in matching_gates] == [shared]
-    assert harness.ledger.read_sync(lambda tx: gates.over(tx, harness.now, "webhook", "d2", "acme")) == []
+    assert harness.ledger.read_sync(lambda tx: gates.gates_for_delivery(tx, harness.now, "webhook", "d2", "acme")) == []
 
 
 def test_gates_matching_a_delivery_are_ordered_by_kind(harness: LedgerHarness, limits: Limits) -> None:
     for gate in (ACME, DEST, ALL, HANDLER, Gate(GateKind.TENANT, "other")):
         limits.set(gate, rate="5/s")
-    matching_gates = harness.ledger.read_sync(lambda tx: gates.over(tx, harness.now, "job", "acme", "acme"))
+    matching_gates = harness.ledger.read_sync(
+        lambda tx: gates.gates_for_delivery(tx, harness.now, "job", "acme", "acme")
+    )
     assert [view.gate for view in matching_gates] == [ALL, HANDLER, DEST, ACME]
 
 
@@ -740,8 +744,8 @@ def test_tidy_deletes_only_inactive_gate_rows(harness: LedgerHarness, limits: Li
     limits.set(ACME, weight=2)
     transact(harness, lambda tx, now: gates.block(tx, now, DEST, now + SECOND, "http_429"))
     transact(harness, lambda tx, now: gates.block(tx, now, HANDLER, now + MINUTE, "http_429"))
-    assert transact(harness, gates.tidy) == 0
+    assert transact(harness, gates.delete_unused) == 0
     harness.pass_time(SECOND)
     assert [view.gate for view in limits.list()] == [HANDLER, ACME], "what is over is not listed until it is tidied"
-    assert transact(harness, gates.tidy) == 1
+    assert transact(harness, gates.delete_unused) == 1
     assert [view.gate for view in limits.list()] == [HANDLER, ACME]

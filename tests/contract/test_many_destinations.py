@@ -17,7 +17,7 @@ from redrive.errors import InvalidInput, LedgerUnavailable
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tx import Params, Row, Tx
-from redrive.webhooks.catalog import STALE_S, DestinationCache
+from redrive.webhooks.catalog import CACHE_TTL_S, DestinationCache
 from redrive.webhooks.destinations import Destinations
 from redrive.webhooks.model import count_destinations
 
@@ -115,7 +115,7 @@ def test_unchanged_registry_costs_one_statement_per_check(registry: Registry) ->
     ids = registry.add(5)
     loaded = registry.load(ids)
     registry.ledger.statements.clear()
-    registry.now += STALE_S
+    registry.now += CACHE_TTL_S
     assert registry.load(ids) == loaded
     assert registry.ledger.statements == ["registry_revision"]
 
@@ -135,13 +135,13 @@ def test_only_changed_destinations_and_schemas_are_compiled_again(registry: Regi
     destinations.disable(ids[1], reason="test")
     destinations.remove(ids[2], reason="test")
     destinations.rotate_secret(ids[3], "env:NEXT_SECRET", overlap_us=0)
-    registry.now += STALE_S
+    registry.now += CACHE_TTL_S
     after = registry.load(ids)
     assert [old is new for old, new in zip(before, after, strict=True)] == [False] * 4 + [True] * 2
     assert [compiled.destination for compiled in after] == [destinations.get(id_) for id_ in ids]
     assert registry.cache.loaded_schemas() is schemas
     destinations.set_schema("order.paid", None)
-    registry.now += STALE_S
+    registry.now += CACHE_TTL_S
     assert registry.load(ids) == after
     assert "order.paid" not in registry.cache.loaded_schemas()
 
@@ -153,10 +153,10 @@ def test_change_is_noticed_when_only_the_revision_announces_it(registry: Registr
 
     def choose_probe(tx: Tx, now: int) -> None:
         tx.run(sql("destination_probe"), (changed_id, now, 7))
-        destinations_table.touch(tx)
+        destinations_table.bump_revision(tx)
 
     registry.app.ledger.transact_sync(choose_probe)
-    registry.now += STALE_S
+    registry.now += CACHE_TTL_S
     registry.load([other_id])  # the new revision is first seen without the changed destination
     assert registry.load([changed_id])[0].destination.probe_seq == 7
 
@@ -167,7 +167,7 @@ def test_read_that_started_before_forget_does_not_count_as_a_check(registry: Reg
     def disable() -> None:
         registry.ledger.after_read = lambda: None
         registry.app.destinations.disable(destination_id, reason="test")
-        registry.cache.forget()
+        registry.cache.invalidate()
 
     registry.ledger.after_read = disable
     assert registry.load([destination_id])[0].enabled
@@ -204,7 +204,7 @@ def test_failed_read_fails_its_waiters_and_is_retried_later(registry: Registry) 
     assert [type(error) for error in registry.load(ids) + registry.load(ids)] == [LedgerUnavailable] * 4
     assert len(registry.ledger.threads) == 1
     registry.ledger.after_read = lambda: None
-    registry.now += STALE_S
+    registry.now += CACHE_TTL_S
     assert all(compiled.enabled for compiled in registry.load(ids))
 
 

@@ -31,7 +31,7 @@ from redrive.domain.outcome import Outcome
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.domain.worker_report import TenantTally, WorkerReport
 from redrive.errors import PayloadTooLarge
-from redrive.insight.metrics import exposition
+from redrive.insight.metrics import render_metrics
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.stats import gauges
@@ -71,7 +71,7 @@ def fresh_harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Le
 
 
 def scrape(harness: LedgerHarness) -> Page:
-    return read(exposition(harness.ledger))
+    return read(render_metrics(harness.ledger))
 
 
 def run_delivery(
@@ -81,13 +81,13 @@ def run_delivery(
     job = harness.enqueue(f"{harness.now}", **options)
     lease = harness.attempt(outcome, job.seq)
     counts = AttemptCounters()
-    counts.ended(lease, outcome, took)
+    counts.record_attempt(lease, outcome, took)
     send_report(harness, counts, worker)
     harness.pass_time(1)
 
 
 def send_report(harness: LedgerHarness, counts: AttemptCounters, worker: int | None = None) -> None:
-    ends, succeeded = counts.take()
+    ends, succeeded = counts.drain()
     report = WorkerReport(ends=ends, succeeded=succeeded)
     asyncio.run(harness.ledger.report(worker or harness.worker, report, RULES))
 
@@ -134,7 +134,7 @@ def test_registered_destination_is_labelled_by_name_and_tenant(harness: LedgerHa
 def test_destinations_beyond_a_bound_are_counted_together(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(counters, "PLACES", 3)
+    monkeypatch.setattr(counters, "MAX_DESTINATIONS", 3)
     before: dict[tuple[str, ...], float] = {}
     for _ in range(2):
         for number in range(6):
@@ -147,11 +147,11 @@ def test_destinations_beyond_a_bound_are_counted_together(
 
 @pytest.mark.promise("metrics-bounded")
 def test_destination_idle_for_a_week_frees_its_label(harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(counters, "PLACES", 1)
+    monkeypatch.setattr(counters, "MAX_DESTINATIONS", 1)
     run_delivery(harness, OK, destination="old")
-    harness.now = START + counters.KEPT_US - MINUTE
+    harness.now = START + counters.RETENTION_US - MINUTE
     run_delivery(harness, OK, destination="early")
-    harness.now = START + counters.KEPT_US + MINUTE
+    harness.now = START + counters.RETENTION_US + MINUTE
     send_report(harness, AttemptCounters())
     run_delivery(harness, OK, destination="new")
     assert {labels[-1] for labels in scrape(harness).all("redrive_attempts_total", *DESTINATION_LABELS)} == {
@@ -177,7 +177,7 @@ def test_completion_is_the_time_from_due_to_delivered_over_every_attempt(harness
     harness.attempt(BUSY, job.seq)
     harness.pass_time(30 * SECOND)
     lease, counts = harness.attempt(OK, job.seq), AttemptCounters()
-    counts.ended(lease, OK, 2 * SECOND)
+    counts.record_attempt(lease, OK, 2 * SECOND)
     send_report(harness, counts)
     page, name = scrape(harness), "redrive_delivery_completion_seconds"
     assert (page(f"{name}_count"), page(f"{name}_sum")) == (1, pytest.approx(32, abs=0.1))
@@ -192,7 +192,7 @@ def test_lost_attempt_is_counted_by_the_reaping_worker(harness: LedgerHarness) -
     reaped = asyncio.run(harness.ledger.reap(100, [0.5], ROUTES))
     assert reaped.lost == (("job", "acme"),)
     counts = AttemptCounters()
-    counts.lost(reaped.lost)
+    counts.record_lost(reaped.lost)
     send_report(harness, counts)
     page = scrape(harness)
     assert page("redrive_leases_expired_total") == 1
@@ -206,7 +206,7 @@ def test_enqueues_are_counted_by_decision(fresh_harness: LedgerHarness) -> None:
     for key in ("a", "b", "a", "a"):
         harness.enqueue(key)
     assert harness.enqueue("b", b"[1]").decided == "conflict"
-    harness.ledger.take(EnqueueRequest("library", "tests", [harness.item("c")]), {PayloadTooLarge.code: 2})
+    harness.ledger.submit(EnqueueRequest("library", "tests", [harness.item("c")]), {PayloadTooLarge.code: 2})
     duplicates, deadline = 2, time.monotonic() + 15
     while harness.dialect == "postgresql" and scrape(harness)(DECISIONS, decision="created") < 3:
         # The server publishes what a session did at the end of a later transaction, about once a second.
@@ -292,7 +292,7 @@ def test_dead_letter_counter_survives_discard_and_purge(fresh_harness: LedgerHar
 def test_counts_above_the_cap_are_capped_or_estimated(
     fresh_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(gauges, "CAPS", {"sqlite": 5, "postgres": 5})
+    monkeypatch.setattr(gauges, "COUNT_CAPS", {"sqlite": 5, "postgres": 5})
     for number in range(12):
         fresh_harness.enqueue(f"{number}")
     if fresh_harness.dialect == "postgresql":
@@ -319,7 +319,7 @@ def test_scheduler_tick_metric_stops_at_the_first_unprocessed_due_time(harness: 
     assert scrape(harness)(name) == START / 1e6
     due = START + MINUTE
     harness.ledger.transact_sync(
-        lambda tx, now: schedules.begin(tx, now, "report", "every 1m", "job", harness.worker, due)
+        lambda tx, now: schedules.insert_schedule(tx, now, "report", "every 1m", "job", harness.worker, due)
     )
     harness.pass_time(30 * SECOND)
     assert scrape(harness)(name) == harness.now / 1e6

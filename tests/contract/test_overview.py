@@ -40,7 +40,7 @@ def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHa
 
 def get_situation(harness: LedgerHarness, tenant: str | None = None) -> SystemSummary:
     harness.change("UPDATE @worker SET seen_at = ?", harness.now)
-    return Overview(harness.ledger).situation(3 * HOUR, tenant=tenant)
+    return Overview(harness.ledger).system_summary(3 * HOUR, tenant=tenant)
 
 
 @pytest.mark.promise("console-says-why")
@@ -153,7 +153,7 @@ def test_destination_responses_are_reported_behind_a_backlog(harness: LedgerHarn
 def test_tenant_backlog_count_is_independent_of_other_tenants(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.ledger.stats.load.LOOKED", 5)
+    monkeypatch.setattr("redrive.ledger.stats.load.MAX_SCANNED", 5)
 
     def acme_counts() -> tuple[Count, Count, list[tuple[str, int, int, bool]]]:
         situation = get_situation(harness, "acme")
@@ -231,7 +231,7 @@ def test_failing_destinations_have_affected_deliveries_in_the_window(harness: Le
     overview = Overview(harness.ledger)
     for window_us, expected in ((HOUR, ["new"]), (3 * HOUR, ["new", "old"])):
         failing = [health.destination for health in overview.failing(window_us)]
-        assert failing == [health.destination for health in overview.situation(window_us).standings] == expected
+        assert failing == [health.destination for health in overview.system_summary(window_us).standings] == expected
     assert overview.failing(3 * HOUR, tenant="zoe") == []
     harness.change("UPDATE @dead_letter SET state = 'discarded' WHERE destination = 'new'")
     assert [health.destination for health in overview.failing(3 * HOUR)] == ["old"]

@@ -11,7 +11,7 @@ from tests.acceptance.engine_support import assert_verified, drain
 from tests.contract.reads_support import LEDGERS, START, ledger_location, opened
 
 from redrive import UNIQUE, Context, JobSpec, Redrive
-from redrive.doctor.loops import ANY_PAYLOAD, JobLink, loops
+from redrive.doctor.loops import ANY_PAYLOAD, JobLink, find_loops
 from redrive.doctor.rules import Rule
 from redrive.ledger.queries import timeline
 
@@ -72,11 +72,13 @@ def test_a_fan_out_is_no_loop_and_hides_its_parent_from_other_tenants(app: Redri
     drain(app)
     assert enqueue_loops(app) == {}
     assert parent in app.operations.timeline(children[0])[0].text
-    scoped = app.ledger.read_sync(lambda tx: timeline.timeline(tx, timeline.find(tx, children[0]), counted=False))
+    scoped = app.ledger.read_sync(
+        lambda tx: timeline.timeline(tx, timeline.resolve_seq(tx, children[0]), counted=False)
+    )
     assert parent not in repr(scoped)
 
 
 def test_changing_payloads_need_a_longer_chain() -> None:
     links = [JobLink((n + 1).to_bytes(16), n.to_bytes(16), "page", bytes([n])) for n in range(ANY_PAYLOAD)]
-    assert list(loops(links[1:])) == []
-    assert [loop[:2] for loop in loops(links)] == [("page", ANY_PAYLOAD)]
+    assert list(find_loops(links[1:])) == []
+    assert [loop[:2] for loop in find_loops(links)] == [("page", ANY_PAYLOAD)]

@@ -68,7 +68,7 @@ class PauseHarness(LedgerHarness):
         return entries
 
     def name(self, seq: int) -> str:
-        view = self.ledger.read_sync(lambda tx: timeline.show(tx, seq))
+        view = self.ledger.read_sync(lambda tx: timeline.load_delivery(tx, seq))
         return str(view.id)
 
     def webhook(self, key: str, destination: str) -> int:
@@ -266,8 +266,10 @@ def test_a_credential_scope_is_paused_for_all_its_destinations(harness: PauseHar
     gate = Gate(GateKind.CREDENTIAL, "keys")
     harness.pause(gate, stop_age=True)
     assert harness.reserve() == []
-    assert harness.pausing.active_pauses().over("webhook", "d1", "acme") == list(harness.pausing.active_pauses().pauses)
-    assert harness.pausing.active_pauses().over("job", "d1", "acme") == []
+    assert harness.pausing.active_pauses().for_delivery("webhook", "d1", "acme") == list(
+        harness.pausing.active_pauses().pauses
+    )
+    assert harness.pausing.active_pauses().for_delivery("job", "d1", "acme") == []
     harness.pass_time(2 * HOUR)
     harness.reap()
     harness.resume(gate)
@@ -428,8 +430,8 @@ def test_nothing_expires_before_an_ended_pause_has_extended_ages(harness: PauseH
 def test_cleanup_finishes_age_extensions_after_an_interrupted_resume(
     harness: PauseHarness, gate: Gate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pauses, "CHUNK", 3)
-    monkeypatch.setattr(pauses, "WINDOW", 5)
+    monkeypatch.setattr(pauses, "CHUNK_SIZE", 3)
+    monkeypatch.setattr(pauses, "SCAN_LIMIT", 5)
     seqs = [harness.enqueue(f"k{n}").seq for n in range(4)]
     other_seqs = [harness.enqueue(f"o{n}", tenant="other", destination="elsewhere").seq for n in range(8)]
     ended = [harness.attempt(REFUSED).seq for _ in range(2)]

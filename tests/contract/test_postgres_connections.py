@@ -28,7 +28,7 @@ OTHERS = "datname = current_database() AND pid <> pg_backend_pid() AND backend_t
 @pytest.fixture
 def admin(database: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[psycopg.Connection]:
     monkeypatch.setattr(connections, "BUSY_REQUESTS", 10_000)
-    monkeypatch.setattr(connections, "SHARE_S", 5.0)  # a slow machine must not make the process busy
+    monkeypatch.setattr(connections, "SHARED_WAIT_S", 5.0)  # a slow machine must not make the process busy
     create(database, "test")
     with psycopg.connect(database, autocommit=True) as conn:
         yield conn
@@ -81,7 +81,7 @@ def test_a_slow_statement_does_not_block_others_and_the_pool_shrinks_again(admin
     with closing(PostgresLedger(database, "test")) as ledger, ThreadPoolExecutor(1) as thread:
         start_listening(ledger)
         shared, started, finish = backend_pid(ledger), threading.Event(), threading.Event()
-        monkeypatch.setattr(connections, "SHARE_S", 0.02)
+        monkeypatch.setattr(connections, "SHARED_WAIT_S", 0.02)
         monkeypatch.setattr(connections, "BUSY_S", 0.2)
         slow = thread.submit(ledger.read_sync, lambda tx: (started.set(), finish.wait(10)))
         assert started.wait(10)
@@ -106,7 +106,7 @@ def test_a_borrower_recovers_when_the_listen_connection_is_lost(admin, database)
 def test_heartbeats_keep_their_own_connection_only_while_leases_are_held(admin, database):
     with closing(PostgresLedger(f"{database}?notify=off", "test")) as ledger:
         worker = asyncio.run(ledger.register_worker("w", [JOB]))
-        ledger.take(EnqueueRequest("library", "tests", [work("a")]), {})
+        ledger.submit(EnqueueRequest("library", "tests", [work("a")]), {})
         (lease,) = asyncio.run(ledger.claim(worker, [JOB], LaneDemand(1), LEASE)).leases
         assert not ledger.extend_sync(worker, [(lease.seq, lease.fence)], LEASE).lost
         until(lambda: count_connections(admin) == 2)
@@ -125,7 +125,7 @@ def test_a_busy_worker_shares_its_connection_when_the_server_refuses_more(postgr
         superuser_conn.execute(f'ALTER DATABASE "{admin.info.dbname}" ALLOW_CONNECTIONS false')
         try:
             ledger._transactions.connections._busy_until = float("inf")
-            ledger.take(EnqueueRequest("library", "tests", [work("a")]), {})
+            ledger.submit(EnqueueRequest("library", "tests", [work("a")]), {})
             (lease,) = asyncio.run(ledger.claim(worker, [JOB], LaneDemand(1), LEASE)).leases
             with ThreadPoolExecutor(4) as threads:
                 heartbeats = threads.map(

@@ -81,7 +81,7 @@ def test_old_workers_claim_solo_deliveries_only_without_a_live_new_worker(
     call = "SELECT seq FROM {schema}.reserve_1($1, ARRAY[$2::bigint], '{0}', 10, $3, 0, false)"
 
     def claim() -> list[int]:
-        params = (harness.worker, identity.route_of(*JOB), LEASE)
+        params = (harness.worker, identity.compute_route_id(*JOB), LEASE)
         return [seq for (seq,) in harness.ledger.transact_sync(lambda tx, now: tx.rows(call, params))]
 
     harness.change("UPDATE @worker SET slots = 5, seen_at = ?", harness.now)

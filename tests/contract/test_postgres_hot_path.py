@@ -70,7 +70,7 @@ def test_retried_claim_returns_only_the_leases_from_the_lost_response(database: 
     ):
         seqs = [harness.enqueue(f"k{n}").seq for n in range(3)]
         conn.execute("SELECT set_config('redrive.now', %s, false)", [str(harness.now)])
-        route = identity.route_of("job", 1)
+        route = identity.compute_route_id("job", 1)
         ((held, _, since),) = conn.execute(claim, [route, 0, False]).fetchall()
         (lost,) = conn.execute(claim, [route, since, False]).fetchall()
         assert (held, lost[0]) == (seqs[0], seqs[1])
@@ -91,7 +91,7 @@ def test_acknowledged_leases_are_not_returned_again_after_a_reconnect(database: 
 
         async def enqueue(key: str, **fields: Any) -> int:
             item = work(key, policy=Policy(base="1us", cap="1us"), **fields)
-            return (await ledger.take_async(EnqueueRequest("library", "tests", [item]), {}))[0].seq
+            return (await ledger.submit_async(EnqueueRequest("library", "tests", [item]), {}))[0].seq
 
         async def claim() -> list[Lease]:
             return (await ledger.claim(worker, [JOB, ("other", 1)], LaneDemand(2), LEASE)).leases
@@ -224,7 +224,7 @@ class BlockingWriter:
         self.entered, self.go_on = threading.Event(), threading.Event()
 
     def write(self, group: list[PendingWrite], notify: bool) -> list[PendingWrite]:
-        self.groups.append(([key for waiting in group for key in accept.keys_of(waiting.order)], notify))
+        self.groups.append(([key for waiting in group for key in accept.keys_of(waiting.request)], notify))
         self.entered.set()
         assert self.go_on.wait(10)
         return []
@@ -246,7 +246,7 @@ class ContendedWriter(BlockingWriter):
         return group if len(self.groups) > 1 else []
 
     def write_aside(self, waiting: PendingWrite, notify: bool, brief: bool) -> bool:
-        self.aside.append(list(accept.keys_of(waiting.order)))
+        self.aside.append(list(accept.keys_of(waiting.request)))
         return True
 
 
@@ -260,10 +260,10 @@ def test_enqueue_requests_are_coalesced_unless_they_share_a_key() -> None:
     writer = BlockingWriter()
     coalescer = Coalescer(writer, None)
     with ThreadPoolExecutor(6) as threads:
-        futures = [threads.submit(coalescer.take, accept_request("first"), {})]
+        futures = [threads.submit(coalescer.submit, accept_request("first"), {})]
         assert writer.entered.wait(10)
         for keys in (["a"], ["b", "c"], ["b"], ["d"]):
-            futures.append(threads.submit(coalescer.take, accept_request(*keys), {}))
+            futures.append(threads.submit(coalescer.submit, accept_request(*keys), {}))
             deadline = time.monotonic() + 10
             while coalescer._queue.qsize() < len(futures) - 1:
                 assert time.monotonic() < deadline
@@ -283,7 +283,7 @@ def test_enqueue_fails_without_blocking_others_when_no_thread_can_start() -> Non
     coalescer = Coalescer(writer, None)
 
     def take(key: str) -> None:
-        asyncio.run(asyncio.wait_for(coalescer.take_async(accept_request(key), {}), 10))
+        asyncio.run(asyncio.wait_for(coalescer.submit_async(accept_request(key), {}), 10))
 
     with no_new_threads(), pytest.raises(RuntimeError, match="can't start new thread"):
         take("a")
@@ -320,9 +320,9 @@ def test_throttled_notification_is_sent_later() -> None:
     writer, woken = BlockingWriter(), threading.Event()
     writer.go_on.set()
     coalescer = Coalescer(writer, woken.set, clock=lambda: 0.0)
-    coalescer.take(accept_request("a"), {})
+    coalescer.submit(accept_request("a"), {})
     assert not woken.is_set(), "the first one carries its own"
-    coalescer.take(accept_request("b"), {})
+    coalescer.submit(accept_request("b"), {})
     assert woken.wait(10)
     coalescer.close()
     assert [notify for _, notify in writer.groups] == [True, False]

@@ -110,7 +110,9 @@ def test_frozen_vector(sql: Sql, name: str) -> None:
 def test_names_with_backslashes_and_other_scripts(sql: Sql) -> None:
     for name in ("a\\b", "\\x41", "\\\\101", "caf\u00e9", "\U0001f4e6", "tab\there"):
         assert select_one(sql, "@delivery_id(%s, %s, @key_of('1'))", name, name) == identity.delivery_id(name, name, 1)
-        assert select_one(sql, "@flow_of(%s, 3, %s, %s)", name, name, name) == identity.flow_of(name, 3, name, name)
+        assert select_one(sql, "@flow_of(%s, 3, %s, %s)", name, name, name) == identity.compute_flow_id(
+            name, 3, name, name
+        )
         assert select_one(sql, "@payload_hash(%s, %s::bytea)", name, name.encode()) == payload_hash(name, name.encode())
 
 

@@ -189,7 +189,7 @@ def test_schema_with_foreign_objects_is_refused_unchanged(postgres: PostgresServ
         with pytest.raises(NotALedger, match="not empty") as caught:
             opening.create(database, ENVIRONMENT)
         assert "nothing was changed" in str(caught.value.hint)
-        for action in (assert_opens, opening.pending):
+        for action in (assert_opens, opening.pending_migrations):
             with pytest.raises(NotALedger):
                 action(database)
         assert dump(postgres, database) == before
@@ -198,7 +198,7 @@ def test_schema_with_foreign_objects_is_refused_unchanged(postgres: PostgresServ
 
 @pytest.mark.promise("postgres-migrations")
 def test_a_schema_that_is_missing_is_not_made_by_opening_it(database: str) -> None:
-    for action in (assert_opens, opening.pending):
+    for action in (assert_opens, opening.pending_migrations):
         with pytest.raises(NotFound, match="does not exist") as caught:
             action(database)
         assert caught.value.hint == "create it with: redrive init"
@@ -219,7 +219,7 @@ def test_another_environments_ledger_is_refused_untouched(
     with pytest.raises(EnvironmentMismatch, match=r"'prod'.*'staging'"):
         opening.create(database, "staging")
     with pytest.raises(EnvironmentMismatch):
-        opening.script(database, "staging")
+        opening.migration_script(database, "staging")
     patch_migrations(monkeypatch, *ALL)
     with pytest.raises(EnvironmentMismatch, match=r"'prod'.*'staging'"):
         assert_opens(database, "staging")
@@ -257,7 +257,7 @@ def test_a_user_that_does_not_own_the_schema_cannot_migrate_it(
     with pytest.raises(LedgerReadOnly, match="owner") as caught:
         opening.create(role, ENVIRONMENT)
     assert "redrive migrate --sql" in str(caught.value.hint)
-    script = opening.script(role, ENVIRONMENT)
+    script = opening.migration_script(role, ENVIRONMENT)
     with psycopg.connect(database) as conn:
         conn.execute(script.encode())
     assert opening.create(role, ENVIRONMENT) == []
@@ -279,7 +279,7 @@ def test_a_database_in_another_encoding_is_refused(postgres: PostgresServer, dat
 
 @pytest.mark.promise("postgres-migrations")
 def test_a_server_that_is_too_old_is_refused(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(migrate, "OLDEST", 99)
+    monkeypatch.setattr(migrate, "MIN_SERVER_VERSION", 99)
     with pytest.raises(LedgerVersion, match=r"PostgreSQL \d+.* is too old") as caught:
         opening.create(database, ENVIRONMENT)
     assert caught.value.hint == "redrive needs PostgreSQL 99 or newer"
@@ -368,10 +368,10 @@ def test_one_migration_waits_for_another(database: str, monkeypatch: pytest.Monk
     with closing(connect(parsed)) as lock_holder:
         lock_holder.execute("BEGIN")
         lock_holder.execute("SELECT pg_advisory_xact_lock(hashtextextended('redrive.migrate.redrive', 0))")
-        monkeypatch.setattr(migrate, "TURN_WAIT_S", 0.1)
+        monkeypatch.setattr(migrate, "MIGRATION_LOCK_WAIT_S", 0.1)
         with pytest.raises(LedgerBusy, match="another migration"):
             opening.create(database, ENVIRONMENT)
-        monkeypatch.setattr(migrate, "TURN_WAIT_S", 30.0)
+        monkeypatch.setattr(migrate, "MIGRATION_LOCK_WAIT_S", 30.0)
         migrator = threading.Thread(target=lambda: results.append(opening.create(database, ENVIRONMENT)))
         migrator.start()
         for _ in range(2000):
@@ -412,17 +412,19 @@ def test_migrate_updates_changed_functions_without_a_migration(
         else:  # An earlier body will do for now.
             assert_opens(database)
         (finding,) = [
-            check_result for check_result in opening.look(database, ENVIRONMENT) if check_result.check == "functions"
+            check_result
+            for check_result in opening.run_checks(database, ENVIRONMENT)
+            if check_result.check == "functions"
         ]
         assert (finding.state, finding.advice) == (state, "run: redrive migrate")
-        assert [step.label for step in opening.pending(database).todo] == ["functions"]
+        assert [step.label for step in opening.pending_migrations(database).todo] == ["functions"]
         if marker == "first":
             assert [step.label for step in opening.create(database, ENVIRONMENT)] == ["functions"]
         else:
-            psql(postgres, database, opening.script(database, ENVIRONMENT))
+            psql(postgres, database, opening.migration_script(database, ENVIRONMENT))
         assert query(database, "SELECT redrive.told()") == [(marker,)]
         assert opening.create(database, ENVIRONMENT) == []
-        assert opening.script(database, ENVIRONMENT) == ""
+        assert opening.migration_script(database, ENVIRONMENT) == ""
         assert_opens(database)
 
 
@@ -437,8 +439,8 @@ def test_an_older_release_leaves_a_newer_ones_functions_alone(
     before = dump(postgres, database)
     patch_release(monkeypatch, "8.0.0", "old")
     assert_opens(database)
-    assert opening.pending(database) == ((), ())
-    assert opening.script(database, ENVIRONMENT) == ""
+    assert opening.pending_migrations(database) == ((), ())
+    assert opening.migration_script(database, ENVIRONMENT) == ""
     assert opening.create(database, ENVIRONMENT) == []
     assert dump(postgres, database) == before
     # Not even with a step that the newer release has left for the second phase.
@@ -481,7 +483,7 @@ def test_breaking_migration_waits_for_finish_and_both_releases_work(
     opening.create(database, ENVIRONMENT)
     patch_migrations(monkeypatch, *ALL, ADDING, CONTRACT)
     assert opening.create(database, ENVIRONMENT) == [ADDING]
-    assert opening.pending(database) == ((), (CONTRACT,))
+    assert opening.pending_migrations(database) == ((), (CONTRACT,))
     assert opening.create(database, ENVIRONMENT) == []
     assert_opens(database)
     patch_migrations(monkeypatch, *ALL)
@@ -502,7 +504,7 @@ def test_an_old_release_refuses_a_newer_breaking_schema_unchanged(
     before = dump(postgres, database)
     patch_migrations(monkeypatch, *ALL)
     step = CONTRACT.version
-    for action in (assert_opens, opening.pending, lambda url: opening.create(url, ENVIRONMENT)):
+    for action in (assert_opens, opening.pending_migrations, lambda url: opening.create(url, ENVIRONMENT)):
         with pytest.raises(LedgerVersion, match=f"schema {step}; migration {step}") as caught:
             action(database)
         assert "upgrade redrive" in str(caught.value.hint)
@@ -543,7 +545,7 @@ def test_the_second_phase_is_refused_while_older_workers_live(
     with pytest.raises(Conflict, match=r"running: host-a \(pid 77, redrive 0\.0\.9\)\n"):
         opening.create(database, ENVIRONMENT, finish=True)
     with pytest.raises(Conflict):
-        opening.script(database, ENVIRONMENT, finish=True)
+        opening.migration_script(database, ENVIRONMENT, finish=True)
     assert dump(postgres, database) == before
     assert opening.create(database, ENVIRONMENT, finish=True, force=True) == [CONTRACT, LATER]
 
@@ -565,25 +567,25 @@ def test_the_printed_sql_does_what_the_command_does(
             patch_migrations(monkeypatch, *ALL)
             opening.create(url, ENVIRONMENT)
     patch_migrations(monkeypatch, *ALL, ADDING, CONTRACT)
-    first = opening.script(database, ENVIRONMENT)
+    first = opening.migration_script(database, ENVIRONMENT)
     assert first.startswith("-- Schema redrive of database")
     assert "{schema}" not in first
     psql(postgres, database, first)
     opening.create(other_database, ENVIRONMENT)
     assert dump(postgres, database) == dump(postgres, other_database)
     if state == "the release before":
-        psql(postgres, database, opening.script(database, ENVIRONMENT, finish=True))
+        psql(postgres, database, opening.migration_script(database, ENVIRONMENT, finish=True))
         opening.create(other_database, ENVIRONMENT, finish=True)
         assert dump(postgres, database) == dump(postgres, other_database)
-    assert opening.script(database, ENVIRONMENT, finish=True) == ""
-    assert opening.pending(database) == ((), ())
+    assert opening.migration_script(database, ENVIRONMENT, finish=True) == ""
+    assert opening.pending_migrations(database) == ((), ())
     assert_opens(database)
     postgres.drop_database(other_database.rpartition("/")[2])
 
 
 @pytest.mark.promise("postgres-migrations")
 def test_the_printed_sql_run_twice_changes_nothing_more(postgres: PostgresServer, database: str) -> None:
-    script = opening.script(database, ENVIRONMENT)
+    script = opening.migration_script(database, ENVIRONMENT)
     psql(postgres, database, script)
     before = dump(postgres, database)
     with pytest.raises(subprocess.CalledProcessError):

@@ -19,19 +19,19 @@ from tests.contract.reads_support import START, LedgerHarness
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.units import DAY, HOUR, SECOND
-from redrive.ledger.postgres.statements import text_of
+from redrive.ledger.postgres.statements import get_statement
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.queries.builder import delivery_statement
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
-from redrive.ledger.queries.schema import compiled
+from redrive.ledger.queries.schema import compile_statement
 from redrive.ledger.queries.search import count_statement, dead_statement
-from redrive.ledger.statements import StatementName, texts
+from redrive.ledger.statements import StatementName, load_statements
 
 PREPARABLE = re.compile(r"(SELECT|INSERT|UPDATE|DELETE|WITH)\b")
 
 
 def statement_text(name: str) -> str:
-    return text_of(name, "redrive").dollar
+    return get_statement(name, "redrive").dollar
 
 
 @pytest.fixture(scope="module")
@@ -45,13 +45,15 @@ def empty_ledger(postgres: Any) -> Iterator[psycopg.Connection[Any]]:
 
 
 @pytest.mark.promise("postgres-statements")
-@pytest.mark.parametrize("name", [name for name in sorted(texts("postgres")) if PREPARABLE.match(statement_text(name))])
+@pytest.mark.parametrize(
+    "name", [name for name in sorted(load_statements("postgres")) if PREPARABLE.match(statement_text(name))]
+)
 def test_every_statement_prepares_and_binds_plain_values(empty_ledger: psycopg.Connection[Any], name: str) -> None:
     """Each parameter is cast, so that any driver can bind plain integers, text and bytes."""
     empty_ledger.execute("DEALLOCATE ALL")
     empty_ledger.execute(f"PREPARE statement AS {statement_text(name)}")
     ((types,),) = empty_ledger.execute("SELECT parameter_types::text[] FROM pg_prepared_statements")
-    assert set(text_of(name, "redrive").order) == set(range(len(types)))
+    assert set(get_statement(name, "redrive").order) == set(range(len(types)))
     assert set(types) <= {"bigint", "integer", "smallint", "text", "bytea", "boolean"}
 
 
@@ -406,7 +408,7 @@ def explain_query(conn: psycopg.Connection[Any], build_statement: Any) -> list[d
     with conn.transaction(force_rollback=True):
         tx = PsycopgTx(conn, "redrive")
         tx.rows(StatementName("steady_plans"), ("on",))
-        text, values = compiled(tx, build_statement(tx))
+        text, values = compile_statement(tx, build_statement(tx))
         ((plans,),) = conn.execute(f"EXPLAIN (FORMAT JSON) {text}", values)
     return list(nodes(plans[0]["Plan"]))
 

@@ -54,7 +54,7 @@ class Traffic:
         )
 
     def enqueue(self, count: int = 1, **fields: Any) -> int:
-        seq: int = self.harness.ledger.take(self.request(count, **fields), {})[0].seq
+        seq: int = self.harness.ledger.submit(self.request(count, **fields), {})[0].seq
         return seq
 
     def claim(self, size: int = 10, routes: Sequence[tuple[str, int]] = (JOB,), worker: int = 0) -> ClaimResult:
@@ -85,7 +85,7 @@ class Traffic:
     def commit_late(self, open_s: int) -> None:
         """Enqueue a job in a transaction that stays open for ``open_s`` seconds, at whose end the worker claims."""
         with psycopg.connect(self.harness.url.partition("?")[0]) as conn:
-            self.harness.ledger.take_in(conn, self.request())
+            self.harness.ledger.submit_in(conn, self.request())
             self.harness.pass_time(open_s * SECOND)
             assert not self.claim().leases
 
@@ -237,7 +237,7 @@ def test_expired_lease_is_noticed_under_an_old_snapshot(traffic: Traffic) -> Non
 def test_previous_release_can_still_poll_and_exclude_destinations(traffic: Traffic) -> None:
     traffic.enqueue(destination="slow")
     seq = traffic.enqueue(destination="fast")
-    routes = f"ARRAY[{identity.route_of(*JOB)}]"
+    routes = f"ARRAY[{identity.compute_route_id(*JOB)}]"
     arguments = f"{traffic.harness.worker}, {routes}, 5, 0, 0, {LEASE}, 0, false, false" + ", '{}'" * 9
     claim = traffic.harness.text(f"SELECT seq FROM @reserve_without_1({arguments}, ?) WHERE seq IS NOT NULL")
     assert traffic.harness.ask(f"SELECT due_at FROM @look_1({routes}, -1)") == [(traffic.harness.now,)]

@@ -32,14 +32,14 @@ from tests.contract.reads_support import (
 )
 from tests.wording import mentions
 
-from redrive.domain.delivery import REPEATS_LISTED, DeadLetterState, Disposition, HoldReason
+from redrive.domain.delivery import MAX_RECORDED_DUPLICATES, DeadLetterState, Disposition, HoldReason
 from redrive.domain.identity import delivery_id, from_text, to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.integrity.verify import repair_clock
 from redrive.ledger.queries import builder, search, timeline
-from redrive.ledger.queries.schema import compiled
+from redrive.ledger.queries.schema import compile_statement
 from redrive.ledger.queries.search import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import (
     Count,
@@ -47,8 +47,8 @@ from redrive.ledger.records import (
     DeliveryView,
     StatusView,
     TimelineEntry,
-    iso,
-    span,
+    format_iso,
+    format_span,
 )
 from redrive.ledger.sqlite.statements import sql as sqlite_text
 from redrive.ledger.statements import sql
@@ -131,7 +131,7 @@ def get_status(harness: LedgerHarness, **options: Any) -> StatusView:
     ],
 )
 def test_times_are_iso_8601_with_microseconds(us: int, text: str) -> None:
-    assert iso(us) == text
+    assert format_iso(us) == text
 
 
 @pytest.mark.parametrize(
@@ -151,7 +151,7 @@ def test_times_are_iso_8601_with_microseconds(us: int, text: str) -> None:
     ],
 )
 def test_durations_are_formatted_readably(us: int, text: str) -> None:
-    assert span(us) == text
+    assert format_span(us) == text
 
 
 def walk(value: Any) -> Iterator[Any]:
@@ -180,7 +180,7 @@ def test_every_record_prints_as_exact_json_without_a_payload(harness: LedgerHarn
         records += search.search_dead(tx, DeadLetterFilter(state=None), limit=1000).items
         records += search.count_dead(tx, DeadLetterFilter(state=None))
         for seq in seqs:
-            records += [timeline.show(tx, seq), *timeline.attempts(tx, seq), *timeline.timeline(tx, seq)]
+            records += [timeline.load_delivery(tx, seq), *timeline.load_attempts(tx, seq), *timeline.timeline(tx, seq)]
         return records
 
     records = harness.ledger.read_sync(read_all)
@@ -205,8 +205,8 @@ def test_a_delivery_is_found_by_its_printed_id(harness: LedgerHarness) -> None:
     job = harness.enqueue("a", scope="shop 1", priority=1, delay_us=5 * SECOND)
     text = to_text("dlv", job.delivery_id)
     for spelled in (text, text.upper(), f" {text}\n"):
-        assert harness.ledger.read_sync(lambda tx, s=spelled: timeline.find(tx, s)) == job.seq
-    view = harness.ledger.read_sync(lambda tx: timeline.show(tx, job.seq)).as_dict()
+        assert harness.ledger.read_sync(lambda tx, s=spelled: timeline.resolve_seq(tx, s)) == job.seq
+    view = harness.ledger.read_sync(lambda tx: timeline.load_delivery(tx, job.seq)).as_dict()
     assert view == {
         "id": text,
         "handler": "job",
@@ -222,8 +222,8 @@ def test_a_delivery_is_found_by_its_printed_id(harness: LedgerHarness) -> None:
         "generation": 0,
         "attempt": 0,
         "max_attempts": 3,
-        "deadline_at": iso(START + HOUR + 5 * SECOND),
-        "available_at": iso(START + 5 * SECOND),
+        "deadline_at": format_iso(START + HOUR + 5 * SECOND),
+        "available_at": format_iso(START + 5 * SECOND),
         "fence": 0,
         "lane": "fresh",
         "priority": 1,
@@ -232,7 +232,7 @@ def test_a_delivery_is_found_by_its_printed_id(harness: LedgerHarness) -> None:
         "cancel_requested": False,
         "deferrals": 0,
         "first_queued_at": T0,
-        "first_due_at": iso(START + 5 * SECOND),
+        "first_due_at": format_iso(START + 5 * SECOND),
         "content_type": "application/json",
         "envelope_version": 1,
         "policy_version": str(POLICY.version),
@@ -251,12 +251,12 @@ def test_a_delivery_is_found_by_its_printed_id(harness: LedgerHarness) -> None:
 def test_unknown_or_malformed_id_raises_a_helpful_error(harness: LedgerHarness) -> None:
     missing = to_text("dlv", bytes(16))
     with pytest.raises(NotFound, match=missing) as caught:
-        harness.ledger.read_sync(lambda tx: timeline.find(tx, missing))
+        harness.ledger.read_sync(lambda tx: timeline.resolve_seq(tx, missing))
     assert caught.value.hint
     for text in ("", "dlv_", "evt_" + "0" * 26, "42", "dlv_" + "z" * 26, "dlv_" + "u" * 26):
         with pytest.raises(InvalidInput):
-            harness.ledger.read_sync(lambda tx, t=text: timeline.find(tx, t))
-    for read in (timeline.show, timeline.timeline):
+            harness.ledger.read_sync(lambda tx, t=text: timeline.resolve_seq(tx, t))
+    for read in (timeline.load_delivery, timeline.timeline):
         with pytest.raises(NotFound):
             harness.ledger.read_sync(lambda tx, r=read: r(tx, 7))
 
@@ -267,7 +267,7 @@ def test_attempt_records_show_outcome_details(harness: LedgerHarness) -> None:
     throttled = replace(BUSY, status=429, category=Category.HTTP_429, retry_after_us=7 * SECOND, excerpt="slow down")
     harness.attempt(throttled)
     harness.attempt(replace(OK, flags=Flag.RECEIVER_DUPLICATE | Flag.RESPONSE_TRUNCATED))
-    first, second = harness.ledger.read_sync(lambda tx: timeline.attempts(tx, seq))
+    first, second = harness.ledger.read_sync(lambda tx: timeline.load_attempts(tx, seq))
     assert first.as_dict() == {
         "id": first.id,
         "number": 1,
@@ -275,13 +275,13 @@ def test_attempt_records_show_outcome_details(harness: LedgerHarness) -> None:
         "fence": 1,
         "worker": "w1",
         "started_at": T0,
-        "ended_at": iso(START + 10_000),
+        "ended_at": format_iso(START + 10_000),
         "duration_us": 12_500,
         "outcome": "retryable",
         "category": "http_429",
         "status": 429,
         "retry_after_us": 7 * SECOND,
-        "next_at": iso(START + 10_000 + 7 * SECOND),
+        "next_at": format_iso(START + 10_000 + 7 * SECOND),
         "deferrals": 0,
         "flags": ["told_to_wait"],
         "excerpt": "slow down",
@@ -332,14 +332,14 @@ def test_timeline_lists_the_full_history_in_order(harness: LedgerHarness) -> Non
     assert [entry.at for entry in timeline_entries] == sorted(entry.at for entry in timeline_entries)
     assert [entry.facts["generation"] for entry in timeline_entries] == [0] * 10 + [1] * 3
     assert timeline_entries[3].as_dict() == {
-        "at": iso(START + 10_000),
+        "at": format_iso(START + 10_000),
         "kind": "retry",
         "text": descriptions[3][1],
         "facts": {
             "generation": 0,
             "fence": 1,
             "number": 1,
-            "next_at": iso(START + 10_000 + 2 * SECOND),
+            "next_at": format_iso(START + 10_000 + 2 * SECOND),
             "because": "http_500",
             "retry_after_us": 2 * SECOND,
         },
@@ -352,21 +352,21 @@ def test_timeline_lists_the_full_history_in_order(harness: LedgerHarness) -> Non
 @pytest.mark.promise("timeline-complete")
 def test_an_open_reservation_is_on_the_timeline(harness: LedgerHarness) -> None:
     seq = harness.enqueue("a", delay_us=SECOND).seq
-    assert entries(harness, seq)[0].text.endswith(f", due {iso(START + SECOND)}")
+    assert entries(harness, seq)[0].text.endswith(f", due {format_iso(START + SECOND)}")
     harness.pass_time(SECOND)
     harness.reserve()
     last = entries(harness, seq)[-1]
     assert last.kind == "leased"
     assert re.fullmatch(r"attempt 1 of 3 .* w1, .* 2027-01-15T08:00:31.000000Z", last.text)
     assert last.facts["worker"] == "w1"
-    view = harness.ledger.read_sync(lambda tx: timeline.show(tx, seq))
+    view = harness.ledger.read_sync(lambda tx: timeline.load_delivery(tx, seq))
     assert (view.worker, view.started_at) == ("w1", harness.now)
 
 
 @pytest.mark.promise("ledger-duplicates-listed", "timeline-complete")
 def test_repeats_are_listed_up_to_a_bound_then_counted(harness: LedgerHarness) -> None:
     seq = harness.enqueue("a").seq
-    for n in range(REPEATS_LISTED):
+    for n in range(MAX_RECORDED_DUPLICATES):
         harness.pass_time(1)
         harness.enqueue("a", b"[]" if n == 1 else b"{}")
     assert kinds(harness, seq) == ["accepted", "duplicate", "conflict", *["duplicate"] * 6]
@@ -536,8 +536,8 @@ def test_every_field_of_a_filter_is_tried() -> None:
 @pytest.mark.full_except("sqlite")
 def test_search_and_show_return_the_same_view(with_deliveries: LedgerHarness) -> None:
     for item in deliveries(with_deliveries):
-        seq = with_deliveries.ledger.read_sync(lambda tx, i=item.id: timeline.find(tx, i))
-        assert with_deliveries.ledger.read_sync(lambda tx, s=seq: timeline.show(tx, s)) == item
+        seq = with_deliveries.ledger.read_sync(lambda tx, i=item.id: timeline.resolve_seq(tx, i))
+        assert with_deliveries.ledger.read_sync(lambda tx, s=seq: timeline.load_delivery(tx, s)) == item
 
 
 def test_live_deliveries_are_found_the_same_way_when_there_are_many(
@@ -620,7 +620,7 @@ def test_a_cursor_that_was_tampered_with_is_refused(with_deliveries: LedgerHarne
 
 
 def query_plan(harness: LedgerHarness, statement: Any) -> list[str]:
-    text, values = harness.ledger.read_sync(lambda tx: compiled(tx, statement))
+    text, values = harness.ledger.read_sync(lambda tx: compile_statement(tx, statement))
     with contextlib.closing(sqlite3.connect(harness.path)) as conn:
         return [row[3] for row in conn.execute(f"EXPLAIN QUERY PLAN {text}", values)]
 
@@ -788,20 +788,20 @@ def test_bounded_dead_letter_search_matches_the_full_search(shared_dead_letters:
         dead_filter, dead_letters, after = DeadLetterFilter(**filters), list[DeadLetterView](), None
         while True:
             page = shared_dead_letters.ledger.read_sync(
-                lambda tx, f=dead_filter, cursor=after: search.glance_dead(tx, f, cursor, 50, 2)
+                lambda tx, f=dead_filter, cursor=after: search.search_dead_bounded(tx, f, cursor, 50, 2)
             )
             dead_letters, after = dead_letters + page.items, page.next
             if after is None:
                 break
         assert dead_letters == find_dead_letters(shared_dead_letters, **filters)
-        assert shared_dead_letters.ledger.read_sync(lambda tx, f=dead_filter: search.glance_count(tx, f, 50)) == Count(
+        assert shared_dead_letters.ledger.read_sync(lambda tx, f=dead_filter: search.count_bounded(tx, f, 50)) == Count(
             count
         )
-    assert shared_dead_letters.ledger.read_sync(lambda tx: search.glance_count(tx, DeadLetterFilter(), 5)) == Count(
+    assert shared_dead_letters.ledger.read_sync(lambda tx: search.count_bounded(tx, DeadLetterFilter(), 5)) == Count(
         5, more=True
     )
     assert shared_dead_letters.ledger.read_sync(
-        lambda tx: search.glance_count(tx, DeadLetterFilter(ambiguous=False), 2)
+        lambda tx: search.count_bounded(tx, DeadLetterFilter(ambiguous=False), 2)
     ).more
 
 
@@ -810,7 +810,7 @@ def test_bounded_delivery_search_matches_the_full_search(shared_deliveries: Ledg
         delivery_filter, views, after = DeliveryFilter(**filters), list[DeliveryView](), None
         while True:
             page = shared_deliveries.ledger.read_sync(
-                lambda tx, f=delivery_filter, cursor=after: search.glance_deliveries(tx, f, cursor, 50, 3)
+                lambda tx, f=delivery_filter, cursor=after: search.search_deliveries_bounded(tx, f, cursor, 50, 3)
             )
             views, after = views + page.items, page.next
             if after is None:
@@ -855,10 +855,10 @@ def test_a_dead_letter_carries_its_evidence(with_dead_letters: LedgerHarness) ->
         "category": "http_4xx",
         "attempts": 1,
         "first_at": T0,
-        "last_at": iso(START + 10_000),
+        "last_at": format_iso(START + 10_000),
         "ambiguous": False,
         "policy_version": str(POLICY.version),
-        "died_at": iso(START + 10_000),
+        "died_at": format_iso(START + 10_000),
         "effect": "none",
         "last_error": None,
         "last_status": 400,
@@ -1007,7 +1007,7 @@ def test_counts_stop_at_a_cap_and_say_so(harness: LedgerHarness, monkeypatch: py
         "4",
     ]
     assert (str(exact.due), str(exact.held)) == ("4", "3")
-    monkeypatch.setattr(status, "CAP", 3)
+    monkeypatch.setattr(status, "COUNT_CAP", 3)
     capped = get_status(harness)
     assert [str(capped.dispositions[word]) for word in ("waiting", "leased", "dead")] == ["7", "2", "4"]
     assert capped.dispositions["delivered"] == Count(0, True), "at least none of the newest few"

@@ -40,7 +40,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.delivery import Disposition
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.policy import OnUnknown
-from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS
+from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.domain.units import DAY, HOUR, SECOND
@@ -48,8 +48,8 @@ from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.insight.why import Insight
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
-from redrive.ledger.sqlite.statements import numbered
-from redrive.ledger.statements import bare, sql, steady, texts
+from redrive.ledger.sqlite.statements import parse_numbered_sql
+from redrive.ledger.statements import load_statements, prefer_index_scans, sql, strip_comments
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx, int_array
 from redrive.operations.operator_api import Operations
@@ -72,9 +72,9 @@ def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHa
 def test_replay_reuses_the_delivery_with_a_small_budget_of_its_own(harness: LedgerHarness) -> None:
     (delivery,) = create_dead_letters(harness, "a", policy=replace(POLICY, max_attempts=20))
     view = start_replay(harness, selection_of(delivery))
-    assert (view.state, view.progress.under_way) == (ReplayState.RELEASING, 1)
+    assert (view.state, view.progress.in_flight) == (ReplayState.RELEASING, 1)
     assert_consistent(harness)
-    for _ in range(ATTEMPTS):
+    for _ in range(DEFAULT_REPLAY_ATTEMPTS):
         lease = harness.attempt(BUSY)
         assert (delivery_id_text(lease.delivery_id), lease.generation, lease.payload) == (delivery, 1, b"{}")
     view = step_replay(harness, view)
@@ -114,8 +114,8 @@ def test_replay_filter_searches_only_from_the_replays_start(harness: LedgerHarne
 def explain(harness: LedgerHarness, name: str) -> str:
     """Return a statement that shows the query plan of the named statement."""
     if harness.dialect == "sqlite":
-        return numbered(f"EXPLAIN QUERY PLAN {bare(texts('sqlite')[name])}")
-    return f"EXPLAIN {bare(texts('postgres')[name])}"
+        return parse_numbered_sql(f"EXPLAIN QUERY PLAN {strip_comments(load_statements('sqlite')[name])}")
+    return f"EXPLAIN {strip_comments(load_statements('postgres')[name])}"
 
 
 def test_replay_report_reads_failed_and_skipped_items_by_index(harness: LedgerHarness) -> None:
@@ -123,7 +123,7 @@ def test_replay_report_reads_failed_and_skipped_items_by_index(harness: LedgerHa
     statement = explain(harness, "redrive_reasons")
 
     def explained(tx: Tx) -> str:
-        steady(tx)
+        prefer_index_scans(tx)
         return str(tx.rows(statement, (1,)))
 
     assert "redrive_item_reasons" in harness.ledger.read_sync(explained)
@@ -159,7 +159,7 @@ def test_a_report_accounts_for_all_that_was_planned(harness: LedgerHarness) -> N
     assert plans.diff(plan.id).gone == {"closed": 1, "took_effect": 1}
     releases.start(plan.id)
     view = step_replay(harness, plan)
-    assert (view.released, view.skipped, view.progress.to_go) == (4, 2, 0)
+    assert (view.released, view.skipped, view.progress.remaining) == (4, 2, 0)
     for outcome in (OK, OK, REFUSED):
         harness.attempt(outcome)
     view = step_replay(harness, plan)
@@ -167,7 +167,7 @@ def test_a_report_accounts_for_all_that_was_planned(harness: LedgerHarness) -> N
     assert view.state is ReplayState.RELEASING
     harness.attempt(OK)
     view = step_replay(harness, plan)
-    assert (view.state, view.progress, view.progress.under_way) == (ReplayState.DONE, (6, 4, 2, 3, 1), 0)
+    assert (view.state, view.progress, view.progress.in_flight) == (ReplayState.DONE, (6, 4, 2, 3, 1), 0)
     assert {(reason.state, reason.why): reason.count for reason in releases.reasons(plan.id)} == {
         ("failed", "http_4xx"): 1,
         ("skipped", "closed"): 1,
@@ -229,7 +229,7 @@ def test_a_disabled_destination_is_left_out_and_new_dead_letters_show_in_the_dif
 def test_replay_does_not_delay_or_affect_other_tenants_work(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(30)))
     view = start_replay(harness, Selection(DeadLetterFilter(tenant="acme")))
-    assert view.progress.under_way == 30
+    assert view.progress.in_flight == 30
     other_seqs = {harness.enqueue(f"z{n}", tenant="zoe").seq for n in range(4)}
     first = harness.reserve(4)
     assert {lease.seq for lease in first} == other_seqs
@@ -274,7 +274,7 @@ def test_a_release_keeps_to_its_rate(harness: LedgerHarness) -> None:
     releases = Releases(harness.ledger)
     releases.start(plan.id)
     begin = harness.now
-    while (view := Plans(harness.ledger).show(plan.id)).progress.to_go:
+    while (view := Plans(harness.ledger).show(plan.id)).progress.remaining:
         harness.pass_time(round(releases.step(plan.id) * 1e6) + 1)
         attempt_all(harness)
         assert view.released <= 1 + 5 * (harness.now - begin) / 1e6
@@ -315,9 +315,9 @@ def test_automatically_halted_replay_resumes_with_a_new_canary(harness: LedgerHa
     harness.attempt(REFUSED)
     assert step_replay(harness, view).state is ReplayState.HALTED
     Releases(harness.ledger).resume(view.id, reason="mended now")
-    assert step_replay(harness, view).progress.under_way == 2, "a new canary"
+    assert step_replay(harness, view).progress.in_flight == 2, "a new canary"
     attempt_all(harness)
-    assert step_replay(harness, view).progress.under_way == 2
+    assert step_replay(harness, view).progress.in_flight == 2
     attempt_all(harness)
     assert step_replay(harness, view).state is ReplayState.DONE
 
@@ -382,7 +382,7 @@ def test_replay_can_be_halted_resumed_at_a_lower_rate_and_ended(harness: LedgerH
     assert step_replay(harness, view).released == 2
     releases.end(view.id, reason="enough", actor=ADA)
     view = step_replay(harness, view)
-    assert (view.state, view.progress, view.progress.to_go) == (ReplayState.ENDED, (30, 1, 0, 1, 0), 29)
+    assert (view.state, view.progress, view.progress.remaining) == (ReplayState.ENDED, (30, 1, 0, 1, 0), 29)
     assert plans.preview(Selection()).selected == 29, "what has not gone out is free for another plan"
     for action in (releases.halt, releases.end, releases.resume):
         with pytest.raises(Conflict, match="is ended"):

@@ -25,7 +25,7 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import HOUR, SECOND
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.operations import history
-from redrive.operations.history import MOST, History
+from redrive.operations.history import MAX_ENTRIES, History
 from redrive.operations.limits import Limits
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
@@ -82,7 +82,7 @@ def test_every_replay_action_is_audited_with_the_plan_digest(harness: LedgerHarn
     releases.resume(view.id, reason="right after all", rate=Rate(1000, SECOND))
     releases.set_rate(view.id, Rate(500, SECOND), reason="slower")
     harness.pass_time(SECOND)
-    while not step_replay(harness, view).state.over:
+    while not step_replay(harness, view).state.is_final:
         attempt_all(harness)
         harness.pass_time(SECOND)
     rows = harness.ask("SELECT action, before, after FROM @audit WHERE target = ? ORDER BY audit", view.id)
@@ -107,7 +107,7 @@ def test_large_replay_keeps_to_its_rate_in_every_second(harness: LedgerHarness) 
     assert plan.selected == total
     releases, starts = Releases(harness.ledger), []
     releases.start(plan.id)
-    while not (view := plans.show(plan.id)).state.over:
+    while not (view := plans.show(plan.id)).state.is_final:
         pause = releases.step(plan.id)
         while leases := harness.reserve(500):
             starts += [lease.started_at for lease in leases]
@@ -118,7 +118,7 @@ def test_large_replay_keeps_to_its_rate_in_every_second(harness: LedgerHarness) 
     peak_per_second = max(sum(begin <= at < begin + SECOND for at in starts) for begin in set(starts))
     assert peak_per_second <= 400 + rate.default_burst
     last = History(harness.ledger).redrive(plan.id)[-1]
-    assert last.text == f"showing the first {MOST} of {total:,} deliveries; see: redrive plan items {plan.id}"
+    assert last.text == f"showing the first {MAX_ENTRIES} of {total:,} deliveries; see: redrive plan items {plan.id}"
     assert_consistent(harness)
 
 
@@ -127,7 +127,7 @@ def test_large_replay_keeps_to_its_rate_in_every_second(harness: LedgerHarness) 
 def test_destination_timeline_marks_where_it_is_truncated(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(history, "LATELY", 2)
+    monkeypatch.setattr(history, "MAX_RECENT", 2)
     first, second, _ = create_dead_letters(harness, "a", "b", "c")
     for delivery in (first, second):
         start_replay(harness, selection_of(delivery))

@@ -22,7 +22,7 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.domain.breaker import speaks
+from redrive.domain.breaker import health_signal
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
 from redrive.domain.outcome import DELIVERED
 from redrive.domain.ports import LaneDemand
@@ -262,7 +262,7 @@ def test_snooze_waits_exactly_uses_no_attempt_and_ends_at_max_age(scenario: Cons
         scenario.desk.pass_time(2 * HOUR)
     app.run(burst=True)
     assert [letter.cause for letter in app.operations.dead_letters().items] == ["age_exhausted"]
-    assert speaks(outcome_of(Snooze(1))) is None  # the circuit breaker ignores it
+    assert health_signal(outcome_of(Snooze(1))) is None  # the circuit breaker ignores it
 
 
 @pytest.mark.parametrize("is_async", [False, True])

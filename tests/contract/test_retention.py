@@ -43,7 +43,7 @@ from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.maintenance import purge as purging
-from redrive.ledger.maintenance.election import take_turn
+from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.opening import create, open_ledger
 from redrive.ledger.postgres.tx import PsycopgTx
@@ -289,17 +289,17 @@ def publish_result(
 ) -> Any:
     """What became of a publish."""
     results: list[Any] = []
-    take = ledger_harness.ledger.take
+    take = ledger_harness.ledger.submit
 
     def recording_take(request: Any, rejected: Any) -> Any:
         results.extend(take(request, rejected))
         return results
 
-    ledger_harness.ledger.take = recording_take
+    ledger_harness.ledger.submit = recording_take
     try:
         ledger_harness.publish(key, list(destinations), body=body)
     finally:
-        del ledger_harness.ledger.take
+        del ledger_harness.ledger.submit
     return results[0]
 
 
@@ -596,7 +596,7 @@ def test_purge_concurrent_with_workers_and_producers_loses_no_work(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What ended goes at once, and its tombstone too: the same few keys are new, duplicate and gone all the time."""
-    monkeypatch.setattr(retention, "SHORTEST", 0)
+    monkeypatch.setattr(retention, "MIN_RETENTION_US", 0)
     rules = RetentionRules(delivered=0, no_op=0, dead=0, cancelled=0, identity=0)
     stop = threading.Event()
     errors: list[BaseException] = []
@@ -615,7 +615,7 @@ def test_purge_concurrent_with_workers_and_producers_loses_no_work(
         for _ in range(120):
             keys = rng.sample("abcdefgh", rng.randrange(1, 4))
             order = EnqueueRequest("library", "tests", [ledger_harness.item(key) for key in keys])
-            for result in ledger_harness.ledger.take(order, {}):
+            for result in ledger_harness.ledger.submit(order, {}):
                 if result.decided is AcceptResult.CREATED:
                     created.append(result.delivery_id)
 
@@ -665,7 +665,7 @@ def test_locked_row_is_skipped_and_purged_by_the_next_run(request: pytest.Fixtur
             conn.rollback()
             # A producer that has noted a duplicate and is not done keeps the delivery, too.
             conn.execute("BEGIN")
-            assert ledger_harness.ledger.take_in(
+            assert ledger_harness.ledger.submit_in(
                 conn, EnqueueRequest("connection", "tests", [ledger_harness.item("k1", handler="k1")])
             )
             assert purge(ledger_harness.ledger, ALL) == PurgeCounts()
@@ -841,7 +841,7 @@ def test_retention_works_on_a_ledger_from_release_0_1_0(tmp_path: Path) -> None:
 @pytest.mark.promise("retention-in-chunks")
 def test_only_one_worker_runs_retention_per_hour(ledger_harness: LedgerHarness) -> None:
     def turn(ledger: Any, job: str = "retention") -> bool:
-        return take_turn(ledger, job, 3600)
+        return try_acquire_turn(ledger, job, 3600)
 
     other_ledger = open_ledger(ledger_harness.url, "test", ledger_harness.clock)
     try:
@@ -863,8 +863,8 @@ def test_worker_runs_retention_automatically_and_stops_promptly(
     for n in range(6):
         finish_delivery(ledger_harness, f"k{n}", "delivered")
     ledger_harness.pass_time(2 * DAY)
-    monkeypatch.setattr(periodic, "RETENTION_S", 0.02)
-    monkeypatch.setattr(purging, "CHUNK", 2)
+    monkeypatch.setattr(periodic, "RETENTION_INTERVAL_S", 0.02)
+    monkeypatch.setattr(purging, "CHUNK_SIZE", 2)
     app = Redrive(ledger_harness.url, environment="test", clock=ledger_harness.clock, retention={"delivered": "1d"})
 
     async def work() -> None:
@@ -892,7 +892,7 @@ def test_worker_runs_retention_automatically_and_stops_promptly(
 def test_scheduled_ledger_retention_is_reported_like_a_sweep(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(periodic, "RETENTION_S", 0.02)
+    monkeypatch.setattr(periodic, "RETENTION_INTERVAL_S", 0.02)
     for n in range(3):
         finish_delivery(ledger_harness, f"k{n}", "delivered")
     ledger_harness.kill([REFUSED], ledger_harness.enqueue("dead", handler="dead").seq)
@@ -961,7 +961,7 @@ def test_a_stopping_worker_ends_its_run_between_two_transactions(
     for n in range(3):
         finish_delivery(ledger_harness, f"k{n}", "delivered")
     ledger_harness.pass_time(2 * DAY)
-    monkeypatch.setattr(periodic, "RETENTION_S", 0.02)
+    monkeypatch.setattr(periodic, "RETENTION_INTERVAL_S", 0.02)
     started, may_continue = threading.Event(), threading.Event()
     results: list[PurgeCounts] = []
 

@@ -18,17 +18,17 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
-from redrive.domain.schedule import Schedule, instant
+from redrive.domain.schedule import Schedule, format_due_time
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, EnvironmentMismatch, Forbidden, InvalidInput, NotFound
 from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.opening import open_ledger
-from redrive.ledger.statements import texts
+from redrive.ledger.statements import load_statements
 from redrive.ledger.stats import gauges
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.ledger.tables.schedules import next_at
+from redrive.ledger.tables.schedules import next_wakeup_at
 from redrive.operations.pausing import Pausing
 from redrive.scheduling.definition import build
 from redrive.scheduling.scheduler import Scheduler
@@ -47,7 +47,7 @@ class ScheduleHarness(LedgerHarness):
 
     def deliver(self, schedule: Schedule, due: int) -> NewDelivery:
         return self.item(
-            f"{schedule.name}:{instant(due)}", handler=schedule.handler, available_at=due, policy=LONG_LIVED
+            f"{schedule.name}:{format_due_time(due)}", handler=schedule.handler, available_at=due, policy=LONG_LIVED
         )
 
     def scheduler(self, *definitions: Schedule, worker: int | None = None, ledger: Any = None) -> Scheduler:
@@ -406,7 +406,7 @@ def test_manual_trigger_and_schedule_create_one_run_for_the_same_time(harness: S
 
 def test_run_schedule_sql_function_triggers_a_run_on_postgresql(harness: ScheduleHarness) -> None:
     if harness.dialect == "sqlite":
-        assert "run_schedule" not in texts("sqlite")
+        assert "run_schedule" not in load_statements("sqlite")
         return
     harness.tick(HOURLY)
 
@@ -487,7 +487,7 @@ def test_invalid_schedule_requests_are_rejected(harness: ScheduleHarness) -> Non
 
 def test_next_at_reports_when_a_worker_is_needed(harness: ScheduleHarness) -> None:
     def minutes_until_needed() -> int | None:
-        next_time: int | None = harness.ledger.read_sync(lambda tx: next_at(tx, harness.now))
+        next_time: int | None = harness.ledger.read_sync(lambda tx: next_wakeup_at(tx, harness.now))
         return None if next_time is None else (next_time - harness.now) // MINUTE
 
     assert minutes_until_needed() is None
@@ -505,7 +505,7 @@ def test_next_at_reports_when_a_worker_is_needed(harness: ScheduleHarness) -> No
 
 def test_missed_time_does_not_end_a_schedule_with_on_demand_workers(harness: ScheduleHarness) -> None:
     def next_needed_time() -> str | None:
-        next_time: int | None = harness.ledger.read_sync(lambda tx: next_at(tx, harness.now))
+        next_time: int | None = harness.ledger.read_sync(lambda tx: next_wakeup_at(tx, harness.now))
         return None if next_time is None else f"{datetime.fromtimestamp(next_time / 1e6, UTC):%H:%M}"
 
     harness.tick(HOURLY)

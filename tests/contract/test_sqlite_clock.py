@@ -71,17 +71,17 @@ def test_an_estimate_takes_the_highest_of_wall_and_monotonic() -> None:
     now = {"wall": 100, "monotonic": 0}
     clock = LedgerClock(wall=lambda: now["wall"], monotonic=lambda: now["monotonic"])
     assert clock.estimate() == 100
-    clock.observed(500)
+    clock.observe(500)
     assert (clock.estimate(), clock.skew_us) == (500, 400)
     now.update(wall=150, monotonic=30)
     assert clock.estimate() == 530
     now.update(wall=900)
     assert clock.estimate() == 900
-    assert clock.stored(400) == 900, "a stored time that is behind moves nothing"
-    assert clock.stored(2000) == 2000
+    assert clock.advance_to(400) == 900, "a stored time that is behind moves nothing"
+    assert clock.advance_to(2000) == 2000
     now.update(monotonic=40)
     assert clock.estimate() == 2010
-    clock.forget()
+    clock.reset()
     assert clock.estimate() == 900
 
 
@@ -89,5 +89,5 @@ def test_ledger_clock_defaults_to_the_host_clock() -> None:
     clock = LedgerClock()
     first = clock.estimate()
     assert abs(first / 1e6 - time.time()) < 60
-    clock.observed(first + HOUR)
+    clock.observe(first + HOUR)
     assert clock.estimate() >= first + HOUR

@@ -40,7 +40,7 @@ from redrive.ledger.sqlite import reserve as reserve_module
 from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.sqlite.tx import Params, RawTx, Row
 
-ROUTE = identity.route_of(*JOB)
+ROUTE = identity.compute_route_id(*JOB)
 
 
 @pytest.fixture

@@ -82,7 +82,7 @@ def test_migration_is_applied_to_an_existing_ledger(tmp_path: Path, monkeypatch:
     with pytest.raises(LedgerVersion, match="schema 1, this release needs 2") as caught:
         SqliteLedger(url(tmp_path), ENVIRONMENT)
     assert caught.value.hint == "run: redrive migrate"
-    assert opening.pending(url(tmp_path)) == ((ADDING,), ())
+    assert opening.pending_migrations(url(tmp_path)) == ((ADDING,), ())
     assert create(url(tmp_path), ENVIRONMENT) == [ADDING]
     SqliteLedger(url(tmp_path), ENVIRONMENT).close()
 
@@ -167,7 +167,7 @@ def test_breaking_migration_waits_for_finish_and_both_releases_work(
     create(url(tmp_path), ENVIRONMENT)
     patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT)
     assert create(url(tmp_path), ENVIRONMENT) == [ADDING]
-    assert opening.pending(url(tmp_path)) == ((), (CONTRACT,))
+    assert opening.pending_migrations(url(tmp_path)) == ((), (CONTRACT,))
     assert create(url(tmp_path), ENVIRONMENT) == [], "nothing but --finish applies it"
     SqliteLedger(url(tmp_path), ENVIRONMENT).close()
     patch_migrations(monkeypatch, FIRST)
@@ -182,7 +182,7 @@ def test_breaking_migration_waits_for_finish_and_both_releases_work(
 def test_a_new_ledger_gets_both_phases_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT, LATER)
     assert create(url(tmp_path), ENVIRONMENT) == [FIRST, ADDING, CONTRACT, LATER]
-    assert opening.pending(url(tmp_path)) == ((), ())
+    assert opening.pending_migrations(url(tmp_path)) == ((), ())
 
 
 @pytest.mark.promise("deploy-two-phases")
@@ -213,7 +213,7 @@ def test_the_second_phase_is_refused_while_older_workers_live(tmp_path: Path, mo
         create(url(tmp_path), ENVIRONMENT, finish=True)
     assert "--force" in str(caught.value.hint)
     with pytest.raises(Conflict):
-        opening.script(url(tmp_path), ENVIRONMENT, finish=True)
+        opening.migration_script(url(tmp_path), ENVIRONMENT, finish=True)
     assert dump(tmp_path) == before
     assert create(url(tmp_path), ENVIRONMENT) == [], "the first phase is nobody's harm"
     assert create(url(tmp_path), ENVIRONMENT, finish=True, force=True) == [CONTRACT]
@@ -259,11 +259,11 @@ def test_the_printed_sql_does_what_the_command_does(
             patch_migrations(monkeypatch, *start)
             create(url(tmp_path / name), ENVIRONMENT, None)
     patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT)
-    script = opening.script(url(tmp_path / "one"), ENVIRONMENT, finish=True)
+    script = opening.migration_script(url(tmp_path / "one"), ENVIRONMENT, finish=True)
     with closing(sqlite3.connect(tmp_path / "one" / "ledger.db")) as conn:
         conn.executescript(script)
     create(url(tmp_path / "two"), ENVIRONMENT, finish=True)
-    assert opening.script(url(tmp_path / "one"), ENVIRONMENT, finish=True) == ""
+    assert opening.migration_script(url(tmp_path / "one"), ENVIRONMENT, finish=True) == ""
     for name in ("one", "two"):
         with closing(sqlite3.connect(tmp_path / name / "ledger.db")) as conn:
             assert conn.execute("PRAGMA journal_mode").fetchone() == ("wal",)

@@ -18,10 +18,10 @@ from tests.contract.sqlite_subject import ENVIRONMENT
 from redrive.domain import identity
 from redrive.ledger.sqlite.connect import connect
 from redrive.ledger.sqlite.ledger import create
-from redrive.ledger.sqlite.statements import arranged, numbered, sql
-from redrive.ledger.statements import texts
+from redrive.ledger.sqlite.statements import order_params, parse_numbered_sql, sql
+from redrive.ledger.statements import load_statements
 
-ROUTE = identity.route_of(*JOB)
+ROUTE = identity.compute_route_id(*JOB)
 NOW = 1_000_000
 SEQUENCE = "WITH RECURSIVE n (x) AS (VALUES (?1) UNION ALL SELECT x + 1 FROM n WHERE x < ?2) "
 FILL = (
@@ -43,8 +43,8 @@ def fill(path: Path, first: int, last: int, due: int) -> None:
     conn = connect(path)
     conn.execute("BEGIN IMMEDIATE")
     for text, values in zip(FILL, ((), (PATIENT.version, due + 10**12, due), (ROUTE, due + 10**12, due)), strict=True):
-        statement = numbered(text)
-        conn.execute(statement, arranged(statement, (first, last, *values)))
+        statement = parse_numbered_sql(text)
+        conn.execute(statement, order_params(statement, (first, last, *values)))
     conn.execute("COMMIT")
     conn.close()
 
@@ -149,7 +149,7 @@ def test_no_hot_statement_scans_a_table_or_sorts(ledger_file: Path) -> None:
 
 @pytest.mark.full_except("grown")
 def test_diagnostic_statements_use_indexes_and_bounded_sorts(ledger_file: Path) -> None:
-    names = [name for name in texts("sqlite") if name.startswith(("why_", "figures_", "doctor_", "metrics_"))]
+    names = [name for name in load_statements("sqlite") if name.startswith(("why_", "figures_", "doctor_", "metrics_"))]
     assert len(names) >= 15
     for name in sorted(names):
         for step in plan(ledger_file, name):

@@ -15,7 +15,7 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerBusy
 from redrive.ledger.sqlite import enqueue
-from redrive.ledger.sqlite.connect import connect, translated
+from redrive.ledger.sqlite.connect import connect, translate_errors
 from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.sqlite.ledger import create
 from redrive.ledger.sqlite.migrate import migrations
@@ -73,7 +73,7 @@ def test_a_duplicate_waits_for_the_first_and_takes_its_place_if_it_rolls_back(tm
     holder = connect(tmp_path / "ledger.db")
     holder.execute("BEGIN IMMEDIATE")
     tx = RawTx(holder)
-    enqueue.accept(tx, enqueue.tick(tx, 1), [work()], path="library", producer="first")
+    enqueue.accept(tx, enqueue.advance_clock(tx, 1), [work()], path="library", producer="first")
 
     def accept(number: int) -> None:
         writing[number].set()
@@ -147,7 +147,7 @@ def test_reservation_is_atomic_to_other_readers(tmp_path: Path) -> None:
         assert (
             len(
                 hot.reserve(
-                    tx, now, 1, [identity.route_of(*JOB)], LaneDemand(1), LEASE, SqliteRotation(), solo=False
+                    tx, now, 1, [identity.compute_route_id(*JOB)], LaneDemand(1), LEASE, SqliteRotation(), solo=False
                 ).leases
             )
             == 1
@@ -169,14 +169,14 @@ def test_a_read_before_a_write_in_a_deferred_transaction_is_explained(tmp_path: 
     caller_conn.execute("BEGIN")
     tx.rows("SELECT count(*) FROM delivery")
     subject.transact_sync(lambda tx, now: enqueue.accept(tx, now, [work("other")], path="", producer=""))
-    with pytest.raises(LedgerBusy, match="first read") as caught, translated(path):
-        enqueue.tick(tx, 1)
+    with pytest.raises(LedgerBusy, match="first read") as caught, translate_errors(path):
+        enqueue.advance_clock(tx, 1)
     assert caught.value.hint is not None
     assert "BEGIN IMMEDIATE" in caught.value.hint
     caller_conn.execute("ROLLBACK")
 
     caller_conn.execute("BEGIN")
-    now = enqueue.tick(tx, 1)
+    now = enqueue.advance_clock(tx, 1)
     enqueue.accept(tx, now, [work("k")], path="session", producer="p")
     caller_conn.execute("COMMIT")
     caller_conn.close()
@@ -191,7 +191,7 @@ def test_an_enqueue_in_the_callers_transaction_is_rolled_back_with_it(tmp_path: 
         for end in ("ROLLBACK", "COMMIT"):
             assert subject.read_sync(lambda tx: tx.rows("SELECT seq FROM identity")) == []
             caller_conn.execute("BEGIN")
-            enqueue.accept(tx, enqueue.tick(tx, 1), [work("k")], path="session", producer="p")
+            enqueue.accept(tx, enqueue.advance_clock(tx, 1), [work("k")], path="session", producer="p")
             caller_conn.execute(end)
     assert subject.read_sync(lambda tx: tx.rows("SELECT seq FROM identity")) == [(1,)]
     subject.close()

@@ -32,7 +32,7 @@ from redrive.errors import LedgerError
 from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite.connect import connect
 
-ROUTE = identity.route_of(*JOB)
+ROUTE = identity.compute_route_id(*JOB)
 
 
 @pytest.fixture

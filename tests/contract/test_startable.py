@@ -9,7 +9,7 @@ from tests.exposition import read
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import DAY
-from redrive.insight.metrics import exposition
+from redrive.insight.metrics import render_metrics
 from redrive.insight.overview import Overview
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.records import Count
@@ -32,11 +32,11 @@ def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHa
 
 def enqueue(harness: LedgerHarness, count: int, destinations: int = 1) -> None:
     items = [harness.item(str(n), destination=f"d{n % destinations}") for n in range(count)]
-    harness.ledger.take(EnqueueRequest("library", "tests", items), {})
+    harness.ledger.submit(EnqueueRequest("library", "tests", items), {})
 
 
 def due_and_startable(harness: LedgerHarness) -> tuple[Count, Count]:
-    view = harness.ledger.read_sync(lambda tx: fleet.due(tx, harness.now))
+    view = harness.ledger.read_sync(lambda tx: fleet.count_due(tx, harness.now))
     return view.due, view.startable
 
 
@@ -45,8 +45,8 @@ def test_a_concurrency_limit_bounds_the_startable_deliveries(harness: LedgerHarn
     assert due_and_startable(harness) == (Count(30), Count(30))
     Limits(harness.ledger).set(Gate(GateKind.DESTINATION, "d0"), concurrency=2)
     assert due_and_startable(harness) == (Count(30), Count(2))
-    assert read(exposition(harness.ledger))("redrive_deliveries_startable") == 2
-    assert Overview(harness.ledger).situation(DAY).startable == Count(2)
+    assert read(render_metrics(harness.ledger))("redrive_deliveries_startable") == 2
+    assert Overview(harness.ledger).system_summary(DAY).startable == Count(2)
     assert len(harness.reserve(10)) == 2
     assert due_and_startable(harness) == (Count(28), Count(0))
     harness.enqueue("unlimited")
@@ -60,7 +60,7 @@ def test_the_count_is_a_lower_bound_with_too_many_limits(
     for n in range(3):
         Limits(harness.ledger).set(Gate(GateKind.DESTINATION, f"d{n}"), concurrency=4)
     assert due_and_startable(harness)[1] == Count(12)
-    monkeypatch.setattr(startable, "COUNTED_GROUPS", 2)
+    monkeypatch.setattr(startable, "MAX_COUNT_QUERIES", 2)
     assert due_and_startable(harness)[1] == Count(9, more=True)
 
 
@@ -73,7 +73,7 @@ def test_postgres_reads_each_row_a_few_times_before_analyze(database: str) -> No
 
         def rows_read(tx: Tx) -> int:
             before = tx.rows(ROWS_READ)[0][0]
-            assert fleet.due(tx, harness.now).startable == Count(2)
+            assert fleet.count_due(tx, harness.now).startable == Count(2)
             return tx.rows(ROWS_READ)[0][0] - before
 
         assert 20_000 <= harness.ledger.read_sync(rows_read) < 10 * 20_000

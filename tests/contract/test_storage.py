@@ -19,7 +19,7 @@ from redrive import Redrive
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.units import DAY, HOUR
-from redrive.insight.metrics import exposition
+from redrive.insight.metrics import render_metrics
 from redrive.insight.storage import check_storage, read_storage, size_text
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.stats import snapshots
@@ -38,7 +38,7 @@ def enqueue(harness: LedgerHarness, count: int, *, keyless: bool = True) -> None
     items = [harness.item(secrets.token_hex(16)) for _ in range(count)]
     if keyless:
         items = [item._replace(key_text=item.delivery_id.hex()) for item in items]
-    harness.ledger.take(EnqueueRequest("library", "tests", items), {})
+    harness.ledger.submit(EnqueueRequest("library", "tests", items), {})
 
 
 def test_growth_counts_only_the_last_day(harness: LedgerHarness) -> None:
@@ -73,8 +73,8 @@ def test_growing_ledger_without_retention_is_reported_as_unbounded(harness: Ledg
     partial = read_storage(harness.ledger, RetentionRules(delivered=DAY, no_op=DAY))
     assert (partial.eventual_size, partial.kept_forever) == (None, ("dead", "cancelled"))
     name = "redrive_ledger_eventual_size_bytes"
-    assert read(exposition(harness.ledger))(name) == math.inf
-    assert read(exposition(harness.ledger, retention=WEEK))(name) == 7 * partial.daily_growth
+    assert read(render_metrics(harness.ledger))(name) == math.inf
+    assert read(render_metrics(harness.ledger, retention=WEEK))(name) == 7 * partial.daily_growth
 
 
 def test_console_shows_the_size_only_to_users_of_all_tenants(harness: LedgerHarness) -> None:
@@ -115,7 +115,7 @@ def test_each_holder_of_an_old_snapshot_is_named(monkeypatch: pytest.MonkeyPatch
         monkeypatch.setattr(snapshots, "OLD_S", 0)
         assert holders() == [("session", "pg_dump")]
         labels = {"kind": "session", "holder": "pg_dump", "pid": str(session.info.backend_pid)}
-        assert read(exposition(harness.ledger))("redrive_old_snapshot_age_transactions", **labels) > 0
+        assert read(render_metrics(harness.ledger))("redrive_old_snapshot_age_transactions", **labels) > 0
         session.execute("PREPARE TRANSACTION 'order''s'")
         assert holders() == [("prepared_transaction", "order's")]
         _, warning = check_storage(harness.ledger, None)

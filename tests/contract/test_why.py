@@ -30,7 +30,7 @@ from redrive.domain.policy import Jitter
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity
-from redrive.insight.reasons import relative
+from redrive.insight.reasons import format_relative_time
 from redrive.insight.why import Insight, StatusExplanation
 from redrive.ledger.limits import gates
 from redrive.ledger.records import NONE, Count
@@ -84,7 +84,7 @@ def pause(harness: LedgerHarness, scope: Gate, until: int | None, *, stops_age: 
 
 
 def record_gate_event(harness: LedgerHarness, scope: Gate, event_name: str, reason: str) -> None:
-    harness.ledger.transact_sync(lambda tx, now: gates.event(tx, now, scope, event_name, reason))
+    harness.ledger.transact_sync(lambda tx, now: gates.record_event(tx, now, scope, event_name, reason))
 
 
 def enqueue_one(harness: LedgerHarness, key: str = "k1", **options: Any) -> str:
@@ -153,7 +153,7 @@ def test_retry_explanation_shows_time_attempt_jitter_and_last_error(harness: Led
     ((due,),) = harness.ask("SELECT available_at FROM @delivery_state")
     explanation = why(harness, delivery)
     assert explanation.text == (
-        f"next attempt 2027-01-15 08:00:{(due - START) / SECOND:04.1f}Z ({relative(due, harness.now)})"
+        f"next attempt 2027-01-15 08:00:{(due - START) / SECOND:04.1f}Z ({format_relative_time(due, harness.now)})"
         " (attempt 3 of 7, full jitter, http_5xx 503)"
     )
     assert (explanation.code, explanation.until_at) == ("retry", due)
@@ -515,7 +515,7 @@ def test_credential_scope_explanation_covers_all_its_destinations(harness: Ledge
 
 
 def test_counts_above_the_scan_limit_are_lower_bounds(harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.ledger.stats.load.LOOKED", 5)
+    monkeypatch.setattr("redrive.ledger.stats.load.MAX_SCANNED", 5)
     for n in range(8):
         harness.enqueue(f"w{n}", tenant="whale")
     delivery = enqueue_one(harness, "k", tenant="small")
@@ -533,7 +533,7 @@ def test_counts_above_the_scan_limit_are_lower_bounds(harness: LedgerHarness, mo
 
 def due(harness: LedgerHarness) -> tuple[Count, Count, int | None]:
     """What is due, what gates keep back, and how long until there is more to do."""
-    view: fleet.DueView = harness.ledger.read_sync(lambda tx: fleet.due(tx, harness.now))
+    view: fleet.DueView = harness.ledger.read_sync(lambda tx: fleet.count_due(tx, harness.now))
     return view.due, view.kept_back, view.next_due_us
 
 
@@ -601,7 +601,7 @@ def test_sleeping_and_solo_deliveries_also_count_as_blocked(harness: LedgerHarne
 def test_flows_beyond_the_scan_limit_count_as_due_unless_all_is_paused(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.ledger.stats.throttled.FLOWS", 3)
+    monkeypatch.setattr("redrive.ledger.stats.throttled.MAX_FLOWS", 3)
     for n in range(5):
         harness.enqueue(f"k{n}", destination=f"d{n}")
     pause(harness, ACME, None)
@@ -733,7 +733,7 @@ def test_shared_destination_name_is_qualified_with_its_tenant(harness: LedgerHar
 
     def overload_text() -> str:
         (overload,) = harness.ledger.read_sync(lambda tx: status.status(tx, harness.now)).overloads
-        return capacity.overload(overload) + capacity.helps(overload)
+        return capacity.describe_overload(overload) + capacity.format_remedies(overload)
 
     assert mentions(overload_text(), "0.2/s", "destination orders,", "0.167/s", "rate limit", "60")
     assert "limit set --destination orders --tenant acme --rate 15/min" in overload_text()
@@ -762,7 +762,9 @@ def test_drain_estimate_is_given_only_for_the_measured_scope(harness: LedgerHarn
     current_load = why(harness).load
     assert current_load is not None
     assert (current_load.per_second, current_load.drain_us) == (None, None)
-    assert "never" not in capacity.ceiling(current_load) + capacity.drains(current_load), "it is not known"
+    assert "never" not in capacity.describe_capacity(current_load) + capacity.describe_drain_time(current_load), (
+        "it is not known"
+    )
     record_worker_minute(harness, 1000, SECOND)
     set_limit(harness, ACME, rate=Rate.parse("1/min"), burst=1)
     assert len(harness.reserve(1)) == 1
@@ -774,7 +776,7 @@ def test_drain_estimate_is_given_only_for_the_measured_scope(harness: LedgerHarn
 def test_high_arrival_rates_are_measured_over_a_shorter_window(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.ledger.stats.load.ARRIVALS", 25)
+    monkeypatch.setattr("redrive.ledger.stats.load.MAX_ARRIVALS", 25)
     simulate_arrivals(harness, 5, 12)
     for scope in (ALL, ACME, DEST, JOB):
         assert load(harness, scope).arrivals_per_second == pytest.approx(0.2, rel=0.01), scope

@@ -34,7 +34,7 @@ from redrive import Conflict, Policy, Redrive
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.ledger.tables.counters import PLACES
+from redrive.ledger.tables.counters import MAX_DESTINATIONS
 from redrive.rehearsal import guards
 from redrive.rehearsal.names import ROUTES, TENANTS
 from redrive.rehearsal.outage import role_and_rate
@@ -104,7 +104,7 @@ def assert_clean(app: Redrive) -> None:
     deliveries = [delivery for delivery in app.operations.search(limit=1000).items if delivery.tenant in TENANTS]
     assert not [delivery for delivery in deliveries if delivery.disposition in ("waiting", "leased")]
     assert not [dead_letter for dead_letter in app.operations.dead_letters().items if dead_letter.tenant in TENANTS]
-    assert all(plan.state.over and not plan.progress.under_way for plan in app.plans.list())
+    assert all(plan.state.is_final and not plan.progress.in_flight for plan in app.plans.list())
     assert not [worker for worker in app.operations.workers() if worker.routes == ROUTES]
     assert not [
         destination
@@ -189,7 +189,7 @@ def test_missing_sqs_queue_and_exhausted_metric_labels_are_inconclusive(app: Red
     @app.handler("job")
     async def job(ctx: object, payload: object) -> None: ...
 
-    for number in range(PLACES):
+    for number in range(MAX_DESTINATIONS):
         app.enqueue("job", {}, key=number, destination=f"service-{number}")
     asyncio.run(app.work(until_idle=True))
     result = rehearse("--mechanism", new_queue("sqs", sqs_url))

@@ -17,7 +17,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.ports import RenewalResult
 from redrive.domain.units import HOUR
 from redrive.errors import RedriveError
-from redrive.ledger.stats.startable import startable
+from redrive.ledger.stats.startable import count_startable
 from redrive.queues.broker import TicketBroker
 from redrive.queues.relay import LaggingDepth
 from redrive.queues.url import BrokerUrl
@@ -129,7 +129,7 @@ def test_a_handover_skips_no_scheduled_run(fleet: Fleet) -> None:
     with contextlib.ExitStack() as first, contextlib.ExitStack() as standbys, pytest.MonkeyPatch.context() as patch:
         first.enter_context(fleet.running(worker()))
         until(fleet.has_relay)
-        patch.setattr(relay_role, "take_turn", lambda ledger, name, every_s: every_s < 10)  # renewals only
+        patch.setattr(relay_role, "try_acquire_turn", lambda ledger, name, every_s: every_s < 10)  # renewals only
         for number in (2, 3):
             standbys.enter_context(fleet.running(worker()))
             until(lambda: owner() == [(number,)])  # noqa: B023
@@ -212,7 +212,7 @@ def test_only_startable_deliveries_ask_for_workers(fleet: Fleet) -> None:
     app = fleet.producer
 
     def count(handler: str = "job", cap: int = 100) -> int:
-        return app.ledger.read_sync(lambda tx: startable(tx, app.ledger.estimate(), [(handler, 1)], cap))[0]
+        return app.ledger.read_sync(lambda tx: count_startable(tx, app.ledger.estimate(), [(handler, 1)], cap))[0]
 
     for tenant in ("a", "b"):
         fleet.enqueue("plain", 5, tenant=tenant, destination="shared")
@@ -243,7 +243,7 @@ def test_a_dormant_worker_skips_heartbeats_only_while_it_has_no_leases(monkeypat
     for now in range(10, 90, 10):
         if now == 70:
             held.append(SimpleNamespace(key=(1, 1, 0)))
-        heart.turn()
+        heart.run_once()
     assert beats == [30, 60, 70, 80]
 
 
@@ -259,7 +259,7 @@ def test_the_relay_announces_outgoing_queue_messages(fleet: Fleet, redis_url: st
 @on_redis
 @pytest.mark.full_except("sqlite-redis")
 def test_a_worker_follows_a_rate_limit_without_tickets(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(relay_role, "take_turn", lambda ledger, name, every_s: False)
+    monkeypatch.setattr(relay_role, "try_acquire_turn", lambda ledger, name, every_s: False)
     fleet.producer.limits.set(Gate(GateKind.DESTINATION, "slow"), rate="10/s", burst=1)
     fleet.enqueue("throttled", 5, destination="slow")
     with fleet.running():

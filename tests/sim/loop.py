@@ -20,7 +20,7 @@ import pytest
 
 from redrive import Redrive
 from redrive.ledger.postgres.ledger import PostgresLedger
-from redrive.ledger.postgres.polling import LOOK_S
+from redrive.ledger.postgres.polling import POLL_INTERVAL_S
 from redrive.ledger.sqlite.ledger import SqliteLedger
 from redrive.process.threads import DaemonExecutor
 
@@ -138,5 +138,5 @@ def open_app(loop: VirtualLoop, url: str, **options: Any) -> Redrive:
     else:
         assert isinstance(ledger, PostgresLedger)
         phase = loop.random.random()
-        ledger.stamp = lambda: int(loop.time() / LOOK_S + phase)  # type: ignore[method-assign]
+        ledger.stamp = lambda: int(loop.time() / POLL_INTERVAL_S + phase)  # type: ignore[method-assign]
     return app

@@ -138,10 +138,10 @@ def beat_on_the_loop(heartbeat: Heartbeat) -> None:
 
     def beat() -> None:
         if not heartbeat._stop.is_set():
-            heartbeat.turn()
+            heartbeat.run_once()
             beat_on_the_loop(heartbeat)
 
-    asyncio.get_running_loop().call_later(heartbeat.pause(), beat)
+    asyncio.get_running_loop().call_later(heartbeat.next_delay(), beat)
 
 
 @pytest.mark.parametrize(

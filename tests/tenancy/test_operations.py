@@ -77,7 +77,7 @@ def test_the_api_keeps_a_token_inside_its_scope(world, monkeypatch):
     fields = ApiRoute.fields.func
     monkeypatch.setattr(ApiRoute, "fields", property(lambda row: served.add(row.name) or fields(row)))
     check_isolation(world, world.client(tenants=["acme"]), "")
-    assert {row.name for row in routes() if row.of_tenants} - served == {"publish_events", "enqueue_jobs"}
+    assert {row.name for row in routes() if row.allows_tenant_scope} - served == {"publish_events", "enqueue_jobs"}
 
 
 @pytest.mark.parametrize("actor", [RESTRICTED, SELECTED], ids=["restricted", "selected"])

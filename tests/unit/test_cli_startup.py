@@ -9,7 +9,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from redrive.cli.command import ALWAYS, SETTINGS
+from redrive.cli.command import COMMON_SETTINGS, SETTINGS
 from redrive.cli.command_index import SECTIONS
 from redrive.cli.main import MODULES, app, application, lazy_application
 
@@ -29,9 +29,13 @@ def test_index_has_the_summary_of_every_registered_command() -> None:
 
 def test_settings_before_the_command_match_their_declarations() -> None:
     def describe(command: Any) -> dict[str, Any]:
-        return {param.name: (param.opts, param.help, param.metavar) for param in command.params if param.name in ALWAYS}
+        return {
+            param.name: (param.opts, param.help, param.metavar)
+            for param in command.params
+            if param.name in COMMON_SETTINGS
+        }
 
-    assert set(describe(ROOT_COMMAND)) == set(ALWAYS) < set(SETTINGS)
+    assert set(describe(ROOT_COMMAND)) == set(COMMON_SETTINGS) < set(SETTINGS)
     assert describe(ROOT_COMMAND) == describe(ROOT_COMMAND.commands["status"])
 
 

@@ -13,8 +13,8 @@ import pytest
 from tests.wording import mentions
 
 from redrive.cleanup.options import OPTIONS as CLEANUP_OPTIONS
-from redrive.config.limits import told
-from redrive.config.settings import DEFAULT, NAMES, Settings, default_actor, env_of, flag_of, load
+from redrive.config.limits import format_table
+from redrive.config.settings import DEFAULT, NAMES, Settings, default_actor, env_var_name, flag_name, load
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.recovery_rules import RecoveryRules
@@ -112,7 +112,7 @@ def test_each_layer_overrides_the_next(name: str, tmp_path: Path) -> None:
     """All five layers say something; take the first away, and the next one counts, down to the default."""
     flag, env, profile, toml_value, project = VALUES[name]
     flags: dict[str, Any] = {name: flag[0]}
-    environ = {env_of(name): env[0]}
+    environ = {env_var_name(name): env[0]}
     top = toml(name, *toml_value)
     table = f"[profile.prod]\n{toml(name, *profile)}"
     (tmp_path / "pyproject.toml").write_text(f"[tool.redrive]\n{toml(name, *project)}")
@@ -126,9 +126,9 @@ def test_each_layer_overrides_the_next(name: str, tmp_path: Path) -> None:
         assert loaded.is_set(name) is (origin != DEFAULT)
 
     (tmp_path / "redrive.toml").write_text(top + table)
-    check(settings("prod"), flag[1], f"flag {flag_of(name)}")
+    check(settings("prod"), flag[1], f"flag {flag_name(name)}")
     flags.clear()
-    check(settings("prod"), env[1], f"env {env_of(name)}")
+    check(settings("prod"), env[1], f"env {env_var_name(name)}")
     environ.clear()
     check(settings("prod"), profile[1], "redrive.toml [profile.prod]")
     check(settings(), toml_value[1], "redrive.toml")
@@ -287,9 +287,9 @@ def test_malformed_value_error_names_its_source_but_not_the_value(
     tmp_path: Path, name: str, value: str, expected: str
 ) -> None:
     with pytest.raises(ConfigError) as caught:
-        load(environ={env_of(name): value}, cwd=tmp_path)
+        load(environ={env_var_name(name): value}, cwd=tmp_path)
     message = str(caught.value)
-    assert message.startswith(f"env {env_of(name)}: ")
+    assert message.startswith(f"env {env_var_name(name)}: ")
     assert expected in message
     assert "hunter2" not in message + str(caught.value.hint)
     assert caught.value.param == name
@@ -352,7 +352,7 @@ def test_trailing_carriage_return_in_variables_is_ignored(tmp_path: Path) -> Non
         "config": "other.toml",
     }
     settings = load(
-        environ={env_of(name): f"{value}\r" for name, value in variables.items()}, cwd=tmp_path, profile="prod"
+        environ={env_var_name(name): f"{value}\r" for name, value in variables.items()}, cwd=tmp_path, profile="prod"
     )
     assert (settings.ledger, settings.tenant, settings.allow_http) == ("sqlite:///a.db", "acme", True)
     assert (settings.drain, settings.slots) == (Settings().drain, 7)
@@ -447,8 +447,8 @@ def test_settings_are_immutable(tmp_path: Path) -> None:
 
 
 def test_flag_and_variable_names_are_derived_and_unique() -> None:
-    assert [flag_of(n) for n in ("ledger", "max_payload")] == ["--ledger", "--max-payload"]
-    assert len({*map(env_of, NAMES), *map(flag_of, NAMES)}) == 2 * len(NAMES)
+    assert [flag_name(n) for n in ("ledger", "max_payload")] == ["--ledger", "--max-payload"]
+    assert len({*map(env_var_name, NAMES), *map(flag_name, NAMES)}) == 2 * len(NAMES)
     assert list(itertools.islice((name for name, _, _ in Settings().items()), 2)) == ["ledger", "environment"]
 
 
@@ -466,7 +466,7 @@ def test_limits_and_breaker_can_only_be_set_in_a_file(tmp_path: Path) -> None:
     }
     assert settings.breaker == BreakerRules(share=0.5, open_us=60_000_000, disable_us=None)
     assert settings.worker().breaker == settings.breaker
-    assert mentions(told(settings.breaker), "50%", "50 attempts", "30 s", "1 min to 10 min", "never", "1 h")
+    assert mentions(format_table(settings.breaker), "50%", "50 attempts", "30 s", "1 min to 10 min", "never", "1 h")
     displayed = {name: value for name, value, _ in settings.items()}
     assert displayed["limits"] == (
         "everything: 500/s, burst 50; tenant acme: weight 3, at most 10 waiting, then flag; "

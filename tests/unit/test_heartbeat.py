@@ -59,7 +59,7 @@ class Fleet:
 
     def lost_by(self, heart: Heartbeat) -> float:
         """By when a lease must have run out for this worker to end it now, as ``reap`` in the ledger has it."""
-        cutoff_us = heart.lost_by(self.time_us())
+        cutoff_us = heart.loss_cutoff(self.time_us())
         return (
             self.time()
             if cutoff_us == self.time_us()
@@ -79,8 +79,8 @@ class Fleet:
             self.now = at
             self.look()
             worker_index = self.next.index(at)
-            self.hearts[worker_index].turn()
-            self.next[worker_index] = self.now + self.hearts[worker_index].pause() + self.late
+            self.hearts[worker_index].run_once()
+            self.next[worker_index] = self.now + self.hearts[worker_index].next_delay() + self.late
         self.now = end
 
     def look(self) -> None:
@@ -170,18 +170,18 @@ def test_newly_started_workers_do_not_reap_live_leases(
 def test_failed_heartbeat_is_retried_sooner(monkeypatch: pytest.MonkeyPatch) -> None:
     fleet = Fleet(monkeypatch, [1.0])
     (heart,) = fleet.hearts
-    assert heart.pause() == LEASE_S / 3
+    assert heart.next_delay() == LEASE_S / 3
     fleet.up = False
-    heart.turn()
+    heart.run_once()
     assert not heart.healthy
-    assert heart.pause() < 1
+    assert heart.next_delay() < 1
     for _ in range(20):
-        heart.turn()
-    assert heart.pause() == pytest.approx(LEASE_S / 9)
+        heart.run_once()
+    assert heart.next_delay() == pytest.approx(LEASE_S / 9)
     fleet.up = True
-    heart.turn()
+    heart.run_once()
     assert heart.healthy
-    assert heart.pause() == LEASE_S / 3
+    assert heart.next_delay() == LEASE_S / 3
 
 
 @pytest.mark.promise("worker-outage")
@@ -193,7 +193,7 @@ def test_resumed_worker_waits_for_a_heartbeat_before_reaping(monkeypatch: pytest
     assert fleet.proves_loss(heart)
     fleet.now += 3600
     assert not fleet.proves_loss(heart)
-    heart.turn()
+    heart.run_once()
     assert not fleet.proves_loss(heart)
     fleet.now += LEASE_S / 2
     assert fleet.proves_loss(heart)

@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
+from types import MemberDescriptorType, SimpleNamespace
 from unittest import mock
 
 import pytest
@@ -42,7 +43,12 @@ def test_every_alias_is_the_same_object_as_its_new_name() -> None:
         owner, _, old = old.rpartition(".")
         if owner:
             members = vars(getattr(module, owner))
-            assert members[old] is members[new], (module_name, owner, old)
+            if isinstance(members.get(new), functools.cached_property | MemberDescriptorType):
+                assert members[old].fget == members[new].__get__, (module_name, owner, old)
+            elif new not in members:  # an instance attribute
+                assert members[old].fget(SimpleNamespace(**{new: 1})) == 1, (module_name, owner, old)
+            else:
+                assert members[old] is members[new], (module_name, owner, old)
         else:
             assert getattr(module, old) is getattr(module, new), (module_name, old)
             assert pickle.loads(f"c{module_name}\n{old}\n.".encode()) is getattr(module, new)
@@ -81,7 +87,8 @@ def test_the_manual_examples_and_source_use_only_new_names() -> None:
             patterns.add(rf"(?:{owner}|{service})\.{name}" if name in in_use or "_" not in name else rf"\w+\.{name}")
         else:
             patterns.add(rf"{re.escape(module)}(?:\.| import (?:\w+, )*){name}")
-    retired = {old for _, old, _ in ROWS if "." not in old} - in_use - OTHER_LIBRARIES
+    ordinary_words = {old for _, old, _ in ROWS if old.islower() and old.isalpha()}
+    retired = {old for _, old, _ in ROWS if "." not in old} - in_use - ordinary_words - OTHER_LIBRARIES
     qualified = re.compile("(?:" + "|".join(sorted(patterns)) + r")\b")
     old_names = {old.rpartition(".")[2] for _, old, _ in ROWS}
     uses = []

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import typer
 
-from redrive.cli.command import VALUED
+from redrive.cli.command import OPTIONS_WITH_VALUE
 from redrive.cli.main import MODULES, app, application, first_word
 
 ROOT = Path(__file__).parents[2]
@@ -78,7 +78,7 @@ def test_the_values_of_options_are_not_taken_for_the_command() -> None:
         if not parameter.is_flag and not parameter.count
         for name in parameter.opts
     }
-    assert value_options == VALUED
+    assert value_options == OPTIONS_WITH_VALUE
     for option in value_options:
         assert first_word([option, "init", "--quiet", "worker", "status"]) == "worker"
     assert first_word(["--ledger=sqlite:///a.db", "-ojson", "status"]) == "status"

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from redrive.api.openapi import openapi, text
+from redrive.api.openapi import format_document, openapi
 from redrive.api.router import routes
 
 FILE = Path(__file__).parents[2] / "docs" / "openapi.json"
@@ -17,7 +17,7 @@ FILE = Path(__file__).parents[2] / "docs" / "openapi.json"
 
 @pytest.mark.promise("api-described")
 def test_the_file_is_up_to_date() -> None:
-    assert FILE.read_text("utf-8") == text(), "run: python -m redrive.api > docs/openapi.json"
+    assert FILE.read_text("utf-8") == format_document(), "run: python -m redrive.api > docs/openapi.json"
 
 
 @pytest.mark.promise("api-described")
@@ -30,7 +30,7 @@ def test_every_route_is_described_and_has_a_name_of_its_own() -> None:
     assert {(method, path) for method, path, _ in operations} == {(row.method, row.path) for row in routes()}
     assert len({operation["operationId"] for _, _, operation in operations}) == len(operations) == len(routes())
     assert all(operation["summary"].endswith(".") for _, _, operation in operations)
-    assert json.loads(text())["openapi"] == "3.1.0"
+    assert json.loads(format_document())["openapi"] == "3.1.0"
 
 
 def documented_parts(node: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -68,7 +68,7 @@ def test_descriptions_use_the_units_and_meaning_of_their_own_schema() -> None:
 
 def test_schemas_avoid_constructs_that_break_client_generators() -> None:
     objects: list[dict[str, Any]] = []
-    json.loads(text(), object_hook=lambda node: objects.append(node) or node)
+    json.loads(format_document(), object_hook=lambda node: objects.append(node) or node)
     schemas = [node for node in objects if isinstance(node.get("type"), str | list)]
     assert schemas
     for schema in schemas:

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from redrive.domain.message import QueueMessage
-from redrive.domain.origin import Topology, locate
+from redrive.domain.origin import Topology, locate_origin
 
 SHARED = Topology(["billing", "shipping"], "error", shared=True)
 ALONE = Topology(["billing"], "error")
@@ -54,7 +54,7 @@ def spring(exchange: str, key: str) -> dict[str, str]:
     ],
 )
 def test_a_recorded_origin_outranks_the_configuration(headers: dict[str, Any], topology: Topology) -> None:
-    origin = locate(QueueMessage(b"", headers), topology)
+    origin = locate_origin(QueueMessage(b"", headers), topology)
     assert (origin.queue, origin.doubt) == ("shipping", None)
 
 
@@ -85,14 +85,14 @@ def test_a_recorded_origin_outranks_the_configuration(headers: dict[str, Any], t
     ],
 )
 def test_an_unrecorded_origin_is_assumed_or_unknown(headers: dict[str, Any], topology: Topology, queue: str) -> None:
-    origin = locate(QueueMessage(b"", headers), topology)
+    origin = locate_origin(QueueMessage(b"", headers), topology)
     assert origin.queue == queue
     assert origin.doubt
 
 
 def test_only_the_headers_of_an_nservicebus_envelope_count() -> None:
     bodies = [json.dumps({part: FAILED_Q}).encode() for part in ("Headers", "Body")]
-    assert [locate(QueueMessage(body), SHARED).queue for body in bodies] == ["shipping", ""]
+    assert [locate_origin(QueueMessage(body), SHARED).queue for body in bodies] == ["shipping", ""]
 
 
 NAMES = ["x-death", "queue", "reason", "routing-keys", "x-first-death-queue", "MT-Fault-InputAddress"]
@@ -107,5 +107,5 @@ VALUES = st.recursive(
 @pytest.mark.full
 @given(st.dictionaries(st.sampled_from(NAMES), VALUES))
 def test_malformed_headers_give_an_origin_or_a_reason(headers: dict[str, Any]) -> None:
-    origin = locate(QueueMessage(b"", headers), BOUND)
+    origin = locate_origin(QueueMessage(b"", headers), BOUND)
     assert origin.queue or origin.doubt

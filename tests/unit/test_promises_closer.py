@@ -50,7 +50,7 @@ def test_a_batch_forms_while_the_one_before_it_is_in_flight() -> None:
         ledger.commits.put_nowait(None)
         ledger.commits.put_nowait(None)
         async with asyncio.timeout(10):
-            await closer.settled()
+            await closer.wait_until_empty()
         assert ledger.batches == [[0], [1, 2, 3, 4, 5, 6, 7]]
         assert (closer.backlog, closer.closed) == (0, 8)
         running.cancel()
@@ -74,7 +74,7 @@ def logged_messages(closings: list[AttemptCompletion], caplog: pytest.LogCapture
             closer.add(entry)
         running = asyncio.create_task(closer.run())
         async with asyncio.timeout(10):
-            await closer.settled()
+            await closer.wait_until_empty()
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from redrive.domain.ports import ClaimResult
-from redrive.worker.exclusive import PAUSE_S, ExclusiveAttempts, IdleBarrier
+from redrive.worker.exclusive import MIN_BACKOFF_S, ExclusiveAttempts, IdleBarrier
 
 
 class FakeClock:
@@ -27,7 +27,7 @@ class FakeClock:
     def waits(self) -> float:
         """Seconds until it gives up."""
         started_at = self.now
-        while self.quiet.lasts():
+        while self.quiet.has_time_left():
             self.now += 1
         return self.now - started_at
 
@@ -50,7 +50,7 @@ def test_isolated_attempt_resets_the_work_period() -> None:
     for _ in range(3):
         time.waits()
         time.works()
-    assert time.quiet.found(True)
+    assert time.quiet.record_claim(True)
     assert time.works() == 0
     time.waits()
     assert time.works() == 150
@@ -60,11 +60,11 @@ def test_isolated_attempt_resets_the_work_period() -> None:
 def test_pause_after_a_blocked_isolated_claim_is_proportional_to_the_wait() -> None:
     time = FakeClock()
     time.works()
-    assert not time.quiet.found(False), "nothing ran, it cost no time"
-    assert time.quiet.vain
-    assert time.works() == PAUSE_S
+    assert not time.quiet.record_claim(False), "nothing ran, it cost no time"
+    assert time.quiet.was_unsuccessful
+    assert time.works() == MIN_BACKOFF_S
     time.now += 8
-    assert not time.quiet.found(False), "others took eight seconds to end"
+    assert not time.quiet.record_claim(False), "others took eight seconds to end"
     assert time.works() == 80
 
 
@@ -76,22 +76,22 @@ SUSPECT = ClaimResult([], [], solo=True)
 @pytest.mark.promise("where-no-child-can-begin")
 def test_without_child_processes_an_isolated_attempt_runs_alone_in_the_worker() -> None:
     turns = ExclusiveAttempts(lambda: False, 30.0)
-    assert not turns.is_on
-    assert not turns.heard(SUSPECT)
+    assert not turns.is_active
+    assert not turns.observe_claim(SUSPECT)
     assert turns.is_next
-    assert [turns.goes_on(busy) for busy in (2, 1, 0)] == [True] * 3, "others end, and then it is claimed"
-    assert not turns.heard(ClaimResult([LEASE], [0]))
+    assert [turns.stays_reserved(busy) for busy in (2, 1, 0)] == [True] * 3, "others end, and then it is claimed"
+    assert not turns.observe_claim(ClaimResult([LEASE], [0]))
     assert not turns.is_next
-    assert turns.goes_on(1), "it runs"
-    assert not turns.goes_on(0), "and has ended"
+    assert turns.stays_reserved(1), "it runs"
+    assert not turns.stays_reserved(0), "and has ended"
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
 def test_worker_does_not_pause_when_child_processes_run_isolated_attempts() -> None:
     for children_state, is_unavailable in ((True, False), (None, True)):
         turns = ExclusiveAttempts(lambda state=children_state: state, 30.0)  # type: ignore[misc]
-        assert turns.heard(SUSPECT) is is_unavailable
-        assert not turns.is_on
-    assert ExclusiveAttempts(None, 30.0).heard(ClaimResult([], [], closed=True)), (
+        assert turns.observe_claim(SUSPECT) is is_unavailable
+        assert not turns.is_active
+    assert ExclusiveAttempts(None, 30.0).observe_claim(ClaimResult([], [], closed=True)), (
         "nor can what a gate keeps back be had"
     )

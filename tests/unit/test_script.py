@@ -49,11 +49,11 @@ def main(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize("text", HARMLESS)
 def test_script_with_only_definitions_is_safe_to_import_again(main: Path, text: str) -> None:
     main.write_text(text)
-    assert script.repeats() is None
+    assert script.unsafe_import_reason() is None
 
 
 @pytest.mark.promise("no-script-runs-twice")
 @pytest.mark.parametrize("text", REPEATED)
 def test_script_with_unguarded_side_effects_is_reported(main: Path, text: str) -> None:
     main.write_text(text)
-    assert REPEATED[text] in str(script.repeats())
+    assert REPEATED[text] in str(script.unsafe_import_reason())

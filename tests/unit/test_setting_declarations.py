@@ -16,7 +16,7 @@ from tests.unit.test_reference import ROOT, keys, section
 from redrive.bridge import settings as queues
 from redrive.cleanup import options as cleanup
 from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
-from redrive.config.settings import DECLARED, READERS, Settings, flag_of, load
+from redrive.config.settings import DECLARATIONS, READERS, Settings, flag_name, load
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Limit
 from redrive.domain.options import options_of
@@ -28,7 +28,7 @@ from redrive.worker.settings import WorkerSettings
 
 SOURCES = {path.relative_to(ROOT / "src/redrive").as_posix(): path for path in (ROOT / "src/redrive").rglob("*.py")}
 SECTIONS = {
-    "Settings": {name: setting.option for name, setting in DECLARED.items()},
+    "Settings": {name: setting.option for name, setting in DECLARATIONS.items()},
     "retention": options_of(RetentionRules),
     "limits": LIMIT_OPTIONS,
     "breaker": BREAKER_OPTIONS,
@@ -58,11 +58,11 @@ def load_file(directory: Path, content: bytes) -> Settings:
 
 
 def test_every_field_of_settings_is_declared() -> None:
-    assert {field.name for field in fields(Settings)} == {*DECLARED, "origins"}
+    assert {field.name for field in fields(Settings)} == {*DECLARATIONS, "origins"}
 
 
 def test_every_table_and_queue_option_is_declared() -> None:
-    assert {name for name, setting in DECLARED.items() if setting.type.is_table} == SECTIONS.keys() - {"Settings"}
+    assert {name for name, setting in DECLARATIONS.items() if setting.type.is_table} == SECTIONS.keys() - {"Settings"}
     assert queues._COMMON_OPTIONS.union(*(kind.options for kind in queues.KINDS.values())) == queues.OPTIONS.keys()
 
 
@@ -93,9 +93,9 @@ def test_a_docstring_does_not_describe_a_declared_field_again(heading: str, mode
 
 def test_command_line_help_comes_from_the_declarations() -> None:
     options = {parameter.opts[0]: parameter.help for parameter in COMMANDS["redrive config"].params}
-    for name, setting in DECLARED.items():
+    for name, setting in DECLARATIONS.items():
         if setting.type.metavar is not None:
-            assert options[flag_of(name)].replace("; repeatable", "") == setting.option.help()
+            assert options[flag_name(name)].replace("; repeatable", "") == setting.option.help()
     assert options["--lease"].endswith("(default: 30s)")
     limit_options = {parameter.name: parameter.help for parameter in COMMANDS["redrive limit set"].params}
     assert limit_options.items() >= {(name, option.help()) for name, option in LIMIT_OPTIONS.items()}

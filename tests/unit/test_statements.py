@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from redrive.ledger.statements import bare, read
+from redrive.ledger.statements import read, strip_comments
 
 TOPIC = """-- What the file is about.
 
@@ -27,8 +27,8 @@ SELECT 1
 
 def test_a_statement_is_written_once_or_for_each_dialect(tmp_path: Path) -> None:
     (tmp_path / "topic.sql").write_text(TOPIC)
-    postgres = {name: bare(text) for name, text in read(tmp_path, "postgres").items()}
-    sqlite = {name: bare(text).strip() for name, text in read(tmp_path, "sqlite").items()}
+    postgres = {name: strip_comments(text) for name, text in read(tmp_path, "postgres").items()}
+    sqlite = {name: strip_comments(text).strip() for name, text in read(tmp_path, "sqlite").items()}
     assert postgres == {
         "shared": "SELECT greatest(at, least($2::bigint, 9)) FROM {schema}.thing WHERE name = $1::text "
         'ORDER BY name COLLATE "C" FOR UPDATE',

@@ -39,7 +39,7 @@ def claimed(*leases: Lease, probes: tuple[int, ...] = (), dwell: int = 5) -> Cla
 
 
 def take_report(counts: WorkerStatistics) -> WorkerReport:
-    report = counts.take()
+    report = counts.drain_report()
     assert report is not None
     return report
 
@@ -49,29 +49,29 @@ def take_report(counts: WorkerStatistics) -> WorkerReport:
 
 def test_claims_and_attempts_are_reported_once() -> None:
     counts = WorkerStatistics()
-    counts.claimed(claimed(lease(1), lease(2), lease(3, tenant="other"), dwell=5))
-    counts.claimed(claimed(lease(4), dwell=50))
-    counts.claimed(claimed())
-    counts.ended(lease(1), DELIVERED, 100)
-    counts.ended(lease(2), DELIVERED, 200)
+    counts.record_claim(claimed(lease(1), lease(2), lease(3, tenant="other"), dwell=5))
+    counts.record_claim(claimed(lease(4), dwell=50))
+    counts.record_claim(claimed())
+    counts.record_attempt(lease(1), DELIVERED, 100)
+    counts.record_attempt(lease(2), DELIVERED, 200)
     report = take_report(counts)
     assert sorted(report.tenants) == [TenantTally("acme", 3, 60, 50), TenantTally("other", 1, 5, 5)]
     assert report[2:7] == (3, 1, 9, 2, 300)
-    assert counts.take() is None, "it was reported"
+    assert counts.drain_report() is None, "it was reported"
 
 
 def test_empty_claims_alone_produce_no_report() -> None:
     counts = WorkerStatistics()
-    counts.claimed(claimed())
-    assert counts.take() is None
-    counts.claimed(claimed(lease(1)))
+    counts.record_claim(claimed())
+    assert counts.drain_report() is None
+    counts.record_claim(claimed(lease(1)))
     assert take_report(counts).empty == 0
 
 
 def test_tenants_beyond_the_limit_are_counted_together(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tally, "TENANTS", 3)
+    monkeypatch.setattr(tally, "MAX_TENANTS", 3)
     counts = WorkerStatistics()
-    counts.claimed(claimed(*(lease(n, tenant=f"t{n % 6}") for n in range(24)), dwell=2))
+    counts.record_claim(claimed(*(lease(n, tenant=f"t{n % 6}") for n in range(24)), dwell=2))
     by_tenant = {tenant_tally.tenant: tenant_tally for tenant_tally in take_report(counts).tenants}
     assert {name: tenant_tally.served for name, tenant_tally in by_tenant.items()} == {
         "t0": 4,
@@ -85,9 +85,9 @@ def test_tenants_beyond_the_limit_are_counted_together(monkeypatch: pytest.Monke
 @pytest.mark.promise("breaker-counts-answers")
 def test_attempts_that_never_started_are_not_counted() -> None:
     counts = WorkerStatistics()
-    counts.ended(lease(1), INTERRUPTED, 0)
-    counts.ended(lease(2), THROTTLED, 0)
-    assert counts.take() is None
+    counts.record_attempt(lease(1), INTERRUPTED, 0)
+    counts.record_attempt(lease(2), THROTTLED, 0)
+    assert counts.drain_report() is None
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
@@ -95,12 +95,12 @@ def test_successes_and_failures_are_reported_per_destination() -> None:
     """Successes too: what a breaker makes of the failures of others depends on them."""
     counts = WorkerStatistics()
     for seq in (1, 2):
-        counts.ended(lease(seq, "fine"), DELIVERED, 1)
-        counts.ended(lease(seq, "poor"), DELIVERED, 1)
-    counts.ended(lease(9, "poor"), SERVER_ERROR, 1)
-    counts.ended(lease(8, "poor"), SERVER_ERROR, 1)
-    counts.ended(lease(7, ""), SERVER_ERROR, 1)
-    counts.ended(lease(6, "busy"), RATE_LIMITED, 1)
+        counts.record_attempt(lease(seq, "fine"), DELIVERED, 1)
+        counts.record_attempt(lease(seq, "poor"), DELIVERED, 1)
+    counts.record_attempt(lease(9, "poor"), SERVER_ERROR, 1)
+    counts.record_attempt(lease(8, "poor"), SERVER_ERROR, 1)
+    counts.record_attempt(lease(7, ""), SERVER_ERROR, 1)
+    counts.record_attempt(lease(6, "busy"), RATE_LIMITED, 1)
     report = take_report(counts)
     assert report.destinations == [
         DestinationTally("fine", 2, 0, 2, None, longest_us=1),
@@ -112,20 +112,20 @@ def test_successes_and_failures_are_reported_per_destination() -> None:
 @pytest.mark.promise("breaker-of-a-silent-destination")
 def test_failed_destination_is_repeated_in_the_next_reports() -> None:
     counts = WorkerStatistics()
-    counts.ended(lease(1), SERVER_ERROR, 15_000_000)
+    counts.record_attempt(lease(1), SERVER_ERROR, 15_000_000)
     assert take_report(counts).destinations == [DestinationTally("d", 0, 1, None, 1, longest_us=15_000_000)]
-    for _ in range(tally.ASKS):
+    for _ in range(tally.FOLLOW_UP_REPORTS):
         assert take_report(counts).destinations == [DestinationTally("d", 0, 0, None, None)]
-    assert counts.take() is None
+    assert counts.drain_report() is None
 
 
 @pytest.mark.promise("breaker-told-at-once")
 def test_probe_outcome_triggers_an_urgent_report() -> None:
     counts = WorkerStatistics()
-    counts.claimed(claimed(lease(1), lease(2), probes=(2,)))
-    counts.ended(lease(1, "other"), DELIVERED, 1)
+    counts.record_claim(claimed(lease(1), lease(2), probes=(2,)))
+    counts.record_attempt(lease(1, "other"), DELIVERED, 1)
     assert not counts.urgent.is_set()
-    counts.ended(lease(2), DELIVERED, 1)
+    counts.record_attempt(lease(2), DELIVERED, 1)
     assert counts.urgent.is_set()
     assert DestinationTally("d", 1, 0, 2, None, longest_us=1) in take_report(counts).destinations
 
@@ -133,10 +133,10 @@ def test_probe_outcome_triggers_an_urgent_report() -> None:
 @pytest.mark.promise("breaker-told-at-once")
 def test_probe_that_never_started_is_forgotten() -> None:
     counts = WorkerStatistics()
-    counts.claimed(claimed(lease(1), probes=(1,)))
-    counts.ended(lease(1), INTERRUPTED, 0)
+    counts.record_claim(claimed(lease(1), probes=(1,)))
+    counts.record_attempt(lease(1), INTERRUPTED, 0)
     assert not counts.urgent.is_set()
-    counts.ended(lease(1), DELIVERED, 1)
+    counts.record_attempt(lease(1), DELIVERED, 1)
     assert not counts.urgent.is_set(), "its next lease is like any other"
 
 
@@ -156,14 +156,14 @@ def test_probe_that_ends_during_a_report_is_in_the_next_report() -> None:
         await answered.wait()
 
     async def main() -> None:
-        counts.claimed(claimed(lease(1), lease(2, "other"), probes=(1,)))
-        counts.ended(lease(2, "other"), DELIVERED, 1)
+        counts.record_claim(claimed(lease(1), lease(2, "other"), probes=(1,)))
+        counts.record_attempt(lease(2, "other"), DELIVERED, 1)
         reporting = MaintenanceTask("reporting", 0.05, report, urgent=counts.urgent)
         task = asyncio.create_task(Maintenance([reporting], lambda: 0.0).run())
         async with asyncio.timeout(10):
             await arrived.wait()
             arrived.clear()
-            counts.ended(lease(1), DELIVERED, 1)
+            counts.record_attempt(lease(1), DELIVERED, 1)
             answered.set()
             await arrived.wait()
         task.cancel()
@@ -189,55 +189,57 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 def test_block_applies_only_to_its_destination_and_expires(clock: list[float]) -> None:
     local_blocks = BlockedDestinations()
     short = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=503, retry_after_us=2_000_000)
-    assert local_blocks.learn(lease(1), short)
-    assert [local_blocks.stands(lease(2, name)) for name in ("d", "e")] == [True, False]
-    assert [local_blocks.together(lease(1), lease(2, name)) for name in ("d", "e")] == [True, False]
+    assert local_blocks.record_outcome(lease(1), short)
+    assert [local_blocks.is_blocked(lease(2, name)) for name in ("d", "e")] == [True, False]
+    assert [local_blocks.share_account(lease(1), lease(2, name)) for name in ("d", "e")] == [True, False]
     clock[0] += 1.999
-    assert local_blocks.stands(lease(2))
+    assert local_blocks.is_blocked(lease(2))
     clock[0] += 0.001
-    assert not local_blocks.stands(lease(2))
+    assert not local_blocks.is_blocked(lease(2))
 
 
 def test_a_shorter_block_does_not_end_a_longer_one(clock: list[float]) -> None:
     local_blocks = BlockedDestinations()
     for seconds in (3, 1):
-        local_blocks.learn(lease(1), Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, 429, seconds * 1_000_000))
+        local_blocks.record_outcome(
+            lease(1), Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, 429, seconds * 1_000_000)
+        )
     clock[0] += 2
-    assert local_blocks.stands(lease(2))
+    assert local_blocks.is_blocked(lease(2))
 
 
 def test_local_block_expires_after_a_maximum_duration(clock: list[float]) -> None:
     """The ledger clamps what a target asks for by the policy; an hour of one's own must not outlive that."""
     local_blocks = BlockedDestinations()
-    local_blocks.learn(lease(1), RATE_LIMITED)
-    clock[0] += blocks.MOST_S
-    assert not local_blocks.stands(lease(2))
+    local_blocks.record_outcome(lease(1), RATE_LIMITED)
+    clock[0] += blocks.MAX_BLOCK_S
+    assert not local_blocks.is_blocked(lease(2))
 
 
 def test_429_without_retry_after_creates_no_local_block(clock: list[float]) -> None:
     local_blocks = BlockedDestinations()
-    assert local_blocks.learn(lease(1), Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, 429))
-    assert not local_blocks.stands(lease(2))
+    assert local_blocks.record_outcome(lease(1), Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, 429))
+    assert not local_blocks.is_blocked(lease(2))
 
 
 @pytest.mark.parametrize("outcome", [SERVER_ERROR, DELIVERED])
 def test_outcome_without_throttling_blocks_nothing(clock: list[float], outcome: Outcome) -> None:
     local_blocks = BlockedDestinations()
-    assert not local_blocks.learn(lease(1), outcome)
-    assert not local_blocks.stands(lease(1))
+    assert not local_blocks.record_outcome(lease(1), outcome)
+    assert not local_blocks.is_blocked(lease(1))
 
 
 def test_job_without_a_destination_blocks_nothing(clock: list[float]) -> None:
     local_blocks = BlockedDestinations()
-    assert not local_blocks.learn(lease(1, ""), RATE_LIMITED)
-    assert not local_blocks.stands(lease(2, ""))
+    assert not local_blocks.record_outcome(lease(1, ""), RATE_LIMITED)
+    assert not local_blocks.is_blocked(lease(2, ""))
 
 
 def test_destinations_in_one_credential_scope_are_blocked_together(clock: list[float]) -> None:
     local_blocks = BlockedDestinations(
         lambda held_lease: "credential shop" if held_lease.destination in ("a", "b") else held_lease.destination
     )
-    local_blocks.learn(lease(1, "a"), RATE_LIMITED)
-    assert [local_blocks.stands(lease(2, name)) for name in "abc"] == [True, True, False]
-    assert [local_blocks.together(lease(1, "a"), lease(2, name)) for name in "abc"] == [True, True, False]
-    assert not local_blocks.together(lease(1, "c"), lease(2, "a"))
+    local_blocks.record_outcome(lease(1, "a"), RATE_LIMITED)
+    assert [local_blocks.is_blocked(lease(2, name)) for name in "abc"] == [True, True, False]
+    assert [local_blocks.share_account(lease(1, "a"), lease(2, name)) for name in "abc"] == [True, True, False]
+    assert not local_blocks.share_account(lease(1, "c"), lease(2, "a"))

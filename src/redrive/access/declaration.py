@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final, ParamSpec, TypeVar
 
-from redrive.domain.actor import Actor, Role, permit
+from redrive.domain.actor import Actor, Role, require_permission
 from redrive.errors import Forbidden
 
 P = ParamSpec("P")
@@ -83,7 +83,7 @@ class Operation:
         """Raise :class:`Forbidden` unless the actor may call the operation. A plain name has full access."""
         if not isinstance(actor, Actor):
             return
-        permit(actor, self.role, self.action)
+        require_permission(actor, self.role, self.action)
         for kind, allowed, required_partition in (
             ("tenants", actor.tenants, BY_TENANT),
             ("event types", actor.event_types, BY_EVENT_TYPE),

@@ -11,7 +11,15 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final, TypeVar
 
-from redrive.domain.actor import DEFAULT_TENANT, Actor, event_types_of, is_confined, sees, sees_all, tenants_of
+from redrive.domain.actor import (
+    DEFAULT_TENANT,
+    Actor,
+    can_access,
+    event_types_of,
+    has_limited_scope,
+    is_unrestricted_actor,
+    tenants_of,
+)
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
@@ -19,15 +27,15 @@ from redrive.domain.identity import from_text
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.limits import gate_names
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.criteria import NO_DESTINATION, NOWHERE, DeadLetterFilter, DeliveryFilter
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.queries.criteria import NO_DESTINATION, NO_DESTINATION_LABEL, DeadLetterFilter, DeliveryFilter
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations, redrives
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
 
 Filters = TypeVar("Filters", DeadLetterFilter, DeliveryFilter)
-LISTED: Final = 100
+MAX_LISTED: Final = 100
 """Maximum number of tenants, and of event types, that a replay plan records."""
 _BATCH_SIZE: Final = 1000
 
@@ -35,7 +43,7 @@ _BATCH_SIZE: Final = 1000
 # Tenants and event types
 
 
-def tenants(actor: str, tenant: str | None = None) -> frozenset[str] | None:
+def resolve_tenants(actor: str, tenant: str | None = None) -> frozenset[str] | None:
     """Return the tenants that a call covers: ``tenant`` if it is set, or else the actor's. None means all."""
     if tenant is None or tenant is DEFAULT_TENANT:
         return tenants_of(actor)
@@ -46,7 +54,7 @@ def tenants(actor: str, tenant: str | None = None) -> frozenset[str] | None:
 
 def only_tenant(actor: str, tenant: str | None = None) -> str | None:
     """Return the one tenant that a call covers, or None for all. Raises :class:`InvalidInput` if it covers several."""
-    tenant_scope = tenants(actor, tenant)
+    tenant_scope = resolve_tenants(actor, tenant)
     if tenant_scope is not None and len(tenant_scope) != 1:
         raise InvalidInput(
             "tenant is required because you have access to several tenants",
@@ -56,9 +64,9 @@ def only_tenant(actor: str, tenant: str | None = None) -> str | None:
     return None if tenant_scope is None else min(tenant_scope)
 
 
-def owner(actor: str, tenant: str) -> str:
+def resolve_owner(actor: str, tenant: str) -> str:
     """Return the tenant of a new object: ``tenant`` if it was passed, the actor's only tenant, or ``default``."""
-    tenant_scope = tenants(actor, tenant)
+    tenant_scope = resolve_tenants(actor, tenant)
     if tenant_scope is None or "default" in tenant_scope:
         return "default"
     return only_tenant(actor, tenant) or "default"
@@ -79,33 +87,35 @@ def event_type(actor: str, name: str) -> str:
 # Deliveries and events
 
 
-def delivery(tx: Tx, actor: str, delivery_id: str) -> int:
+def resolve_delivery(tx: Tx, actor: str, delivery_id: str) -> int:
     """Resolve a delivery ID to its seq."""
-    seq = timeline.find(tx, delivery_id)
-    if is_confined(actor) and not _visible_seqs(tx, actor, None, [seq]):
-        raise timeline.missing(delivery_id)
+    seq = timeline.resolve_seq(tx, delivery_id)
+    if has_limited_scope(actor) and not _visible_seqs(tx, actor, None, [seq]):
+        raise timeline.not_found_error(delivery_id)
     return seq
 
 
-def deliveries(tx: Tx, actor: str, delivery_ids: Sequence[str], tenant: str | None = None) -> list[int]:
+def resolve_deliveries(tx: Tx, actor: str, delivery_ids: Sequence[str], tenant: str | None = None) -> list[int]:
     """Resolve delivery IDs to seqs, without duplicates. With ``tenant``, they must all belong to that tenant."""
     from redrive.ledger.queries import search  # importing SQLAlchemy doubles CLI startup time
 
     seqs = search.known_seqs(tx, delivery_ids)
     known_seqs = [seq for seq in seqs.values() if seq is not None]
     visible_seqs = (
-        _visible_seqs(tx, actor, tenant, known_seqs) if tenant is not None or is_confined(actor) else set(known_seqs)
+        _visible_seqs(tx, actor, tenant, known_seqs)
+        if tenant is not None or has_limited_scope(actor)
+        else set(known_seqs)
     )
     for delivery_id, seq in seqs.items():
         if seq not in visible_seqs:
-            raise timeline.missing(delivery_id)
+            raise timeline.not_found_error(delivery_id)
     return known_seqs
 
 
 def _visible_seqs(tx: Tx, actor: str, tenant: str | None, seqs: Sequence[int]) -> set[int]:
     """Filter deliveries by scope. One that ledger retention has deleted has no known tenant, so it is left out."""
-    steady(tx)
-    tenant_scope, patterns = tenants(actor, tenant), event_types_of(actor)
+    prefer_index_scans(tx)
+    tenant_scope, patterns = resolve_tenants(actor, tenant), event_types_of(actor)
     return {
         seq
         for start in range(0, len(seqs), _BATCH_SIZE)
@@ -113,25 +123,25 @@ def _visible_seqs(tx: Tx, actor: str, tenant: str | None, seqs: Sequence[int]) -
             sql("delivery_owners"), (int_array(tx, seqs[start : start + _BATCH_SIZE]),)
         )
         if (tenant_scope is None or row_tenant in tenant_scope)
-        and (patterns is None or sees(actor, row_tenant, row_type))
+        and (patterns is None or can_access(actor, row_tenant, row_type))
     }
 
 
-def cursor(tx: Tx, actor: str, after: str | None) -> str | None:
+def resolve_cursor(tx: Tx, actor: str, after: str | None) -> str | None:
     """Return a search cursor. One that names a delivery outside the scope is rejected like any invalid cursor."""
-    if after is None or sees_all(actor):
+    if after is None or is_unrestricted_actor(actor):
         return after
     with contextlib.suppress(InvalidInput, NotFound):
-        seq = timeline.find(tx, after.partition(".")[0])
+        seq = timeline.resolve_seq(tx, after.partition(".")[0])
         if not tx.rows(sql("stands"), (seq,)) or _visible_seqs(tx, actor, None, [seq]):
             return after
     raise InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's next value")
 
 
-def event(tx: Tx, actor: str, event_id: str) -> bytes:
+def resolve_event(tx: Tx, actor: str, event_id: str) -> bytes:
     """Resolve an ``evt_`` ID to its stored form."""
     raw = from_text("evt", event_id.strip())
-    if not any(sees(actor, *row) for row in tx.rows(sql("event_owner"), (raw,))):
+    if not any(can_access(actor, *row) for row in tx.rows(sql("event_owner"), (raw,))):
         raise NotFound(f"no event {event_id} on this ledger", param="id", hint="see: redrive delivery list")
     return raw
 
@@ -139,24 +149,24 @@ def event(tx: Tx, actor: str, event_id: str) -> bytes:
 def search_filters(tx: Tx, actor: str, filters: Filters) -> Filters:
     """Confine the filters of a list or count to the actor's scope. An actor with several tenants must name one."""
     only_tenant(actor, filters.tenant)
-    return narrow(tx, actor, filters)
+    return restrict_filters(tx, actor, filters)
 
 
-def narrow(tx: Tx, actor: str, filters: Filters) -> Filters:
+def restrict_filters(tx: Tx, actor: str, filters: Filters) -> Filters:
     """Confine filters to the actor's scope, and check the delivery and replay IDs in them.
 
     If the actor has several tenants and the filters name none, the result still matches every tenant. Then check each
-    match with :func:`~redrive.domain.actor.sees`.
+    match with :func:`~redrive.domain.actor.can_access`.
     """
-    tenant_scope = tenants(actor, filters.tenant)
+    tenant_scope = resolve_tenants(actor, filters.tenant)
     tenant = min(tenant_scope) if tenant_scope is not None and len(tenant_scope) == 1 else None
     for name in (filters.event_type, *(filters.event_types or ())):
         if name is not None:
             event_type(actor, name)
-    if filters.redrive is not None and not sees_all(actor):
-        replay(tx, actor, filters.redrive)
-    if isinstance(filters, DeadLetterFilter) and filters.deliveries and is_confined(actor):
-        deliveries(tx, actor, filters.deliveries, filters.tenant)
+    if filters.redrive is not None and not is_unrestricted_actor(actor):
+        resolve_replay(tx, actor, filters.redrive)
+    if isinstance(filters, DeadLetterFilter) and filters.deliveries and has_limited_scope(actor):
+        resolve_deliveries(tx, actor, filters.deliveries, filters.tenant)
     patterns = event_types_of(actor) if filters.event_types is None else filters.event_types
     return replace(filters, tenant=tenant, event_types=patterns)
 
@@ -166,9 +176,9 @@ def narrow(tx: Tx, actor: str, filters: Filters) -> Filters:
 
 def visible_destinations(tx: Tx, actor: str, tenant: str | None = None) -> list[DestinationRow]:
     """List the destinations in scope, including removed ones, ordered by tenant and name."""
-    tenant_scope = tenants(actor, tenant)
+    tenant_scope = resolve_tenants(actor, tenant)
     names: Sequence[str | None] = [None] if tenant_scope is None else sorted(tenant_scope)
-    return _filter_subscribers(tx, actor, [row for name in names for row in destinations.listed(tx, name)])
+    return _filter_subscribers(tx, actor, [row for name in names for row in destinations.list_destinations(tx, name)])
 
 
 def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -> DestinationRow | None:
@@ -177,7 +187,7 @@ def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -
     If ``tenant`` is None, a name is searched in all of the actor's tenants, and raises :class:`InvalidInput` if several
     use it. If it is ``DEFAULT_TENANT``, a name is searched only in the actor's only tenant, or else in ``default``.
     """
-    tenant_scope = tenants(actor, tenant)
+    tenant_scope = resolve_tenants(actor, tenant)
     row = destinations.find(tx, name) if name.startswith("dst_") else None
     if (
         row is not None
@@ -198,17 +208,17 @@ def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -
     return rows[0] if rows else None
 
 
-def destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -> DestinationRow:
+def resolve_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -> DestinationRow:
     """Resolve a destination's ID or name like :func:`find_destination`, or raise :class:`NotFound`."""
     row = find_destination(tx, actor, name, tenant)
     if row is not None:
         return row
-    tenant_scope = tenants(actor, tenant)
+    tenant_scope = resolve_tenants(actor, tenant)
     searched_tenant = min(tenant_scope) if tenant_scope is not None and len(tenant_scope) == 1 else None
     if searched_tenant is None and tenant is DEFAULT_TENANT and not name.startswith("dst_"):
-        searched_tenant = owner(actor, tenant)
+        searched_tenant = resolve_owner(actor, tenant)
     may_suggest = event_types_of(actor) is None and (searched_tenant is not None or tenant_scope is None)
-    suggestion = gate_names.near(tx, Gate(GateKind.DESTINATION, name), searched_tenant) if may_suggest else None
+    suggestion = gate_names.suggest_name(tx, Gate(GateKind.DESTINATION, name), searched_tenant) if may_suggest else None
     raise NotFound(
         f"there is no destination {name!r}"
         if searched_tenant is None
@@ -224,13 +234,13 @@ def destination_key(tx: Tx, actor: str, name: str, tenant: str | None = None, ha
 
     Tenants choose their destinations' names, so one of them must not take over a filter on everyone's jobs.
     """
-    if name == NOWHERE:
+    if name == NO_DESTINATION_LABEL:
         return NO_DESTINATION
     row = find_destination(tx, actor, name, tenant) if name else None
     if row is None or row.destination_id == name:
         return name
-    if tenants(actor, tenant) is None and row.tenant != "default" and handler != WEBHOOK:
-        if not gate_names.seen(tx, Gate(GateKind.DESTINATION, name)):
+    if resolve_tenants(actor, tenant) is None and row.tenant != "default" and handler != WEBHOOK:
+        if not gate_names.is_known_name(tx, Gate(GateKind.DESTINATION, name)):
             return row.destination_id
         if handler is not None:
             return name
@@ -245,7 +255,7 @@ def destination_key(tx: Tx, actor: str, name: str, tenant: str | None = None, ha
 def _destinations_named(tx: Tx, name: str, tenant_scope: Collection[str] | None) -> list[DestinationRow]:
     if tenant_scope is None:
         return [DestinationRow._make(row) for row in tx.rows(sql("destinations_named"), (name,))]
-    return [row for tenant in tenant_scope if (row := destinations.find_named(tx, tenant, name)) is not None]
+    return [row for tenant in tenant_scope if (row := destinations.find_by_name(tx, tenant, name)) is not None]
 
 
 def _filter_subscribers(tx: Tx, actor: str, rows: list[DestinationRow]) -> list[DestinationRow]:
@@ -265,14 +275,16 @@ def _filter_subscribers(tx: Tx, actor: str, rows: list[DestinationRow]) -> list[
 # Limit scopes
 
 
-def gate(tx: Tx, actor: str, scope: Gate) -> Gate:
+def resolve_gate(tx: Tx, actor: str, scope: Gate) -> Gate:
     """Return a limit scope that the actor may control. Restricted actors control only their tenants' own scopes."""
-    if scope.kind is GateKind.DESTINATION and is_confined(actor):
-        is_job_destination = sees_all(actor) and destinations.find(tx, scope.name) is None
-        return scope if is_job_destination else Gate(scope.kind, destination(tx, actor, scope.name).destination_id)
+    if scope.kind is GateKind.DESTINATION and has_limited_scope(actor):
+        is_job_destination = is_unrestricted_actor(actor) and destinations.find(tx, scope.name) is None
+        return (
+            scope if is_job_destination else Gate(scope.kind, resolve_destination(tx, actor, scope.name).destination_id)
+        )
     if scope.kind is GateKind.TENANT:
-        tenants(actor, scope.name)
-    elif not sees_all(actor):
+        resolve_tenants(actor, scope.name)
+    elif not is_unrestricted_actor(actor):
         raise Forbidden(f"{actor} cannot control {scope}, which all tenants share", param="gate")
     return scope
 
@@ -280,35 +292,37 @@ def gate(tx: Tx, actor: str, scope: Gate) -> Gate:
 # Replays
 
 
-def replay(tx: Tx, actor: str, redrive_id: str, *, lock: bool = False) -> RedriveView:
+def resolve_replay(tx: Tx, actor: str, redrive_id: str, *, lock: bool = False) -> RedriveView:
     """Return a replay whose deliveries are all in scope. With ``lock``, lock it until the transaction ends."""
-    view = redrives.locked(tx, redrive_id) if lock else redrives.found(tx, redrive_id)
-    if not sees_replay(actor, view):
-        raise redrives.missing(redrive_id)
+    view = redrives.lock_replay(tx, redrive_id) if lock else redrives.get_replay(tx, redrive_id)
+    if not can_view_replay(actor, view):
+        raise redrives.not_found_error(redrive_id)
     return view
 
 
-def sees_replay(actor: str, view: RedriveView) -> bool:
+def can_view_replay(actor: str, view: RedriveView) -> bool:
     """Return whether every delivery of a replay is in the actor's scope."""
-    return covers(actor, view.shown.get("tenants", ()), view.shown.get("event_types", ()))
+    return is_in_scope(actor, view.shown.get("tenants", ()), view.shown.get("event_types", ()))
 
 
-def covers(actor: str, owners: Sequence[str], types: Sequence[str]) -> bool:
+def is_in_scope(actor: str, owners: Sequence[str], types: Sequence[str]) -> bool:
     """Return whether the tenants and event types that a preview lists are all in the actor's scope."""
-    if not is_confined(actor):
+    if not has_limited_scope(actor):
         return True
-    is_truncated = (tenants_of(actor) is not None and len(owners) >= LISTED) or (
-        event_types_of(actor) is not None and len(types) >= LISTED
+    is_truncated = (tenants_of(actor) is not None and len(owners) >= MAX_LISTED) or (
+        event_types_of(actor) is not None and len(types) >= MAX_LISTED
     )
     if is_truncated or not owners:  # plans of early releases do not record their tenants
         return False
-    return all(sees(actor, tenant, name or None) for tenant in owners for name in types or [""])
+    return all(can_access(actor, tenant, name or None) for tenant in owners for name in types or [""])
 
 
 def shares_replay(actor: str, view: RedriveView) -> bool:
     """Return whether a replay may include deliveries in the actor's scope, even if it includes others too."""
     owners, types = view.shown.get("tenants", ()), view.shown.get("event_types", [""])
     tenant_scope = tenants_of(actor)
-    return (tenant_scope is None or len(owners) >= LISTED or not tenant_scope.isdisjoint(owners)) and (
-        not isinstance(actor, Actor) or len(types) >= LISTED or any(actor.may_publish(name or None) for name in types)
+    return (tenant_scope is None or len(owners) >= MAX_LISTED or not tenant_scope.isdisjoint(owners)) and (
+        not isinstance(actor, Actor)
+        or len(types) >= MAX_LISTED
+        or any(actor.may_publish(name or None) for name in types)
     )

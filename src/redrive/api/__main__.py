@@ -2,6 +2,6 @@
 
 import sys
 
-from redrive.api.openapi import text
+from redrive.api.openapi import format_document
 
-sys.stdout.write(text())
+sys.stdout.write(format_document())

@@ -19,14 +19,14 @@ from starlette.routing import Route, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from redrive.api import errors
-from redrive.api.authorization import RESTRICT, Caller
+from redrive.api.authorization import RESTRICT_PARAMETER, Caller
 from redrive.api.openapi import openapi
 from redrive.api.quota import Quota
 from redrive.api.requests import from_query
-from redrive.api.responses import TaggedResponse, told
-from redrive.api.router import BELOW, ApiRoute, routes
+from redrive.api.responses import TaggedResponse, serialize_response
+from redrive.api.router import API_PREFIX, ApiRoute, routes
 from redrive.auth.denials import DenialRecorder
-from redrive.auth.resolver import ResolveActor, from_own_page, resolved
+from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
 from redrive.config.recovery import with_file_rules
 from redrive.domain.actor import Actor
 from redrive.domain.gates import Rate
@@ -84,10 +84,10 @@ class Api:
         for route in routes():
             paths.setdefault(route.path, {})[route.method] = route
         ordered_paths = sorted(paths, key=lambda path: [part.startswith("{") for part in path.split("/")])
-        api_routes = [Route(BELOW + path, _PathHandler(self, paths[path])) for path in ordered_paths]
+        api_routes = [Route(API_PREFIX + path, _PathHandler(self, paths[path])) for path in ordered_paths]
         public_routes = [
-            Route(f"{BELOW}/openapi.json", _serve_openapi),
-            Route(f"{BELOW}/errors/{{code}}", _serve_error_doc),
+            Route(f"{API_PREFIX}/openapi.json", _serve_openapi),
+            Route(f"{API_PREFIX}/errors/{{code}}", _serve_error_doc),
         ]
         self._router = Router([*public_routes, *api_routes], redirect_slashes=False, default=_not_found)
 
@@ -98,11 +98,11 @@ class Api:
         """Handle a request, converting any exception to an error response."""
         caller: Caller | None = None
         try:
-            with self._quota.place():
+            with self._quota.concurrency_slot():
                 route = by_method.get("GET" if request.method == "HEAD" else request.method)
                 if route is None:
                     raise errors.MethodNotAllowed(f"method not allowed for {request.url.path[:200]}")
-                host_actor = None if self._resolve_actor is None else await resolved(self._resolve_actor, request)
+                host_actor = None if self._resolve_actor is None else await resolve_actor(self._resolve_actor, request)
                 caller = self._make_caller(
                     request, await self._authenticate(request) if host_actor is None else _api_actor(host_actor)
                 )
@@ -111,21 +111,21 @@ class Api:
                 route.operation.authorize(caller.actor)  # before the body is read
                 return _success_response(await self._call_view(request, route, caller))
         except errors.MethodNotAllowed as exc:
-            return refused(request, exc, allow=", ".join(sorted(by_method)))
+            return error_response(request, exc, allow=", ".join(sorted(by_method)))
         except Forbidden as exc:
             if caller is not None:
                 with contextlib.suppress(errors.TooManyRequests):
                     self._quota.charge(caller.actor, _DENIAL_COST)
                 await run_in_threadpool(self._audit_denial, caller, f"{request.method} {request.url.path}", exc)
-            return refused(request, exc)
+            return error_response(request, exc)
         except RedriveError as exc:
-            return refused(request, exc)
+            return error_response(request, exc)
         except ClientDisconnect:
             return Response(status_code=400)  # the client has disconnected
         except Exception as exc:
             error_id = secrets.token_hex(6)
             _log.exception("request %s: unexpected %s", error_id, type(exc).__name__)
-            return refused(
+            return error_response(
                 request, errors.InternalError(f"internal error; search the server log for request {error_id}")
             )
 
@@ -135,7 +135,7 @@ class Api:
         ``resolve_actor`` may rely on cookies, which browsers attach to cross-site requests too. Bearer tokens need no
         such check.
         """
-        if from_own_page(request.headers, self._origin) is False:
+        if is_same_origin(request.headers, self._origin) is False:
             raise Forbidden(
                 "cross-site request rejected", param="origin", hint="send the request from a page with the same origin"
             )
@@ -165,14 +165,14 @@ class Api:
 
     def _audit_denial(self, caller: Caller, action: str, exc: Forbidden) -> None:
         try:
-            self._denial_log.tell(caller.actor, action[:200], exc.message)
+            self._denial_log.record(caller.actor, action[:200], exc.message)
         except RedriveError as audit_error:
             _log.warning("could not record a denied request in the audit log: %s", audit_error)
 
     async def _call_view(self, request: Request, route: ApiRoute, caller: Caller) -> Any:
         params = await self._read_params(request, route)
-        if RESTRICT in params:
-            caller.restrict(params.pop(RESTRICT))
+        if RESTRICT_PARAMETER in params:
+            caller.restrict(params.pop(RESTRICT_PARAMETER))
             route.operation.authorize(caller.actor)
         if route.is_async:
             return await route.act(caller, route.fields.read(params, "", caller))
@@ -183,7 +183,9 @@ class Api:
         if route.method == "GET":
             params = from_query(route.fields.shapes, request.query_params.multi_items())
         else:
-            params = await self._read_body(request, allow_empty=set(route.fields.required) <= set(route.in_path))
+            params = await self._read_body(
+                request, allow_empty=set(route.fields.required) <= set(route.path_parameters)
+            )
         path_params = request.path_params
         if duplicates := params.keys() & path_params.keys():
             raise errors.BadRequest(
@@ -241,14 +243,16 @@ def _success_response(result: Any) -> Response:
     if isinstance(result, TaggedResponse):
         headers["etag"] = result.etag
         result = result.value
-    return _json_response(told(result), 200, headers)
+    return _json_response(serialize_response(result), 200, headers)
 
 
-def refused(request: Request, exc: RedriveError, **extra_headers: str) -> Response:
+def error_response(request: Request, exc: RedriveError, **extra_headers: str) -> Response:
     """Build the error response for an exception."""
-    base_path = str(request.scope.get("root_path", "")).rstrip("/") + BELOW
+    base_path = str(request.scope.get("root_path", "")).rstrip("/") + API_PREFIX
     return _json_response(
-        errors.document(exc, base_path), exc.http_status, {**_HEADERS, **dict(errors.headers(exc)), **extra_headers}
+        errors.error_body(exc, base_path),
+        exc.http_status,
+        {**_HEADERS, **dict(errors.error_headers(exc)), **extra_headers},
     )
 
 
@@ -270,15 +274,17 @@ async def _serve_openapi(request: Request) -> Response:
 
 async def _serve_error_doc(request: Request) -> Response:
     try:
-        return _json_response(errors.explained(request.path_params["code"]), 200, _HEADERS)
+        return _json_response(errors.explain_error_code(request.path_params["code"]), 200, _HEADERS)
     except NotFound as exc:
-        return refused(request, exc)
+        return error_response(request, exc)
 
 
 async def _not_found(scope: Scope, receive: Receive, send: Send) -> None:
     if scope["type"] == "http":
         request = Request(scope, receive, send)
-        response = refused(request, NotFound("unknown API path", hint=f"see {BELOW}/openapi.json for valid paths"))
+        response = error_response(
+            request, NotFound("unknown API path", hint=f"see {API_PREFIX}/openapi.json for valid paths")
+        )
         await response(scope, receive, send)
     elif scope["type"] == "websocket":
         await send({"type": "websocket.close", "code": 1000})

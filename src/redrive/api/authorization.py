@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from redrive.access import lookup
-from redrive.api.requests import FieldFormat, RequestSchemas, read_text, says
+from redrive.api.requests import FieldFormat, RequestSchemas, field_doc, read_text
 from redrive.domain.actor import DEFAULT_TENANT, Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import from_text, to_text
@@ -23,7 +23,7 @@ from redrive.errors import Forbidden, InvalidInput
 if TYPE_CHECKING:
     from redrive.app import Redrive
 
-RESTRICT: Final = "restrict"
+RESTRICT_PARAMETER: Final = "restrict"
 """A parameter of every route, with which a request gives up some of its token's access."""
 
 
@@ -48,7 +48,7 @@ class Caller:
         """Ledger time, in microseconds."""
         return self.app.ledger.estimate()
 
-    def unaliased(self, tenant: str | None) -> str | None:
+    def explicit_tenant(self, tenant: str | None) -> str | None:
         """Return a destination's tenant, or None if ``default`` stands for the token's only tenant."""
         return None if tenant == "default" and len(self.actor.tenants or ()) == 1 else tenant
 
@@ -56,10 +56,10 @@ class Caller:
         """Apply the ``restrict`` parameter: an object, or its JSON text in a query string."""
         with contextlib.suppress(TypeError, ValueError, RecursionError):
             value = json.loads(value)
-        restriction, actor = _RESTRICTION.read(value, RESTRICT, self), self.actor
+        restriction, actor = _RESTRICTION.read(value, RESTRICT_PARAMETER, self), self.actor
         tenants, types = actor.tenants, actor.event_types
         if restriction.tenants is not None:
-            tenants = frozenset(lookup.owner(actor, tenant) for tenant in restriction.tenants)
+            tenants = frozenset(lookup.resolve_owner(actor, tenant) for tenant in restriction.tenants)
         if restriction.event_types is not None:
             types = frozenset(lookup.event_type(actor, pattern) for pattern in restriction.event_types)
         role = min(actor.role, Role.read(restriction.role))
@@ -95,28 +95,28 @@ def _parse_tenant(value: Any, param: str, caller: Caller) -> str | None:
 def _parse_owner(value: Any, param: str, caller: Caller) -> str:
     """Return the tenant that will own a new resource."""
     with _errors_for_param(param):
-        return lookup.owner(caller.actor, _parse_tenant(value, param, caller) or DEFAULT_TENANT)
+        return lookup.resolve_owner(caller.actor, _parse_tenant(value, param, caller) or DEFAULT_TENANT)
 
 
 def _parse_destination_owner(value: Any, param: str, caller: Caller) -> str:
-    return caller.unaliased(_parse_tenant(value, param, caller)) or DEFAULT_TENANT
+    return caller.explicit_tenant(_parse_tenant(value, param, caller)) or DEFAULT_TENANT
 
 
 _NAME_SCHEMA: Final = {"type": "string", "minLength": 1, "maxLength": 200}
 Whose = Annotated[
     str | None,
     FieldFormat(_NAME_SCHEMA, _parse_tenant),
-    says("Filter by tenant. Defaults to all tenants, or to the token's only tenant."),
+    field_doc("Filter by tenant. Defaults to all tenants, or to the token's only tenant."),
 ]
 Owner = Annotated[
     str,
     FieldFormat(_NAME_SCHEMA, _parse_owner, lambda caller: _parse_owner(None, "tenant", caller)),
-    says("Owning tenant. Defaults to the token's only tenant, or else to `default`."),
+    field_doc("Owning tenant. Defaults to the token's only tenant, or else to `default`."),
 ]
 DestinationOwner = Annotated[
     str,
     FieldFormat(_NAME_SCHEMA, _parse_destination_owner, lambda caller: DEFAULT_TENANT),
-    says(
+    field_doc(
         "Tenant that owns the destination. Without it, a name belongs to the tenant `default`. For a token with one "
         "tenant, `default` means that tenant."
     ),
@@ -158,8 +158,8 @@ def _id_parser(prefix: str) -> FieldFormat:
     return FieldFormat({"type": "string", "pattern": f"^{prefix}_[0-9A-Za-z]{{26}}$"}, read)
 
 
-DeliveryId = Annotated[str, _id_parser("dlv"), says("Delivery ID.")]
-RedriveId = Annotated[str, _id_parser("rdr"), says("Replay ID.")]
+DeliveryId = Annotated[str, _id_parser("dlv"), field_doc("Delivery ID.")]
+RedriveId = Annotated[str, _id_parser("rdr"), field_doc("Replay ID.")]
 _DESTINATION_ID: Final = _id_parser("dst")
 
 
@@ -171,7 +171,7 @@ def _parse_destination(value: Any, param: str, caller: Caller) -> Any:
 DestinationName = Annotated[
     str,
     FieldFormat({"type": "string"}, _parse_destination),
-    says("Destination ID, or `name:` followed by the destination's name."),
+    field_doc("Destination ID, or `name:` followed by the destination's name."),
 ]
 
 
@@ -201,5 +201,5 @@ def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
     return Gate(kind, check_label(name, f"{param}.name"))
 
 
-AnyGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), says("Scope of the limit.")]
-OwnGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), says("Scope of the pause.")]
+AnyGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), field_doc("Scope of the limit.")]
+OwnGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), field_doc("Scope of the pause.")]

@@ -15,12 +15,12 @@ from typing import Annotated, Any, Final, get_args, get_origin, get_type_hints
 
 from redrive.access.declaration import Endpoint, declaration_of, operations_of, request_fields
 from redrive.api.authorization import Caller, DeliveryId, DestinationName, DestinationOwner, RedriveId
-from redrive.api.descriptions import wording
-from redrive.api.errors import once
-from redrive.api.requests import says
+from redrive.api.descriptions import find_description
+from redrive.api.errors import non_idempotent_write
+from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
-from redrive.api.route import ApiRoute, serve
-from redrive.api.routes.pagination import EmptyRequest, PageParams, Reason, WhyNot, page_of
+from redrive.api.route import ApiRoute, service_route
+from redrive.api.routes.pagination import EmptyRequest, PageParams, Reason, WhyNot, paginate
 from redrive.api.routes.redrives import Pace
 from redrive.api.routes.work import Time
 from redrive.cleanup.sweeps import Sweeps
@@ -68,7 +68,7 @@ def derived_routes() -> Iterator[ApiRoute]:
     for attribute, service in SERVICES.items():
         for method in operations_of(service):
             if (endpoint := declaration_of(method).endpoint) is not None:
-                yield serve(endpoint.method, endpoint.path, _build_view(attribute, method, endpoint), method)
+                yield service_route(endpoint.method, endpoint.path, _build_view(attribute, method, endpoint), method)
 
 
 def _build_view(attribute: str, method: Callable[..., Any], endpoint: Endpoint) -> Callable[[Caller, Any], Any]:
@@ -84,14 +84,16 @@ def _build_view(attribute: str, method: Callable[..., Any], endpoint: Endpoint) 
             if parameter.name.endswith("_us"):
                 value = parameter.default if value is None else duration_us(value, name)
             arguments[parameter.name] = value
-        with once(repeatable=endpoint.idempotent_with is None or arguments[endpoint.idempotent_with] is not None):
+        with non_idempotent_write(
+            repeatable=endpoint.idempotent_with is None or arguments[endpoint.idempotent_with] is not None
+        ):
             result = method(service_of(caller.app), **arguments, actor=caller.actor)
         if endpoint.page_key is not None:
-            return page_of(result, given, endpoint.page_key)
+            return paginate(result, given, endpoint.page_key)
         return result if response_type is None else (get_origin(response_type) or response_type)(result)
 
     view.__name__ = endpoint.name
-    view.__doc__ = wording(endpoint.name) or _description(method)
+    view.__doc__ = find_description(endpoint.name) or _description(method)
     view.__annotations__ = {
         "given": _request_type(method, endpoint),
         "return": response_type or result_type,
@@ -116,7 +118,7 @@ def _request_type(method: Callable[..., Any], endpoint: Endpoint) -> type:
             if parameter.name.endswith("_us"):
                 hint, default = Time, _duration_text(default)
             if parameter.name in descriptions:
-                hint = Annotated[hint, says(descriptions[parameter.name])]
+                hint = Annotated[hint, field_doc(descriptions[parameter.name])]
         specs.append((name, hint, field(default=default)))
     base = EmptyRequest if endpoint.page_key is None else PageParams
     return make_dataclass(endpoint.name, specs, bases=(base,), frozen=True, kw_only=True)
@@ -132,7 +134,7 @@ def _response_type(hint: Any, endpoint: Endpoint) -> Any:
     """Return the class that contains a method's result in the response, or None if the result is the response."""
     if endpoint.wrapper is not None:
         schema, _, name = endpoint.wrapper.partition(".")
-        text = wording(schema) or f"The response of {endpoint.name}."
+        text = find_description(schema) or f"The response of {endpoint.name}."
         return make_dataclass(schema, [(name, hint)], namespace={"__doc__": text})
     origin = get_origin(hint)
     return PageResponse[get_args(hint)[0]] if origin in (Sequence, list) else None  # type: ignore[misc]

@@ -27,7 +27,7 @@ def _load_tables() -> dict[str, dict[str, str]]:
     return parse_toml(files("redrive.api").joinpath("descriptions.toml").read_text("utf-8"), "descriptions.toml")
 
 
-def wording(name: str) -> str | None:
+def find_description(name: str) -> str | None:
     """Return the description of a derived operation or response schema, if it differs from the derived text."""
     return _load_tables()["derived"].get(name)
 

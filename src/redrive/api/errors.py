@@ -19,7 +19,7 @@ from redrive.errors import (
     Unauthenticated,
 )
 
-TYPES: Final = {
+ERROR_TYPES: Final = {
     401: "unauthenticated",
     403: "forbidden",
     404: "not_found",
@@ -86,7 +86,7 @@ class InternalError(RedriveError):
 
 
 @contextlib.contextmanager
-def once(*, repeatable: bool) -> Iterator[None]:
+def non_idempotent_write(*, repeatable: bool) -> Iterator[None]:
     """Raise :class:`MaybeDone` if the ledger becomes unavailable during an operation that is not idempotent."""
     try:
         yield
@@ -98,11 +98,11 @@ def once(*, repeatable: bool) -> Iterator[None]:
         ) from exc
 
 
-def document(exc: RedriveError, below: str) -> dict[str, Any]:
+def error_body(exc: RedriveError, below: str) -> dict[str, Any]:
     """Build an error response body. ``below`` is the API's base path."""
     return {
         "error": {
-            "type": TYPES.get(exc.http_status, "invalid_request"),
+            "type": ERROR_TYPES.get(exc.http_status, "invalid_request"),
             "code": exc.code,
             "param": exc.param,
             "message": exc.message,
@@ -112,7 +112,7 @@ def document(exc: RedriveError, below: str) -> dict[str, Any]:
     }
 
 
-def headers(exc: RedriveError) -> Iterator[tuple[str, str]]:
+def error_headers(exc: RedriveError) -> Iterator[tuple[str, str]]:
     """Yield the headers of an error response."""
     if isinstance(exc, Unauthenticated):
         yield "www-authenticate", "Bearer"
@@ -121,13 +121,13 @@ def headers(exc: RedriveError) -> Iterator[tuple[str, str]]:
         yield "retry-after", str(max(1, math.ceil(retry_after_s)))
 
 
-def explained(code: str) -> dict[str, Any]:
+def explain_error_code(code: str) -> dict[str, Any]:
     """Return the documentation of an error code, or raise :class:`NotFound`."""
     for error_class in _walk_subclasses(RedriveError):
         if error_class.code == code:
             status = error_class.http_status
             text = (inspect.getdoc(error_class) or "").partition("\n\n")[0].replace("\n", " ")
-            return {"code": code, "type": TYPES.get(status, "invalid_request"), "status": status, "message": text}
+            return {"code": code, "type": ERROR_TYPES.get(status, "invalid_request"), "status": status, "message": text}
     raise NotFound("unknown error code", param="code")
 
 
@@ -144,7 +144,7 @@ SCHEMA: Final[dict[str, Any]] = {
         "error": {
             "type": "object",
             "properties": {
-                "type": {"type": "string", "enum": ["invalid_request", *dict.fromkeys(TYPES.values())]},
+                "type": {"type": "string", "enum": ["invalid_request", *dict.fromkeys(ERROR_TYPES.values())]},
                 "code": {"type": "string", "description": "Stable, machine-readable error code."},
                 "param": {"type": ["string", "null"], "description": "Parameter that caused the error, if any."},
                 "message": {"type": "string"},

@@ -8,9 +8,9 @@ from typing import Any, Final
 
 from redrive.api import errors
 from redrive.api.descriptions import describe, describe_field
-from redrive.api.requests import RequestSchemas, schema_of
+from redrive.api.requests import RequestSchemas, object_schema
 from redrive.api.responses import ResponseSchemas
-from redrive.api.router import BELOW, ApiRoute, routes
+from redrive.api.router import API_PREFIX, ApiRoute, routes
 
 _WIDTH: Final = 140
 _API_DESCRIPTION: Final = """Publish webhook events, enqueue jobs, replay dead letters and operate redrive over HTTP.
@@ -34,7 +34,7 @@ def openapi(root: str = "") -> dict[str, Any]:
     return {
         "openapi": "3.1.0",
         "info": {"title": "redrive", "version": "1", "description": _API_DESCRIPTION},
-        "servers": [{"url": root + BELOW}],
+        "servers": [{"url": root + API_PREFIX}],
         "security": [{"token": []}],
         "paths": dict(sorted(paths.items())),
         "components": {
@@ -51,7 +51,7 @@ def _build_operation(route: ApiRoute, shapes: RequestSchemas, responses: Respons
     parameters = []
     body_fields = {}
     for name, shape in request_fields.shapes.items():
-        if name in route.in_path:
+        if name in route.path_parameters:
             parameters.append(_build_parameter(name, "path", shape.schema, route.name, required=True))
         elif route.method == "GET":
             parameters.append(
@@ -63,7 +63,10 @@ def _build_operation(route: ApiRoute, shapes: RequestSchemas, responses: Respons
         schema = {"type": "string", "description": "ETag from an earlier response. Returns 412 if it is outdated."}
         parameters.append(_build_parameter("If-Match", "header", schema, route.name, required=False))
     _, _, details = (inspect.getdoc(route.act) or "").partition("\n\n")
-    full_scopes = [*(() if route.of_tenants else ("tenants",)), *(() if route.of_events else ("event types",))]
+    full_scopes = [
+        *(() if route.allows_tenant_scope else ("tenants",)),
+        *(() if route.allows_event_scope else ("event types",)),
+    ]
     access_note = (
         f"Requires the {route.role.label} role{' and access to all ' if full_scopes else ''}"
         f"{' and '.join(full_scopes)}."
@@ -71,7 +74,7 @@ def _build_operation(route: ApiRoute, shapes: RequestSchemas, responses: Respons
     body = {}
     if body_fields:
         required = [name for name in request_fields.required if name in body_fields]
-        content = {"application/json": {"schema": describe(schema_of(body_fields, required), route.name)}}
+        content = {"application/json": {"schema": describe(object_schema(body_fields, required), route.name)}}
         body = {"requestBody": {"required": bool(required), "content": content}}
     success_response = {
         "description": "Success.",
@@ -105,7 +108,7 @@ def _build_parameter(
     return parameter | ({"required": True} if required else {})
 
 
-def text() -> str:
+def format_document() -> str:
     """Format the document for ``docs/openapi.json``, keeping short values on one line."""
     return _format_json(openapi(), 0) + "\n"
 

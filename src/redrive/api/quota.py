@@ -11,14 +11,14 @@ from redrive.api.errors import Overloaded, TooManyRequests
 from redrive.domain import gates
 from redrive.domain.gates import Rate
 
-AT_ONCE: Final = 1_000
+MAX_CONCURRENT_REQUESTS: Final = 1_000
 _MAX_TRACKED_CALLERS: Final = 10_000
 
 
 class Quota:
     """Request limits for one event loop. Each caller gets ``rate``, with a burst of one second's requests."""
 
-    def __init__(self, rate: Rate, at_once: int = AT_ONCE) -> None:
+    def __init__(self, rate: Rate, at_once: int = MAX_CONCURRENT_REQUESTS) -> None:
         self._rate = rate
         self._burst = max(1, int(rate.per_second))
         self._max_concurrency = at_once
@@ -27,7 +27,7 @@ class Quota:
         """When each caller's bucket is full again."""
 
     @contextlib.contextmanager
-    def place(self) -> Iterator[None]:
+    def concurrency_slot(self) -> Iterator[None]:
         """Hold a concurrency slot during a request. Raises :class:`Overloaded` if none is free."""
         if self._in_flight >= self._max_concurrency:
             raise Overloaded(f"the server is overloaded: {self._in_flight:,} requests are in progress")
@@ -41,7 +41,7 @@ class Quota:
         """Take ``requests`` tokens from the caller's bucket. Raises :class:`TooManyRequests` if it is empty."""
         now_us, interval_ns = time.monotonic_ns() // 1000, self._rate.interval_ns
         full_at_ns = self._bucket_full_at_ns.get(caller, 0)
-        if not gates.tokens(full_at_ns, interval_ns, self._burst, now_us):
+        if not gates.available_tokens(full_at_ns, interval_ns, self._burst, now_us):
             wait_us = gates.refilled_at(full_at_ns, interval_ns, self._burst, 1) - now_us
             raise TooManyRequests(f"{caller} exceeded the API rate limit of {self._rate}", wait_us / 1e6)
         if len(self._bucket_full_at_ns) >= _MAX_TRACKED_CALLERS:
@@ -50,4 +50,4 @@ class Quota:
                 for name, bucket_full_ns in self._bucket_full_at_ns.items()
                 if bucket_full_ns > now_us * 1000
             }
-        self._bucket_full_at_ns[caller] = gates.spent(full_at_ns, interval_ns, now_us, requests)
+        self._bucket_full_at_ns[caller] = gates.spend_tokens(full_at_ns, interval_ns, now_us, requests)

@@ -44,7 +44,7 @@ class FieldDoc:
     bounds: Mapping[str, Any]
 
 
-def says(text: str, **bounds: int | str) -> FieldDoc:
+def field_doc(text: str, **bounds: int | str) -> FieldDoc:
     """Describe and constrain a field: ``Annotated[int, says("Page size.", minimum=1, maximum=1000)]``."""
     return FieldDoc(text, bounds)
 
@@ -98,7 +98,7 @@ class RequestSchemas:
         if is_dataclass(hint) and isinstance(hint, type):
             return self._object(hint)
         if isinstance(hint, type) and issubclass(hint, enum.StrEnum):
-            return one_of({member.value: member for member in hint})
+            return enum_parser({member.value: member for member in hint})
         if hint not in _SIMPLE_SHAPES:
             raise TypeError(f"unsupported request field type: {hint}")
         return _SIMPLE_SHAPES[hint]
@@ -174,14 +174,14 @@ class RequestSchemas:
 
     def _object(self, cls: type) -> FieldParser:
         object_fields = self.fields(cls)
-        self.named[cls.__name__] = schema_of(
+        self.named[cls.__name__] = object_schema(
             object_fields.shapes, object_fields.required, (cls.__doc__ or "").partition("\n")[0]
         )
         reference = {"$ref": f"#/components/schemas/{cls.__name__}"}
         return FieldParser(object_fields.read, reference)
 
 
-def schema_of(shapes: Mapping[str, FieldParser], required: Sequence[str], text: str = "") -> dict[str, Any]:
+def object_schema(shapes: Mapping[str, FieldParser], required: Sequence[str], text: str = "") -> dict[str, Any]:
     """Build the JSON Schema of an object that allows only these fields."""
     description = {"description": text} if text else {}
     required_entry = {"required": list(required)} if required else {}
@@ -210,7 +210,7 @@ def from_query(shapes: Mapping[str, FieldParser], pairs: Sequence[tuple[str, str
 # Value parsers
 
 
-def one_of(words: Mapping[str, Any]) -> FieldParser:
+def enum_parser(words: Mapping[str, Any]) -> FieldParser:
     """Build a shape that accepts the keys of ``words`` and returns the corresponding values."""
 
     def read(value: Any, param: str, caller: Any) -> Any:

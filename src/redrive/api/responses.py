@@ -39,26 +39,26 @@ class TaggedResponse(Generic[T]):
     etag: str
 
 
-def told(value: Any) -> Any:
+def serialize_response(value: Any) -> Any:
     """Convert the return value of an API route's function to JSON-serializable data."""
     if value is None or type(value) in (str, int, bool):
         return value
     if isinstance(value, Record):
         record_dict = value.as_dict()
-        record_dict.pop(schemas.HIDDEN.get(type(value), ""), None)
+        record_dict.pop(schemas.HIDDEN_FIELDS.get(type(value), ""), None)
         for field in fields(value):  # type: ignore[arg-type]
             field_value = getattr(value, field.name)
-            if isinstance(field_value, tuple) and field_value and type(field_value[0]) in schemas.HIDDEN:
-                record_dict[field.name] = told(field_value)
+            if isinstance(field_value, tuple) and field_value and type(field_value[0]) in schemas.HIDDEN_FIELDS:
+                record_dict[field.name] = serialize_response(field_value)
         return record_dict
     if isinstance(value, Rate):
         return str(value)
     if isinstance(value, list | tuple):
-        return [told(item) for item in value]
+        return [serialize_response(item) for item in value]
     if hasattr(value, "as_dict"):
         return value.as_dict()
     if is_dataclass(value) and not isinstance(value, type):
-        return {name: told(getattr(value, name)) for name in _names(type(value))}
+        return {name: serialize_response(getattr(value, name)) for name in _names(type(value))}
     return value
 
 
@@ -82,11 +82,13 @@ class ResponseSchemas:
         if origin is TaggedResponse:
             return self.of(type_args[0])
         if origin is PageResponse:
-            return schemas.fields({"items": schemas.many(self.of(type_args[0])), "next": schemas.MAYBE})
+            return schemas.required_object(
+                {"items": schemas.array_schema(self.of(type_args[0])), "next": schemas.NULLABLE_TEXT}
+            )
         if isinstance(origin, type) and issubclass(origin, Sequence):
             if origin is tuple and type_args[-1] is not Ellipsis:
                 return {"type": "array", "prefixItems": [self.of(part) for part in type_args]}
-            return schemas.many(self.of(type_args[0]))
+            return schemas.array_schema(self.of(type_args[0]))
         if isinstance(origin, type) and issubclass(origin, Mapping):
             return {"type": "object", "additionalProperties": self.of(type_args[1])}
         if isinstance(hint, type) and is_dataclass(hint) and hint is not Rate:
@@ -99,16 +101,16 @@ class ResponseSchemas:
 
     def _record_ref(self, cls: type) -> dict[str, Any]:
         if cls not in self._names:
-            schema_name = self._names[cls] = schemas.CALLED.get(cls.__name__, cls.__name__.removesuffix("View"))
+            schema_name = self._names[cls] = schemas.SCHEMA_NAMES.get(cls.__name__, cls.__name__.removesuffix("View"))
             assert schema_name not in self.named, f"two records are called {schema_name}"
             self.named[schema_name] = {}  # placeholder for recursive records
-            build_custom = schemas.WRITTEN.get(cls)
+            build_custom = schemas.CUSTOM_SCHEMAS.get(cls)
             self.named[schema_name] = self._fields(cls) if build_custom is None else build_custom(self._fields)
         return {"$ref": f"#/components/schemas/{self._names[cls]}"}
 
     def _fields(self, cls: type) -> dict[str, Any]:
         hints = get_type_hints(cls)
-        overrides = schemas.DIFFERENT.get(cls, {})
+        overrides = schemas.PROPERTY_OVERRIDES.get(cls, {})
         hidden_names = {name for name, schema in overrides.items() if schema is None}
         properties = {
             field.name: self.of(hints[field.name], field.name)
@@ -118,14 +120,14 @@ class ResponseSchemas:
         properties |= {name: schema for name, schema in overrides.items() if schema is not None}
         # Use only the first sentence. The rest describes Python values, such as timestamps in microseconds.
         summary = (cls.__doc__ or "").partition("\n")[0].partition(". ")[0]
-        return schemas.fields(properties, summary.removesuffix(".") + ".")
+        return schemas.required_object(properties, summary.removesuffix(".") + ".")
 
 
 _SIMPLE_SCHEMAS: Final[Mapping[Any, Mapping[str, Any]]] = {
     str: schemas.TEXT,
     int: schemas.COUNT,
     float: {"type": "number"},
-    bool: schemas.TRUTH,
+    bool: schemas.BOOLEAN,
     type(None): {"type": "null"},
     Rate: schemas.TEXT,
     Any: {},

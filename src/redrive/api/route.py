@@ -14,7 +14,7 @@ from redrive.domain.actor import Role
 
 
 class ApiRoute:
-    """A route, its view function and the access that it requires. Create one with :func:`serve` if you can.
+    """A route, its view function and the access that it requires. Create one with :func:`service_route` if you can.
 
     The view function receives the :class:`~redrive.api.authorization.Caller` and a dataclass. The dataclass is filled
     from the path, and from the query string (GET) or the body (other methods). The function's docstring becomes the
@@ -60,7 +60,7 @@ class ApiRoute:
         return inspect.iscoroutinefunction(self.act)
 
     @property
-    def in_path(self) -> list[str]:
+    def path_parameters(self) -> list[str]:
         """The names of the path parameters."""
         return re.findall(r"{(\w+)}", self.path)
 
@@ -70,12 +70,12 @@ class ApiRoute:
         return self.operation.role
 
     @property
-    def of_tenants(self) -> bool:
+    def allows_tenant_scope(self) -> bool:
         """Whether tenant-restricted callers may use the route."""
         return self.operation.partition >= BY_TENANT
 
     @property
-    def of_events(self) -> bool:
+    def allows_event_scope(self) -> bool:
         """Whether callers restricted to some event types may use the route."""
         return self.operation.partition >= BY_EVENT_TYPE
 
@@ -90,7 +90,7 @@ class ApiRoute:
         return RequestSchemas().fields(self.hints["given"])
 
 
-def serve(
+def service_route(
     method: str, path: str, view: Callable[..., Any], calls: Callable[..., Any], *, edits: bool = False
 ) -> ApiRoute:
     """Create a route that requires the same access as the service method that its view ``calls``."""

@@ -20,7 +20,7 @@ from redrive.api.routes import (
     work,
 )
 
-BELOW: Final = "/api/v1"
+API_PREFIX: Final = "/api/v1"
 """Path prefix of all routes."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from redrive.api.settings import shapes
+from redrive.api.settings import setting_parsers
 from redrive.doctor.diagnosis import Diagnosis
 from redrive.ledger.records import DeadLetterView, PauseView
 from redrive.ledger.tables.audit import AuditEntry
@@ -19,12 +19,12 @@ Of = Callable[[Any], dict[str, Any]]
 """Function that returns the schema of an annotation."""
 TEXT: Final = {"type": "string"}
 COUNT: Final = {"type": "integer"}
-TRUTH: Final = {"type": "boolean"}
+BOOLEAN: Final = {"type": "boolean"}
 TIME: Final = {"type": "string", "format": "date-time"}
-MAYBE: Final = {"type": ["string", "null"]}
+NULLABLE_TEXT: Final = {"type": ["string", "null"]}
 DIGEST: Final = {"type": "string", "description": "Hash of the selected deliveries and of which may have taken effect."}
 
-CALLED: Final[Mapping[str, str]] = {
+SCHEMA_NAMES: Final[Mapping[str, str]] = {
     "AuditChange": "Change",
     "BlockedScopeResponse": "ClosedGate",
     "ClearLimitResponse": "Cleared",
@@ -59,29 +59,29 @@ CALLED: Final[Mapping[str, str]] = {
     "UnclaimedWork": "Unclaimed",
 }
 """Released schema names, by the name of the class that they describe."""
-HIDDEN: Final[Mapping[type, str]] = {DeadLetterView: "number", PauseView: "number"}
+HIDDEN_FIELDS: Final[Mapping[type, str]] = {DeadLetterView: "number", PauseView: "number"}
 """Ledger-wide sequence numbers, which responses omit."""
-DIFFERENT: Final[Mapping[type, Mapping[str, Any]]] = {
+PROPERTY_OVERRIDES: Final[Mapping[type, Mapping[str, Any]]] = {
     RedriveView: {
         **dict.fromkeys(("number", "full_ns", "reached", "resumed_from")),
         "digest": DIGEST,
-        "awaits_approval": TRUTH,
+        "awaits_approval": BOOLEAN,
         "under_way": COUNT,
         "to_go": COUNT,
     },
     PlanPreview: {"letters": None, "died": None, "digest": DIGEST, "selected": COUNT, "in_doubt": COUNT},
-    **{cls: {name: None} for cls, name in HIDDEN.items()},
+    **{cls: {name: None} for cls, name in HIDDEN_FIELDS.items()},
 }
 """Overrides of a record's properties. None removes the property."""
 
 
-def fields(properties: Mapping[str, Any], text: str = "") -> dict[str, Any]:
+def required_object(properties: Mapping[str, Any], text: str = "") -> dict[str, Any]:
     """Build an object schema in which every property is required."""
     description = {"description": text} if text else {}
     return {"type": "object", **description, "properties": dict(properties), "required": list(properties)}
 
 
-def many(schema: Mapping[str, Any]) -> dict[str, Any]:
+def array_schema(schema: Mapping[str, Any]) -> dict[str, Any]:
     """Build an array schema with the given item schema."""
     return {"type": "array", "items": dict(schema)}
 
@@ -90,9 +90,11 @@ def _destination_schema(schema_of: Of) -> dict[str, Any]:
     identity = dict.fromkeys(("destination_id", "tenant", "name"), TEXT)
     origin = {**TEXT, "description": "Origin of the URL. The path is hidden because it may contain a token."}
     times = {"disabled_at": {"type": ["string", "null"], "format": "date-time"}, "created_at": TIME}
-    state = {"origin": origin, "enabled": TRUTH, "disabled_why": MAYBE, **times, "receiver_duplicates": COUNT}
-    settings = {name: shape.nullable for name, shape in shapes().items() if name != "url"}
-    schema = fields({**identity, **state, "removed": TRUTH, "etag": TEXT, **settings}, "A webhook destination.")
+    state = {"origin": origin, "enabled": BOOLEAN, "disabled_why": NULLABLE_TEXT, **times, "receiver_duplicates": COUNT}
+    settings = {name: shape.nullable for name, shape in setting_parsers().items() if name != "url"}
+    schema = required_object(
+        {**identity, **state, "removed": BOOLEAN, "etag": TEXT, **settings}, "A webhook destination."
+    )
     schema["required"].remove("credential_scope")  # omitted when unset
     return schema
 
@@ -101,40 +103,44 @@ def _test_result_schema(schema_of: Of) -> dict[str, Any]:
     text_fields = dict.fromkeys(("outcome", "category", "phase"), TEXT)
     status = {"type": ["integer", "null"]}
     other_fields = {
-        "delivered": TRUTH,
+        "delivered": BOOLEAN,
         "status": status,
-        "fault": MAYBE,
-        "detail": MAYBE,
-        "sent": TRUTH,
+        "fault": NULLABLE_TEXT,
+        "detail": NULLABLE_TEXT,
+        "sent": BOOLEAN,
         "duration_us": COUNT,
     }
-    return fields({**text_fields, **other_fields}, "The result of a test request.")
+    return required_object({**text_fields, **other_fields}, "The result of a test request.")
 
 
 def _diagnosis_schema(schema_of: Of) -> dict[str, Any]:
-    finding = fields(dict.fromkeys(("rule", "evidence", "advice"), TEXT))
+    finding = required_object(dict.fromkeys(("rule", "evidence", "advice"), TEXT))
     times = {"opened_at": TIME, "delivered_at": {"type": ["string", "null"], "format": "date-time"}}
-    budget = fields({"job": TEXT, "opened": TEXT, "producer": MAYBE, "release": MAYBE, "attempts": COUNT, **times})
+    budget = required_object(
+        {"job": TEXT, "opened": TEXT, "producer": NULLABLE_TEXT, "release": NULLABLE_TEXT, "attempts": COUNT, **times}
+    )
     suspect_fields = {
-        "event": MAYBE,
-        "destination": MAYBE,
+        "event": NULLABLE_TEXT,
+        "destination": NULLABLE_TEXT,
         "deliveries": COUNT,
         "attempts": COUNT,
-        "of_destination": TRUTH,
+        "of_destination": BOOLEAN,
     }
-    suspect = fields({**suspect_fields, "findings": many(finding), "budgets": many(budget)})
+    suspect = required_object({**suspect_fields, "findings": array_schema(finding), "budgets": array_schema(budget)})
     counts = dict.fromkeys(("entries", "deliveries", "attempts"), COUNT)
-    other_fields = {"first_at": TIME, "last_at": TIME, "suspects": many(suspect), "notes": many(TEXT)}
-    return fields({**counts, **other_fields}, "Retry loops and related problems found among recent deliveries.")
+    other_fields = {"first_at": TIME, "last_at": TIME, "suspects": array_schema(suspect), "notes": array_schema(TEXT)}
+    return required_object(
+        {**counts, **other_fields}, "Retry loops and related problems found among recent deliveries."
+    )
 
 
 def _change_schema(schema_of: Of) -> dict[str, Any]:
     entry: dict[str, Any] = schema_of(AuditEntry)
     extra_fields = {"before": {}, "after": {}, "did": TEXT, "change": TEXT}
-    return fields({**entry["properties"], **extra_fields}, "An audit entry with a human-readable description.")
+    return required_object({**entry["properties"], **extra_fields}, "An audit entry with a human-readable description.")
 
 
-WRITTEN: Final[Mapping[type, Callable[[Of], dict[str, Any]]]] = {
+CUSTOM_SCHEMAS: Final[Mapping[type, Callable[[Of], dict[str, Any]]]] = {
     Destination: _destination_schema,
     ProbeResult: _test_result_schema,
     Diagnosis: _diagnosis_schema,

@@ -10,7 +10,7 @@ from functools import cache
 from typing import Annotated, Any, Final, get_type_hints
 
 from redrive.api.authorization import Caller
-from redrive.api.requests import FieldFormat, FieldParser, RequestSchemas, says
+from redrive.api.requests import FieldFormat, FieldParser, RequestSchemas, field_doc
 from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, Forbidden, InvalidInput
 from redrive.webhooks.settings import DestinationSettings
@@ -26,7 +26,7 @@ _POLICY: Final = FieldParser(
 
 
 @cache
-def shapes() -> Mapping[str, FieldParser]:
+def setting_parsers() -> Mapping[str, FieldParser]:
     """Return the parser and schema of each destination setting."""
     hints = get_type_hints(DestinationSettings)
     field_hints = {
@@ -59,16 +59,16 @@ def _read_settings(value: Any, param: str, caller: Caller) -> dict[str, Any]:
         raise InvalidInput(f"{param} must be an object", param=param)
     settings = {}
     for name, item in value.items():
-        if name not in shapes():
+        if name not in setting_parsers():
             raise InvalidInput(
-                f"unknown setting {name[:100]!a}", param=param, hint=f"valid settings: {', '.join(shapes())}"
+                f"unknown setting {name[:100]!a}", param=param, hint=f"valid settings: {', '.join(setting_parsers())}"
             )
-        settings[name] = None if item is None else shapes()[name].read(item, f"{param}.{name}", caller)
+        settings[name] = None if item is None else setting_parsers()[name].read(item, f"{param}.{name}", caller)
     return settings
 
 
 def _settings_schema() -> dict[str, Any]:
-    properties = {name: {**shape.schema} for name, shape in shapes().items()}
+    properties = {name: {**shape.schema} for name, shape in setting_parsers().items()}
     for schema in properties.values():
         if isinstance(schema.get("type"), str):
             schema["type"] = [schema["type"], "null"]
@@ -78,11 +78,11 @@ def _settings_schema() -> dict[str, Any]:
 Settings = Annotated[
     dict[str, Any],
     FieldFormat(_settings_schema(), _read_settings),
-    says("Settings to change. Omitted settings are kept, null restores the default, and lists are replaced."),
+    field_doc("Settings to change. Omitted settings are kept, null restores the default, and lists are replaced."),
 ]
 
 
-def changed(base: DestinationSettings, given: Mapping[str, Any]) -> DestinationSettings:
+def apply_update(base: DestinationSettings, given: Mapping[str, Any]) -> DestinationSettings:
     """Apply a partial update to ``base``."""
     if given.get("url", "") is None:
         raise InvalidInput("a destination needs a url", param="settings.url")
@@ -94,12 +94,12 @@ def changed(base: DestinationSettings, given: Mapping[str, Any]) -> DestinationS
 
 
 @contextlib.contextmanager
-def in_settings() -> Iterator[None]:
+def locate_setting_errors() -> Iterator[None]:
     """Attribute a refused privileged setting to its place in the request body."""
     try:
         yield
     except Forbidden as exc:
-        if exc.param in shapes():
+        if exc.param in setting_parsers():
             exc.param = f"settings.{exc.param}"
         raise
 

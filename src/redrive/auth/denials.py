@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 if TYPE_CHECKING:
     from redrive.operations.audit import Audit
 
-MOST: Final = 60
+MAX_RECORDED_DENIALS: Final = 60
 _MAX_TRACKED_ACTORS: Final = 10_000
 
 
@@ -26,7 +26,7 @@ class DenialRecorder:
     ``together``, all actors share one limit, which suits unauthenticated requests.
     """
 
-    def __init__(self, app: _Audited, most: int = MOST, *, together: bool = False) -> None:
+    def __init__(self, app: _Audited, most: int = MAX_RECORDED_DENIALS, *, together: bool = False) -> None:
         self._app = app
         self._max_per_minute = most
         self._shared_limit = together
@@ -35,7 +35,7 @@ class DenialRecorder:
         self._suppressed_counts: Counter[str] = Counter()
         self._lock = threading.Lock()
 
-    def tell(self, actor: str, doing: str, why: str) -> int | None:
+    def record(self, actor: str, doing: str, why: str) -> int | None:
         """Record a denied request. Return the audit entry's number, or None if the entry was suppressed."""
         key, minute = "" if self._shared_limit else str(actor), int(time.monotonic() // 60)
         with self._lock:

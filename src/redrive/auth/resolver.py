@@ -13,7 +13,7 @@ ResolveActor = Callable[[Any], "Actor | Awaitable[Actor | None] | None"]
 """Function that maps a Starlette request to its user, or to None if anonymous. Used by the console and the API."""
 
 
-async def resolved(resolve: ResolveActor, request: object) -> Actor | None:
+async def resolve_actor(resolve: ResolveActor, request: object) -> Actor | None:
     """Return the request's user. A synchronous resolver runs in a thread, so that it can query a database."""
     from starlette.concurrency import run_in_threadpool  # requires the console extra
 
@@ -21,7 +21,7 @@ async def resolved(resolve: ResolveActor, request: object) -> Actor | None:
     return await actor if inspect.isawaitable(actor) else actor
 
 
-def from_own_page(headers: Mapping[str, str], public: str | None) -> bool | None:
+def is_same_origin(headers: Mapping[str, str], public: str | None) -> bool | None:
     """Return whether a browser request is same-origin, or None if the headers do not indicate an origin.
 
     Browsers omit Sec-Fetch-Site over plain HTTP to a remote host. In that case Origin must match the Host header, or

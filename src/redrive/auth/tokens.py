@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from redrive.access.declaration import BY_TENANT, operation
-from redrive.domain.actor import Actor, Role, name_set, permit
+from redrive.domain.actor import Actor, Role, name_set, require_permission
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.identity import to_text
 from redrive.domain.units import HOUR
@@ -23,14 +23,14 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.times import iso
+from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Row, Tx
 
 PREFIX: Final = "redrive_"
 """Prefix that makes a leaked secret recognizable."""
-LASTS: Final = 90 * 24 * HOUR
-SESSION: Final = 12 * HOUR
-LINK: Final = HOUR
+TOKEN_TTL_US: Final = 90 * 24 * HOUR
+SESSION_TTL_US: Final = 12 * HOUR
+LINK_TTL_US: Final = HOUR
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class Tokens:
         *,
         tenants: Iterable[str] | None = None,
         event_types: Iterable[str] | None = None,
-        lasts_us: int = LASTS,
+        lasts_us: int = TOKEN_TTL_US,
         actor: str = "library",
     ) -> tuple[str, TokenView]:
         """Create an access token.
@@ -100,7 +100,7 @@ class Tokens:
         types = (
             None if event_types is None else tuple(sorted({EventFilter.parse(pattern).text for pattern in event_types}))
         )
-        permit(actor, Role.ADMIN, "create tokens", *((None,) if tenant_names is None else tenant_names))
+        require_permission(actor, Role.ADMIN, "create tokens", *((None,) if tenant_names is None else tenant_names))
         if tenant_names == () or types == ():
             param = "tenants" if tenant_names == () else "event_types"
             raise InvalidInput(f"a token must allow at least one {param[:-1].replace('_', ' ')}", param=param)
@@ -114,7 +114,7 @@ class Tokens:
                 "role": role.label,
                 "tenants": tenant_names,
                 "event_types": types,
-                "expires_at": iso(view.expires_at),
+                "expires_at": format_iso(view.expires_at),
             }
             append_audit(tx, now, actor, "token.created", f"token {name}", None, None, json.dumps(audit_details))
             return secret, view
@@ -159,7 +159,8 @@ class Tokens:
         """
         check_label(name, "name")
         return self._ledger.transact_sync(
-            lambda tx, now: _insert_token(tx, now, "link", (name, role, None, None), now + LINK, name)[0], "operator"
+            lambda tx, now: _insert_token(tx, now, "link", (name, role, None, None), now + LINK_TTL_US, name)[0],
+            "operator",
         )
 
     def sign_in(self, secret: str) -> str:
@@ -170,7 +171,7 @@ class Tokens:
         """
 
         def write(tx: Tx, now: int) -> str:
-            tx.run(sql("token_prune"), (now - SESSION,))
+            tx.run(sql("token_prune"), (now - SESSION_TTL_US,))
             row_id, kind, name, role, tenants, event_types, expires_at, _ = _get_valid_row(
                 tx, now, secret, ("token", "link")
             )
@@ -180,7 +181,7 @@ class Tokens:
                     param="token",
                     hint="create a token: redrive token create --role operator",
                 )
-            session_expires_at = now + SESSION if kind == "link" else min(now + SESSION, expires_at)
+            session_expires_at = now + SESSION_TTL_US if kind == "link" else min(now + SESSION_TTL_US, expires_at)
             parent = row_id if kind == "token" else None
             grant = (name, Role.read(role), _parse_names(tenants), _parse_names(event_types))
             return _insert_token(tx, now, "session", grant, session_expires_at, name, parent)[0]
@@ -260,7 +261,7 @@ def _get_valid_row(tx: Tx, now: int, secret: str, kinds: Sequence[str]) -> Any:
             f"the {kind} {reason}", param="token", hint="create a new token: redrive token create --role operator"
         )
     if expires_at <= now:
-        expiry_text = iso(expires_at)[:16].replace("T", " ")
+        expiry_text = format_iso(expires_at)[:16].replace("T", " ")
         raise Unauthenticated(
             f"the {kind} expired on {expiry_text}",
             param="token",

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from typing import Literal
 
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.identity import route_of
+from redrive.domain.identity import compute_route_id
 from redrive.ledger.limits import gates
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 
 
@@ -19,8 +19,8 @@ def backpressure(
     for gate in (Gate(GateKind.ALL), Gate(GateKind.HANDLER, handler)):
         if (view := gates.find(tx, now, gate)) is not None and view.paused:
             return "paused"
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     waiting = sum(
-        tx.rows(sql("route_waiting"), (route_of(handler, version), max_backlog))[0][0] for version in versions
+        tx.rows(sql("route_waiting"), (compute_route_id(handler, version), max_backlog))[0][0] for version in versions
     )
     return "backlog" if waiting >= max_backlog else None

@@ -19,7 +19,7 @@ from redrive.errors import InvalidInput
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.worker.failures import FailureStreak
-from redrive.worker.registration import unless
+from redrive.worker.registration import run_unless_stopped
 
 _BATCH_SIZE: Final = 500
 """Maximum number of messages per transaction."""
@@ -66,7 +66,7 @@ class Consumer:
         self._unblocked_at = time.monotonic()
         self.lock = asyncio.Lock()
         """Must be held around :meth:`step`."""
-        self.found = False
+        self.found_messages = False
         """Set whenever messages are received or committed."""
 
     async def run(self) -> None:
@@ -76,7 +76,7 @@ class Consumer:
                 async with self.lock:
                     delay = await self.step()
                 if delay:
-                    await unless(self._stopping, asyncio.sleep(delay))
+                    await run_unless_stopped(self._stopping, asyncio.sleep(delay))
         finally:
             await self._broker.close()
 
@@ -90,8 +90,8 @@ class Consumer:
             while self._uncommitted:
                 await self._commit()
         except Exception as exc:
-            return self._failures.failed(exc)
-        self._failures.worked()
+            return self._failures.record_failure(exc)
+        self._failures.record_success()
         return 0.0
 
     async def _is_blocked(self) -> bool:
@@ -108,8 +108,8 @@ class Consumer:
     async def _receive(self) -> None:
         limit = min(_SQS_BATCH_SIZE if self._queue.kind == "sqs" else _BATCH_SIZE, self._queue.max_backlog)
         poison = []
-        for received in await unless(self._stopping, self._broker.receive(limit, self._wait_s)) or ():
-            self.found = True
+        for received in await run_unless_stopped(self._stopping, self._broker.receive(limit, self._wait_s)) or ():
+            self.found_messages = True
             try:
                 self._uncommitted.append((received, self._prepare(received)))
             except InvalidInput as error:
@@ -121,8 +121,8 @@ class Consumer:
         batch, started_ns = self._uncommitted, time.time_ns()
         # Queue depth limits do not apply on this path, because one full tenant would block the whole queue.
         request = EnqueueRequest(ENGINES_PATH, f"queue:{self._queue.name}", [delivery for _, delivery in batch])
-        results = await self._ledger.take_async(request, {})
-        self.found = True
+        results = await self._ledger.submit_async(request, {})
+        self.found_messages = True
         conflicts, remaining = [], []
         for (received, delivery), result in zip(batch, results, strict=True):
             if result.decided is AcceptResult.CONFLICT:

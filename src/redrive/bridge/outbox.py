@@ -17,9 +17,9 @@ from redrive.bridge.limits import check_message
 from redrive.bridge.message import QueueMessage, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import Lease
-from redrive.domain.envelope import CURRENT, Decoders, Undecodable
+from redrive.domain.envelope import CURRENT_VERSION, Decoders, Undecodable
 from redrive.domain.identity import to_text
-from redrive.domain.origin import locate
+from redrive.domain.origin import locate_origin
 from redrive.domain.outcome import CONFIRM_FAILED, Category, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
@@ -28,7 +28,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.tables import foreign_letters
 
 _log = logging.getLogger("redrive.bridge")
-SENDERS: Final = 4
+MAX_BATCHES_IN_FLIGHT: Final = 4
 """Maximum number of batches in flight per queue."""
 SQS_LINGER_S: Final = 0.02
 """Time to collect a batch for SQS, which bills per request."""
@@ -43,7 +43,7 @@ class _Attempt(NamedTuple):
 class Outbox:
     """One worker's publisher for one queue. Implements :class:`~redrive.domain.ports.Handler`."""
 
-    envelope_versions = frozenset({CURRENT})
+    envelope_versions = frozenset({CURRENT_VERSION})
 
     def __init__(self, settings: QueueSettings, outboxes: Mapping[str, Outbox], ledger: Ledger | None = None) -> None:
         self.name = settings.handler
@@ -53,11 +53,11 @@ class Outbox:
         self._broker = open_broker(settings)
         self._waiting: list[_Attempt] = []
         self._senders: set[asyncio.Task[None]] = set()
-        self._capacity = asyncio.Semaphore(SENDERS)
+        self._capacity = asyncio.Semaphore(MAX_BATCHES_IN_FLIGHT)
 
     async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
         delivery_id = to_text("dlv", lease.delivery_id)
-        decoders = Decoders({CURRENT: lambda payload: decode(payload, lease.content_type)})
+        decoders = Decoders({CURRENT_VERSION: lambda payload: decode(payload, lease.content_type)})
         try:
             message = decoders.decode(lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash)
             if message.origin is None:
@@ -94,7 +94,7 @@ class Outbox:
         if dead_letter := dead_letters.get(lease.seq):
             origin.update(queue=dead_letter.origin, routing_key=dead_letter.routing_key)
         elif self._settings.dead:
-            origin["queue"], origin["routing_key"], _ = locate(message, self._source().topology())
+            origin["queue"], origin["routing_key"], _ = locate_origin(message, self._source().topology())
         return origin
 
     def _outbox_of(self, origin: str) -> Outbox:

@@ -24,28 +24,28 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.positions import erase_earlier
 from redrive.cleanup.rows import Place, Rows, Scope, Value
 from redrive.cleanup.tables import PARTITION, SWEEP, add_partitions, admit_alone, own_time
-from redrive.cleanup.target import LONG_MS, PATIENT_MS, SweptDatabase, resized
+from redrive.cleanup.target import LONG_LOCK_TIMEOUT_MS, LONG_TIMEOUT_MS, SweptDatabase, adjust_batch_size
 from redrive.domain import identity
 from redrive.domain.gates import FOREVER
 from redrive.domain.handlers import CLEANUP
-from redrive.domain.schedule import instant
+from redrive.domain.schedule import format_due_time
 from redrive.domain.units import MINUTE
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
-from redrive.ledger.times import span
+from redrive.ledger.times import format_span
 
 HANDLER: Final = CLEANUP
-FIRST: Final = 50
+FIRST_CHUNK_SIZE: Final = 50
 """Tenants examined in the first transaction. Later transactions adapt to the measured time."""
-LISTS_S: Final = 0.25
+TARGET_LISTING_S: Final = 0.25
 """Target duration of a listing transaction, which blocks other writers on SQLite."""
-CHUNK: Final = 1000
+CHUNK_SIZE: Final = 1000
 """Maximum tenants examined, and partitions enqueued, per transaction."""
-BORDERS: Final = 100
+MAX_BOUNDARIES: Final = 100
 """Maximum partitions of one tenant listed per transaction. Each requires a scan of its rows."""
-AHEAD: Final = 5 * MINUTE
+MAX_CLOCK_SKEW: Final = 5 * MINUTE
 """Tolerated clock skew between the ledger and the swept database."""
-DIVIDED: Final = "divided"
+CUSTOM_PARTITIONED: Final = "divided"
 """``SWEEP.listed`` of a sweep that the application divides: all of its partitions are listed when it begins."""
 
 
@@ -91,10 +91,10 @@ Queue = Callable[[Sequence[SweepPartition]], object]
 
 def sweep_id(policy: str, due_at: int) -> str:
     """Return a sweep's ID, such as ``notes:2026-08-21T02:00Z``."""
-    return f"{policy}:{instant(due_at)}"
+    return f"{policy}:{format_due_time(due_at)}"
 
 
-def admit(
+def admit_sweep(
     target: SweptDatabase,
     policy: RetentionPolicy,
     due_at: int,
@@ -108,12 +108,14 @@ def admit(
     sweep is only recorded, and waits for confirmation.
     """
     sweep, rows = sweep_id(policy.name, due_at), target.rows(policy)
-    queued_count, pending, tenant_limit = 0, list[SweepPartition](), FIRST
-    with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS, idle_ms=LONG_MS) as db:
+    queued_count, pending, tenant_limit = 0, list[SweepPartition](), FIRST_CHUNK_SIZE
+    with target.write_transaction(
+        lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS, idle_ms=LONG_TIMEOUT_MS
+    ) as db:
         admit_alone(db, sweep)
         _record_sweep(db, rows, sweep, policy, due_at, now(), stop)
     while True:
-        with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS) as db:
+        with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS) as db:
             admit_alone(db, sweep)
             started_s = time.monotonic()
             if pending:  # another process may have advanced the counter, or a resume may have reset it
@@ -126,7 +128,7 @@ def admit(
                 row.queued,
                 _unqueued_partitions(db, row) or _store_next_partitions(db, rows, row, now(), tenant_limit),
             )
-        tenant_limit = resized(tenant_limit, time.monotonic() - started_s, LISTS_S, 1, CHUNK)
+        tenant_limit = adjust_batch_size(tenant_limit, time.monotonic() - started_s, TARGET_LISTING_S, 1, CHUNK_SIZE)
         if pending:
             queue(pending)
     erase_earlier(target, policy.name, due_at)
@@ -143,9 +145,9 @@ def _record_sweep(
     if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is not None:
         return
     ahead_us = due_at - own_time(db)
-    if ahead_us > AHEAD:
+    if ahead_us > MAX_CLOCK_SKEW:
         raise ConfigError(
-            f"{sweep} is for a time that is {span(ahead_us)} ahead of the swept database's clock",
+            f"{sweep} is for a time that is {format_span(ahead_us)} ahead of the swept database's clock",
             param="at",
             hint="ledger time may have run ahead; if so, stop all workers and run: redrive verify --repair-clock",
         )
@@ -166,7 +168,7 @@ def _record_sweep(
     supersede_earlier(db, policy.name, sweep, due_at, now)
     if policy.divide is not None:
         count = _store_custom_partitions(db, policy.name, sweep, partitions(db, rows, policy.divide, cutoff_at))
-        db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(listed=DIVIDED, partitions=count))
+        db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(listed=CUSTOM_PARTITIONED, partitions=count))
 
 
 def _store_custom_partitions(db: Connection, policy: str, sweep: str, all_bounds: Iterable[dict[str, Any]]) -> int:
@@ -175,7 +177,7 @@ def _store_custom_partitions(db: Connection, policy: str, sweep: str, all_bounds
     This runs in the transaction that begins the sweep, so the function is called once and an error leaves no trace.
     """
     count, numbered = 0, enumerate(all_bounds, 1)
-    while chunk := list(islice(numbered, CHUNK)):
+    while chunk := list(islice(numbered, CHUNK_SIZE)):
         entries = [
             (SweepPartition(policy, sweep, number, 0, str(bounds["tenant"]), bounds["key"]), bounds)
             for number, bounds in chunk
@@ -246,7 +248,7 @@ def _unqueued_partitions(db: Connection, sweep: Any) -> list[SweepPartition]:
     )
     return [
         SweepPartition(sweep.policy, sweep.sweep, number, round_, tenant, bounds.get("key"))
-        for number, round_, tenant, bounds in db.execute(query.order_by(columns.number).limit(CHUNK))
+        for number, round_, tenant, bounds in db.execute(query.order_by(columns.number).limit(CHUNK_SIZE))
     ]
 
 
@@ -254,7 +256,7 @@ def _store_next_partitions(db: Connection, rows: Rows, sweep: Any, now: int, ten
     """Store and return the partitions of up to ``tenant_limit`` more tenants, and record when none remain."""
     update_sweep = sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep)
     scopes, cursor = list[Scope](), None
-    if sweep.listed != DIVIDED:
+    if sweep.listed != CUSTOM_PARTITIONED:
         scopes, cursor = _next_scopes(db, rows, sweep.cutoff_at, tenant_limit, *(sweep.listed or (None, None)))
     if cursor is None:
         db.execute(update_sweep.values(admitted_at=now))
@@ -296,8 +298,8 @@ def _next_scopes(
 
 def _split_tenant(db: Connection, rows: Rows, remaining: Scope) -> tuple[list[Scope], tuple[Value, Place | None]]:
     """Split a tenant's remaining rows into partitions, up to count and time limits. Return them and a resume cursor."""
-    pieces, deadline = list[Scope](), time.monotonic() + LISTS_S
-    for piece in islice(rows.pieces(db, remaining), BORDERS):
+    pieces, deadline = list[Scope](), time.monotonic() + TARGET_LISTING_S
+    for piece in islice(rows.split_scope(db, remaining), MAX_BOUNDARIES):
         pieces.append(piece)
         if time.monotonic() > deadline:
             break

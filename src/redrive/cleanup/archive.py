@@ -21,7 +21,7 @@ from redrive.cleanup.columns import TEXT
 from redrive.cleanup.graph import Graph, Node, TableLink, TenantPath
 from redrive.cleanup.policy import AfterDelete
 from redrive.cleanup.references import SchemaCatalog
-from redrive.cleanup.rows import Rows, key_of
+from redrive.cleanup.rows import Rows, row_key
 from redrive.cleanup.scope import Key
 from redrive.cleanup.tables import own_time
 from redrive.errors import ConfigError
@@ -74,7 +74,7 @@ class Archiver:
             self._store_rows(layout, part.rows)
         else:
             self._job_rows[node] = part  # replaces the rows of an attempt that was rolled back to its savepoint
-        return list(map(key_of, part.records))
+        return list(map(row_key, part.records))
 
     def finish(self, records: int) -> None:
         """Record the batch, after its statements have deleted ``records`` rows of the swept table."""
@@ -102,7 +102,7 @@ class Archiver:
             )
             row_key = self._row_key(link)
             layout, values = self._layout_and_values(referrer, referrer_table, [*row_key, *link.columns])
-            refers_to_deleted = self._rows.conditions.under(referrer, referrer_table, self._rows.among_keys)
+            refers_to_deleted = self._rows.conditions.descends_from(referrer, referrer_table, self._rows.matches_keys)
             copied_rows = self._db.execute(
                 sa.select(*values).select_from(referrer_table).where(refers_to_deleted), parameters
             ).all()
@@ -155,7 +155,7 @@ class Archiver:
         # The trigger may also have changed a row, for example to soft-delete it, so compare keys where they are known.
         key_positions = range(len(values)) if layout.link else layout.record
         survivors_query = (
-            sa.select(*values).select_from(table).where(condition if layout.link else self._rows.among_keys)
+            sa.select(*values).select_from(table).where(condition if layout.link else self._rows.matches_keys)
         )
         identify = itemgetter(*key_positions)
         survivors = set(map(identify, self._db.execute(survivors_query, parameters)))
@@ -184,7 +184,7 @@ def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:
     """Fill in the tables and columns of a policy's jobs. Raises :class:`ConfigError` if they do not fit the schema."""
     policy, jobs = graph.policy, []
     for job in policy.after_delete:
-        table = catalog.known_as(job.table or policy.table)
+        table = catalog.canonical_name(job.table or policy.table)
         if all(node.table != table for node in graph.nodes):
             message = f"after_delete names {job.table}, but no rows of {job.table} are deleted with {policy.table}"
             raise ConfigError(message, param="after_delete", hint="correct the name, or add the table to children")
@@ -198,7 +198,7 @@ def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:
 
 def row_key_of(catalog: SchemaCatalog, link: TableLink) -> tuple[str, ...]:
     """Return the columns that identify a row whose reference is reset. Raises :class:`ConfigError` if none do."""
-    usable_columns = {*catalog.required(link.table), *catalog.primary_key(link.table)}
+    usable_columns = {*catalog.not_null_columns(link.table), *catalog.primary_key(link.table)}
     for key in catalog.unique_keys(link.table):
         if set(key) <= usable_columns and not set(link.columns) <= set(key):
             return key

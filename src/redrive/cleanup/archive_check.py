@@ -12,13 +12,13 @@ from redrive.cleanup.archive_tables import ARCHIVE, are_installed, tables_for
 from redrive.cleanup.check import PolicyFinding
 from redrive.cleanup.graph import Graph
 from redrive.cleanup.policy import AfterDelete, RetentionPolicy
-from redrive.cleanup.privileges import RequiredPrivilege, missing
+from redrive.cleanup.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.schema import read_schema
 from redrive.errors import ConfigError
 
 
-def findings(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
+def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
     """Return the problems that stop a policy's ``archive`` or ``after_delete``, once it has passed the other checks."""
     if not tables_for(policy):
         return []
@@ -29,12 +29,17 @@ def findings(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
             row_key_of(catalog, link)
     except ConfigError as exc:
         return [PolicyFinding(policy.name, True, exc.message, exc.hint)]
-    return [PolicyFinding(policy.name, *problem) for problem in missing(db, _required_privileges(graph, jobs))]
+    return [
+        PolicyFinding(policy.name, *problem)
+        for problem in find_missing_privileges(db, _required_privileges(graph, jobs))
+    ]
 
 
-def abandoned(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
+def find_abandoned_archives(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
     """Return a note for each removed or renamed policy whose archives of this policy's database are never erased."""
-    if not are_installed(db) or any(missing(db, [RequiredPrivilege(ARCHIVE.name, "SELECT", "read archives")])):
+    if not are_installed(db) or any(
+        find_missing_privileges(db, [RequiredPrivilege(ARCHIVE.name, "SELECT", "read archives")])
+    ):
         return []
     configured = [policy.name, *(peer.name for peer in policy.peers)]
     remaining = sa.select(ARCHIVE.c.policy, sa.func.sum(ARCHIVE.c.records)).group_by(ARCHIVE.c.policy)

@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
-from redrive.cleanup.columns import quoted, split_name
+from redrive.cleanup.columns import quote_table, split_name
 from redrive.cleanup.tables import compose, dialect_of, statement
 
 Row = Sequence[Any]
@@ -120,8 +120,8 @@ class Part:
         for name in dict.fromkeys(columns):
             value = template.format(positions[name]) if name in positions else "NULL"
             column_type = live[name].type if name in live else None
-            cast_value = f"CAST({value} AS {escaped(column_type)})" if column_type else value
-            select_items.append(f"{cast_value} AS {identifier(name)}")
+            cast_value = f"CAST({value} AS {escape_colons(column_type)})" if column_type else value
+            select_items.append(f"{cast_value} AS {quote_identifier(name)}")
         return compose("archived_rows", columns=", ".join(select_items), source=source)
 
     @cached_property
@@ -133,7 +133,7 @@ class Part:
 def query_catalog(db: Connection, query: str, table: str) -> sa.CursorResult[Any]:
     """Run one of the named statements that describe a table."""
     dialect = dialect_of(db)
-    name = quoted(table) if dialect == "postgres" else split_name(table)[1]
+    name = quote_table(table) if dialect == "postgres" else split_name(table)[1]
     return db.execute(statement(query, dialect), {"name": name})
 
 
@@ -149,12 +149,12 @@ def use_exact_text(db: Connection) -> None:
         db.execute(statement("exact_text"))
 
 
-def identifier(name: str) -> str:
+def quote_identifier(name: str) -> str:
     """Quote a column name for ``sa.text``."""
-    return escaped('"' + name.replace('"', '""') + '"')
+    return escape_colons('"' + name.replace('"', '""') + '"')
 
 
-def escaped(sql: str) -> str:
+def escape_colons(sql: str) -> str:
     """Escape colons, which ``sa.text`` would read as parameters."""
     return sql.replace(":", "\\:")
 

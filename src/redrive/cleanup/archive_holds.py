@@ -14,12 +14,12 @@ from sqlalchemy import Connection
 from redrive.cleanup import holds
 from redrive.cleanup.archive_format import ROW_NUMBER, Layout, Part, RecordKey, live_columns
 from redrive.cleanup.archive_index import ArchiveIndex, deleted_parts, text_key
-from redrive.cleanup.columns import any_row, on_row
+from redrive.cleanup.columns import any_row, evaluate_on_row
 from redrive.cleanup.conditions import Test
 from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink
 from redrive.cleanup.joins import any_owner
 from redrive.cleanup.policy import Holds, RowHold
-from redrive.cleanup.rows import Rows, acquire
+from redrive.cleanup.rows import Rows, acquire_locks
 from redrive.cleanup.scope import Scope
 from redrive.errors import ConfigError
 
@@ -57,7 +57,7 @@ class ArchiveHolds:
             numbers = sa.select(archived.c[ROW_NUMBER])
             # An owner's own columns may hold it, and the guard does not cover those.
             for lock in rows.ancestor_locks(node, archived, sa.true()) if node.owners and graph.is_postgres else ():
-                acquire(db, lock, parameters)
+                acquire_locks(db, lock, parameters)
             # Search the archives before the tables, so that a parent that is being restored is found in one of them.
             for link in _links_to_open_holds(db, rows, node, archived, parameters):
                 if set(link.columns) <= set(layout.columns):
@@ -138,7 +138,7 @@ def _has_open_hold(rows: Rows, owner: Owner, protection: Protection, archived: s
     source = protection.holds
     if isinstance(source, RowHold):
         table = rows.graph.table(owner.table)
-        return any_row(table, holds.flagged(source, table, protection.unit))
+        return any_row(table, holds.has_hold_flag(source, table, protection.unit))
     cases = holds.open_holds(rows.graph, source, protection.unit)
     if protection.tenant is not None:
         return any_row(cases, sa.true())
@@ -181,5 +181,7 @@ def _sources(node: Node, archived: sa.FromClause) -> Iterator[tuple[Protection, 
             for protection in owner.protections:
                 if protection.names and set(protection.names) <= set(referring):
                     names = tuple(referring[name] for name in protection.names)
-                    refers = sa.and_(on_row(link.where, archived), *(archived.c[name].is_not(None) for name in names))
+                    refers = sa.and_(
+                        evaluate_on_row(link.where, archived), *(archived.c[name].is_not(None) for name in names)
+                    )
                     yield replace(protection, names=names, tenant=None), refers

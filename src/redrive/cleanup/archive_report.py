@@ -11,10 +11,10 @@ from sqlalchemy import ColumnElement, Connection
 
 from redrive.cleanup.archive_format import Layout, RecordKey, load_parts
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, OUTBOX, are_installed
-from redrive.cleanup.rows import key_of, key_text
-from redrive.cleanup.target import SweptDatabase, explained
+from redrive.cleanup.rows import key_text, row_key
+from redrive.cleanup.target import SweptDatabase, translate_errors
 from redrive.errors import Conflict, NotFound
-from redrive.ledger.records import Record, iso
+from redrive.ledger.records import Record, format_iso
 
 _PAGE_SIZE: Final = 1000
 
@@ -56,7 +56,7 @@ class ArchiveView(Record):
         return lines
 
 
-def selection(sweep: str, tenants: Collection[str] | None) -> list[ColumnElement[bool]]:
+def batch_conditions(sweep: str, tenants: Collection[str] | None) -> list[ColumnElement[bool]]:
     """Return the conditions that select a sweep's archived batches, for some tenants or for all."""
     return [ARCHIVE.c.sweep == sweep, sa.true() if tenants is None else ARCHIVE.c.tenant.in_(tenants)]
 
@@ -69,14 +69,14 @@ def summary(db: Connection, sweep: str, tenants: Collection[str] | None = None) 
     counts = [sa.cast(sa.func.sum(batch[name]), sa.BigInteger) for name in ("records", "held", "restored", "erased")]
     expiry = sa.case((batch.records > 0, batch.expires_at))
     times = sa.func.min(expiry), sa.func.max(expiry), sa.func.max(batch.erased_at)
-    totals: Sequence[Any] = db.execute(sa.select(*counts, *times).where(*selection(sweep, tenants))).one()
+    totals: Sequence[Any] = db.execute(sa.select(*counts, *times).where(*batch_conditions(sweep, tenants))).one()
     jobs = int(db.scalar(sa.select(sa.func.sum(OUTBOX.c.jobs)).where(OUTBOX.c.sweep == sweep)) or 0)
     if totals[0] is None:
         return ArchiveView(pending_jobs=jobs) if jobs else None
     return replace(ArchiveView(*totals), pending_jobs=jobs)
 
 
-def require(db: Connection, sweep: str, tenants: Collection[str] | None) -> None:
+def require_archive(db: Connection, sweep: str, tenants: Collection[str] | None) -> None:
     """Raise an error if a sweep never archived any rows of the tenants, or if they have all been erased."""
     sweep_totals = summary(db, sweep)
     if sweep_totals is None or not sweep_totals.records + sweep_totals.restored + sweep_totals.erased:
@@ -84,7 +84,7 @@ def require(db: Connection, sweep: str, tenants: Collection[str] | None) -> None
         raise Conflict(f"{sweep} has archived no rows", param="sweep", hint=hint)
     tenant_totals = summary(db, sweep, tenants) or ArchiveView()
     if tenant_totals.erased_at is not None and not tenant_totals.records + tenant_totals.restored:
-        raise Conflict(f"the archive of {sweep} was erased at {iso(tenant_totals.erased_at)}", param="sweep")
+        raise Conflict(f"the archive of {sweep} was erased at {format_iso(tenant_totals.erased_at)}", param="sweep")
     if not tenant_totals.records + tenant_totals.restored:
         message = f"{sweep} has archived no rows of tenant {', '.join(sorted(tenants or ()))}"
         raise NotFound(message, param="tenant", hint=f"to list its tenants, run: redrive sweep report {sweep}")
@@ -93,15 +93,17 @@ def require(db: Connection, sweep: str, tenants: Collection[str] | None) -> None
 def layouts(db: Connection, sweep: str, tenants: Collection[str] | None) -> list[Layout]:
     """Return the distinct layouts of a sweep's archived rows."""
     query = sa.select(ARCHIVE_PART.c.layout).join(ARCHIVE, ARCHIVE.c.id == ARCHIVE_PART.c.archive)
-    return list(map(Layout.loads, db.scalars(query.where(*selection(sweep, tenants)).distinct())))
+    return list(map(Layout.loads, db.scalars(query.where(*batch_conditions(sweep, tenants)).distinct())))
 
 
 def batches(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) -> Iterator[str]:
     """Yield the IDs of a sweep's archived batches that still have records, latest first."""
-    base_query = sa.select(ARCHIVE.c.number, ARCHIVE.c.id).where(*selection(sweep, tenants), ARCHIVE.c.records > 0)
+    base_query = sa.select(ARCHIVE.c.number, ARCHIVE.c.id).where(
+        *batch_conditions(sweep, tenants), ARCHIVE.c.records > 0
+    )
     query = base_query = base_query.order_by(ARCHIVE.c.number.desc()).limit(_PAGE_SIZE)
     while True:
-        with explained(), target.reading() as db:
+        with translate_errors(), target.read_transaction() as db:
             page = db.execute(query).all()
         if not page:
             return
@@ -112,10 +114,10 @@ def batches(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) 
 def export(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) -> Iterator[dict[str, Any]]:
     """Yield one JSON object for each archived row, holding one batch in memory at a time."""
     for archive in batches(target, sweep, tenants):
-        with explained(), target.reading() as db:
+        with translate_errors(), target.read_transaction() as db:
             header = db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == archive)).one()
             parts = load_parts(db, archive)
-        common = {"sweep": sweep, "tenant": header.tenant, "expires_at": iso(header.expires_at)}
+        common = {"sweep": sweep, "tenant": header.tenant, "expires_at": format_iso(header.expires_at)}
         for part in reversed(parts):
             source = {"table": part.layout.table, "change": "deleted" if part.layout.deleted else "reset"}
             for row, record in zip(part.rows, part.records, strict=True):
@@ -123,9 +125,9 @@ def export(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) -
 
 
 def _format_minute(at: int) -> str:
-    return f"{iso(at)[:16]}Z"
+    return f"{format_iso(at)[:16]}Z"
 
 
 def record_text(record: RecordKey) -> str:
     """Format a record's key as receipts do."""
-    return key_text(key_of(record))
+    return key_text(row_key(record))

@@ -29,7 +29,7 @@ from redrive.worker.context import LeaseLost
 
 LEFT_US: Final = 4 * HOUR
 """How long a worker without the right policy leaves a delivery to other workers."""
-DIFFERS: Final = "the worker's policy differs from the sweep's; another worker may have the right one"
+POLICY_MISMATCH: Final = "the worker's policy differs from the sweep's; another worker may have the right one"
 BLOCKED: Final = sa.func.coalesce(PARTITION.c.bounds["blocked"].as_integer(), 0)
 """The blocked rows of a finished partition. Stored in ``bounds`` so that installed tables need no new column."""
 FAILING: Final = PARTITION.c.problem.is_not(None) & PARTITION.c.bounds["failing"].as_string().is_not(None)
@@ -86,7 +86,7 @@ class BatchResult:
     """Set if the partition cannot continue because the database rejects its remaining rows. Describes them."""
 
 
-def take(
+def process_batch(
     db: Connection,
     rows: Rows,
     policy: RetentionPolicy,
@@ -113,26 +113,26 @@ def take(
         return _end_partition(db, partition, now, PartitionResult.CANCELLED, versions)
     if not policy.enabled:
         return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
-    if not rows.graph.may_do(sweep.subject):
+    if not rows.graph.can_continue_sweep(sweep.subject):
         return _postpone_partition(db, partition, now, versions)
     if not rows.graph.unique:
         raise ConfigError(f"the key of {policy.table} is not unique", param="key", hint="run: redrive retention check")
     # Ledger time may be ahead, so a row must also have expired by the clock of its own database.
     as_of = min(sweep.due_at, own_time(db))
     cutoff_at = min(sweep.cutoff_at, as_of - policy.keep_us)
-    admitted_scope = replace(Scope.of(partition.bounds, sweep.admitted_cutoff_at), as_of=as_of)
+    admitted_scope = replace(Scope.for_partition(partition.bounds, sweep.admitted_cutoff_at), as_of=as_of)
     if policy.periods is not None:
         tenant_cutoff_at = db.execute(*rows.tenant_cutoff(replace(admitted_scope, cutoff_at=cutoff_at))).scalar_one()
         cutoff_at = min(tenant_cutoff_at, admitted_scope.cutoff_at)
     scope = replace(admitted_scope, cutoff_at=min(cutoff_at, admitted_scope.cutoff_at))
 
-    rejections = RejectedRows.of(partition.bounds)
+    rejections = RejectedRows.from_bounds(partition.bounds)
     if skip is None:
-        removal = remove(db, rows, policy, scope.beyond(partition.cursor), size, sweep.secret, partition.sweep)
+        removal = remove(db, rows, policy, scope.starting_after(partition.cursor), size, sweep.secret, partition.sweep)
         rejections = replace(rejections, consecutive=0) if removal.deleted else rejections
     else:
-        removal = _skip_next_row(db, rows, scope.beyond(partition.cursor))
-        rejections = rejections.plus(skip) if removal.chosen else rejections
+        removal = _skip_next_row(db, rows, scope.starting_after(partition.cursor))
+        rejections = rejections.with_rejection(skip) if removal.chosen else rejections
     changes: dict[str, Any] = {
         "fence": fence,
         "cursor": removal.last,
@@ -155,9 +155,17 @@ def take(
             remaining = rows.count(db, scope)
         changes["cursor"] = None
         if remaining.free == 0:
-            narrowed = 0 if admitted_scope == scope else db.execute(*rows.left(admitted_scope)).one()[0] - remaining.due
+            narrowed = (
+                0
+                if admitted_scope == scope
+                else db.execute(*rows.remaining_counts_query(admitted_scope)).one()[0] - remaining.due
+            )
             result = _final_result(deleted, remaining, narrowed)
-            if result is PartitionResult.EMPTY and policy.tenants is not None and not db.scalar(*rows.lives(scope)):
+            if (
+                result is PartitionResult.EMPTY
+                and policy.tenants is not None
+                and not db.scalar(*rows.tenant_exists_query(scope))
+            ):
                 result = PartitionResult.GONE
             changes |= {"held": remaining.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
             bounds, changes["problem"] = _with_blocked_counts(without_positions(bounds), remaining)
@@ -167,7 +175,7 @@ def take(
             rejections = RejectedRows()  # a replay tries every row again
         elif rejections.count:
             rejections = RejectedRows(deleted_before=deleted)
-    if (bounds := rejections.stored_in(bounds)) != partition.bounds:
+    if (bounds := rejections.to_bounds(bounds)) != partition.bounds:
         changes["bounds"] = bounds
     changes["took_us"] = (partition.took_us or 0) + clock() - now
     db.execute(_UPDATE_PARTITION, {"mine": delivery, **changes})
@@ -180,16 +188,20 @@ def count_pending(db: Connection, rows: Rows, delivery: str, limit: int) -> int:
     if partition is None or partition.result is not None or not rows.policy.enabled:
         return 0
     sweep = db.execute(_SELECT_SWEEP, {"mine": partition.sweep}).one()
-    if sweep.cancelled_at is not None or not rows.graph.may_do(sweep.subject):
+    if sweep.cancelled_at is not None or not rows.graph.can_continue_sweep(sweep.subject):
         return 0
     return len(
-        db.execute(*rows.see(Scope.of(partition.bounds, sweep.cutoff_at).beyond(partition.cursor), limit=limit)).all()
+        db.execute(
+            *rows.next_positions_query(
+                Scope.for_partition(partition.bounds, sweep.cutoff_at).starting_after(partition.cursor), limit=limit
+            )
+        ).all()
     )
 
 
 def _skip_next_row(db: Connection, rows: Rows, scope: Scope) -> RemovedRows:
     """Return the position of the next removable row, without removing it."""
-    position = db.execute(*rows.see(scope, limit=1)).first()
+    position = db.execute(*rows.next_positions_query(scope, limit=1)).first()
     return RemovedRows(0, None, 0, "") if position is None else RemovedRows(1, list(position), 0, "")
 
 
@@ -227,7 +239,7 @@ def _write_receipt(db: Connection, partition: Any, removed: RemovedRows, details
     number = partition.batches + 1
     details |= {"deleted": removed.deleted, "children": removed.children, "ids": removed.ids}
     receipt = {"sweep": partition.sweep, "partition": partition.number, "number": number, **details}
-    digest = chained(partition.digest, receipt)
+    digest = chain_digest(partition.digest, receipt)
     db.execute(_INSERT_RECEIPT, {**receipt, "digest": digest})
     totals = {"deleted": partition.deleted + removed.deleted, "children": partition.children + removed.children}
     return {"batches": number, "digest": digest, **totals}
@@ -258,14 +270,14 @@ def _postpone_partition(db: Connection, partition: Any, now: int, versions: dict
     partition. The next sweep covers its rows.
     """
     differs_since = partition.differs_at or now
-    wait_us = left_to_others(differs_since, now)
+    wait_us = handover_delay_us(differs_since, now)
     if wait_us is None:
         return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
-    db.execute(_UPDATE_PARTITION, {"mine": partition.delivery, "differs_at": differs_since, "problem": DIFFERS})
+    db.execute(_UPDATE_PARTITION, {"mine": partition.delivery, "differs_at": differs_since, "problem": POLICY_MISMATCH})
     return BatchResult(0, None, wait_us=wait_us)
 
 
-def note_problem(db: Connection, delivery: str, problem: str, *, failing: bool) -> None:
+def record_problem(db: Connection, delivery: str, problem: str, *, failing: bool) -> None:
     """Record a partition's problem for the sweep report. See :data:`FAILING`."""
     partition = db.execute(_LOCK_PARTITION, {"mine": delivery}).one_or_none()
     if partition is not None and partition.result is None:
@@ -274,7 +286,7 @@ def note_problem(db: Connection, delivery: str, problem: str, *, failing: bool) 
         db.execute(_UPDATE_PARTITION, {"mine": delivery, "problem": problem, "bounds": bounds})
 
 
-def left_to_others(since: int, now: int) -> int | None:
+def handover_delay_us(since: int, now: int) -> int | None:
     """Return the microseconds to postpone a delivery so that another worker can run it, or None to stop waiting.
 
     The delay grows with the time after ``since``, when the delivery was first postponed.
@@ -291,7 +303,7 @@ def _final_result(deleted: int, remaining: ExpiredRowCounts, narrowed: int) -> P
     return PartitionResult.HELD if remaining.held else PartitionResult.NARROWED if narrowed else PartitionResult.EMPTY
 
 
-def chained(before: str, receipt: dict[str, Any]) -> str:
+def chain_digest(before: str, receipt: dict[str, Any]) -> str:
     """Return the digest of a receipt, chained to the digest of the previous one."""
     return hashlib.sha256(before.encode() + canonical_json(receipt)).hexdigest()
 

@@ -13,13 +13,13 @@ from sqlalchemy.types import NullType
 
 from redrive._compat import lazy_names
 from redrive.cleanup import privileges, replication
-from redrive.cleanup.columns import expression, moment, quoted, split_name, table_of, types_of
+from redrive.cleanup.columns import expression, julian_day, quote_table, read_column_types, split_name, table_clause
 from redrive.cleanup.graph import Graph, Reference
 from redrive.cleanup.hold_advice import past_hold_times, undeclared_holds
 from redrive.cleanup.hold_check import Problem, try_hold
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
-from redrive.cleanup.obstacles import obstacles
+from redrive.cleanup.obstacles import find_obstacles
 from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
 from redrive.cleanup.polymorphic import polymorphic_problems
 from redrive.cleanup.references import SchemaCatalog
@@ -30,7 +30,7 @@ from redrive.domain.units import DAY
 from redrive.errors import ConfigError
 from redrive.ledger.records import Record
 
-SAMPLE: Final = 1000
+SAMPLE_SIZE: Final = 1000
 """The number of recent rows that are read to check the format of their times."""
 _INSUFFICIENT_PRIVILEGE: Final = "42501"
 
@@ -46,7 +46,7 @@ class PolicyFinding(Record):
     hint: str | None = None
 
 
-def look(db: Connection, policy: RetentionPolicy) -> Iterator[PolicyFinding]:
+def check_policy(db: Connection, policy: RetentionPolicy) -> Iterator[PolicyFinding]:
     """Yield the errors and notes for a policy."""
     try:
         for problem in _find_problems(db, policy):
@@ -59,20 +59,20 @@ def _find_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]
     if warning := short_period(policy):
         yield False, warning, None
     check_installed(db, policy)
-    if missing_privileges := privileges.missing(db, privileges.to_resolve(policy)):
+    if missing_privileges := privileges.find_missing_privileges(db, privileges.inspection_privileges(policy)):
         yield from missing_privileges
         return
-    _check_visibility(db, privileges.to_resolve(policy))
-    rows = Rows.of(db, policy)
+    _check_visibility(db, privileges.inspection_privileges(policy))
+    rows = Rows.reflect(db, policy)
     catalog = SchemaCatalog(db)
     yield from _key_problems(catalog, rows.graph)
     yield from _reference_notes(rows.graph)
     yield from _bypassed_policies(rows.graph)
-    if missing_privileges := privileges.missing(db, privileges.to_sweep(rows.graph)):
+    if missing_privileges := privileges.find_missing_privileges(db, privileges.sweep_privileges(rows.graph)):
         yield from missing_privileges
         return
     yield from replication.problems(db)
-    _check_visibility(db, privileges.to_count(rows.graph))
+    _check_visibility(db, privileges.count_privileges(rows.graph))
     yield from _run_if_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:
         hold_version(db, guard, "")
@@ -88,7 +88,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]
     hold_problems = try_hold(db, rows, policy)
     yield from hold_problems
     if not any(is_fatal for is_fatal, _, _ in hold_problems):  # otherwise the same statements would fail again
-        for inspect in (past_hold_times, undeclared_holds, polymorphic_problems, obstacles):
+        for inspect in (past_hold_times, undeclared_holds, polymorphic_problems, find_obstacles):
             yield from _run_if_permitted(inspect, catalog, rows)
 
 
@@ -132,7 +132,7 @@ def _check_visibility(db: Connection, needs: Iterable[privileges.RequiredPrivile
 def _key_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
     """Report a key that does not identify one row."""
     db, swept_table = catalog.db, graph.policy.table
-    if graph.is_postgres and (child_table := db.scalar(statement("heirs"), {"name": quoted(swept_table)})):
+    if graph.is_postgres and (child_table := db.scalar(statement("heirs"), {"name": quote_table(swept_table)})):
         yield (
             True,
             f"rows of {child_table}, which inherits from {swept_table}, would be deleted too",
@@ -142,7 +142,7 @@ def _key_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
         hint = "set key to the columns of a unique index; on a partitioned table, it includes the partition columns"
         yield True, f"{swept_table}.{', '.join(graph.key)} is not unique", hint
     policy = graph.policy
-    for name in sorted(set(graph.key) - catalog.required(swept_table) - {policy.tenant, policy.age}):
+    for name in sorted(set(graph.key) - catalog.not_null_columns(swept_table) - {policy.tenant, policy.age}):
         column = graph.table(swept_table).c[name]
         # SQLite allows NULL in a primary key, but applications do not store it there.
         if name not in catalog.primary_key(swept_table) or db.scalar(sa.select(sa.exists().where(column.is_(None)))):
@@ -192,7 +192,7 @@ def _longer_period_problems(db: Connection, policy: RetentionPolicy) -> Iterator
 
 
 def _column_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    age = types_of(db, policy.table).get(policy.age)  # None for an expression
+    age = read_column_types(db, policy.table).get(policy.age)  # None for an expression
     if db.dialect.name == "postgresql" and isinstance(age, sa.DateTime) and not age.timezone:
         yield False, f"{policy.table}.{policy.age} has no time zone: it is read as UTC", None
     schema, table = split_name(policy.table)
@@ -206,30 +206,32 @@ def _release_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Probl
     holds = policy.holds
     if holds is None or holds.released is None:
         return
-    name, column_type = f"{holds.table}.{holds.released}", types_of(db, holds.table)[holds.released]
+    name, column_type = f"{holds.table}.{holds.released}", read_column_types(db, holds.table)[holds.released]
     if db.dialect.name == "postgresql":
         if isinstance(column_type, sa.DateTime) and not column_type.timezone:
             yield False, f"{name} has no time zone: it is read as UTC", None
         return
-    released = table_of(holds.table, {holds.released: NullType()}).c[holds.released]
-    if db.scalar(sa.select(sa.exists().where(sa.func.typeof(released) == "text", moment(released).is_(None)))):
+    released = table_clause(holds.table, {holds.released: NullType()}).c[holds.released]
+    if db.scalar(sa.select(sa.exists().where(sa.func.typeof(released) == "text", julian_day(released).is_(None)))):
         yield False, f"some holds never end: their {name} cannot be read", "store times in ISO 8601 format"
 
 
 def _age_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     """Report times in the wrong format or unit, with which no row or every row would expire."""
-    rows = table_of(policy.table, dict.fromkeys(types_of(db, policy.table), NullType()))
+    rows = table_clause(policy.table, dict.fromkeys(read_column_types(db, policy.table), NullType()))
     key = rows.c[policy.key_columns[-1]]
     age: ColumnElement[Any] = expression(policy.age) if policy.age_is_expression else rows.c[policy.age]
     has_time = age > 0 if policy.unit else age.is_not(None)
-    newest = sa.select(age.label("age")).select_from(rows).where(has_time).order_by(key.desc()).limit(SAMPLE).subquery()
+    newest = (
+        sa.select(age.label("age")).select_from(rows).where(has_time).order_by(key.desc()).limit(SAMPLE_SIZE).subquery()
+    )
     name, unit = f"{policy.table}.{policy.age}", policy.unit
     if db.dialect.name == "sqlite":  # SQLite columns accept any value
         value_type = sa.func.typeof(newest.c.age)
         is_readable = (
             value_type.in_(("integer", "real"))
             if unit
-            else and_(value_type == "text", moment(newest.c.age).is_not(None))
+            else and_(value_type == "text", julian_day(newest.c.age).is_not(None))
         )
         count, readable_count = db.execute(sa.select(sa.func.count(), sa.func.count().filter(is_readable))).one()
         if readable_count < count:

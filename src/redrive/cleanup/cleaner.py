@@ -12,22 +12,29 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from redrive.cleanup.batch import (
-    DIFFERS,
+    POLICY_MISMATCH,
     BatchResult,
     NoPartition,
     PartitionResult,
     count_pending,
-    left_to_others,
-    note_problem,
-    take,
+    handover_delay_us,
+    process_batch,
+    record_problem,
 )
-from redrive.cleanup.health import worry
+from redrive.cleanup.health import find_health_problem
 from redrive.cleanup.policy import Health, RetentionPolicy
-from redrive.cleanup.rejections import Bisection, cause_of, rejection_in
+from redrive.cleanup.rejections import Bisection, describe_rejection, find_rejection
 from redrive.cleanup.removal import NotDone
 from redrive.cleanup.row_rate import Allowance, batch_limit
 from redrive.cleanup.tables import SWEEP, stop_batches
-from redrive.cleanup.target import PATIENT_MS, SweptDatabase, SweptDatabases, error_summary, in_the_way, resized
+from redrive.cleanup.target import (
+    LONG_LOCK_TIMEOUT_MS,
+    SweptDatabase,
+    SweptDatabases,
+    adjust_batch_size,
+    error_summary,
+    is_lock_conflict,
+)
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Permanent, Postponed, Retry
 from redrive.errors import ConfigError
@@ -35,23 +42,23 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
 from redrive.worker.context import Context
 
-LEAST: Final = 50
+MIN_BATCH_SIZE: Final = 50
 """The usual minimum batch size, so that fixed costs such as network latency do not shrink batches to one row."""
-FIRST: Final = 1000
+FIRST_BATCH_SIZE: Final = 1000
 """The size of a policy's first batch."""
 FIRST_FUNCTION: Final = 10
 """The size of the first batch for a policy's ``function``, which may call a slow service for each row."""
-SLOW_S: Final = 2.0
-"""Batches shrink below :data:`LEAST` rows if they would otherwise take longer than this."""
-BATCH_S: Final = 0.25
+SLOW_BATCH_S: Final = 2.0
+"""Batches shrink below :data:`MIN_BATCH_SIZE` rows if they would otherwise take longer than this."""
+TARGET_BATCH_S: Final = 0.25
 """The target duration of a batch."""
-REST: Final = 0.02
+PAUSE_RATIO: Final = 0.02
 """The pause between batches, as a fraction of the last batch's duration."""
-IN_THE_WAY: Final = 5
+MAX_LOCK_CONFLICTS: Final = 5
 """Number of consecutive lock conflicts or timeouts after which the attempt fails."""
-LOOK_S: Final = 5.0
+HEALTH_CHECK_INTERVAL_S: Final = 5.0
 """Interval between health checks of the swept database."""
-WAIT: Final = "30s"
+UNHEALTHY_DELAY: Final = "30s"
 """How long a failed health check postpones all of a policy's partitions."""
 _log = logging.getLogger("redrive.cleanup")
 
@@ -76,7 +83,7 @@ class Undone(Exception):
     """A full pass changed no rows, because one of the application's triggers reverts the changes."""
 
 
-def not_here(ledger: Ledger, context: Context, error: Retry, why: str) -> Retry:
+def defer_to_other_worker(ledger: Ledger, context: Context, error: Retry, why: str) -> Retry:
     """Return the exception that postpones a delivery that this application cannot run, so that another one can.
 
     For about four hours the delivery is postponed, which does not count as an attempt. After that it fails with
@@ -84,18 +91,20 @@ def not_here(ledger: Ledger, context: Context, error: Retry, why: str) -> Retry:
     """
     _log.warning("%s: %s; leaving the delivery to another worker", context.delivery_id, why)
     now = ledger.estimate()
-    attempts = ledger.read_sync(lambda tx: timeline.attempts(tx, timeline.find(tx, context.delivery_id)))
+    attempts = ledger.read_sync(lambda tx: timeline.load_attempts(tx, timeline.resolve_seq(tx, context.delivery_id)))
     first_started_at = next(
         (attempt.started_at for attempt in attempts if attempt.generation == context.generation), now
     )
-    wait_us = left_to_others(first_started_at, now)
+    wait_us = handover_delay_us(first_started_at, now)
     return error if wait_us is None else Postponed(timedelta(microseconds=wait_us), alone=True)
 
 
 def next_size(size: int, took_s: float, most: int) -> int:
     """Return the size of the next batch, after ``size`` rows took ``took_s``."""
-    max_size_in_time = int(size * SLOW_S / max(took_s, 0.001))
-    return max(1, min(resized(size, took_s, BATCH_S, LEAST, most), 2 * size, max_size_in_time))
+    max_size_in_time = int(size * SLOW_BATCH_S / max(took_s, 0.001))
+    return max(
+        1, min(adjust_batch_size(size, took_s, TARGET_BATCH_S, MIN_BATCH_SIZE, most), 2 * size, max_size_in_time)
+    )
 
 
 def _largest_size(policy: RetentionPolicy) -> int:
@@ -119,8 +128,10 @@ class Cleaner:
         """Process one partition to completion. Blocks."""
         policy = self._policies.get(job["policy"])
         if policy is None:
-            raise not_here(self._ledger(), context, UnknownPolicy(), f"this worker has no policy {job['policy']}")
-        target, is_transient = self._targets.of(policy), False
+            raise defer_to_other_worker(
+                self._ledger(), context, UnknownPolicy(), f"this worker has no policy {job['policy']}"
+            )
+        target, is_transient = self._targets.for_policy(policy), False
         try:
             result = self._clean_partition(context, target, policy, job["sweep"])
         except ConfigError as exc:
@@ -131,7 +142,7 @@ class Cleaner:
                 f"rows of {policy.table} are intact after being {verb}; check for a trigger that reverts the change"
             )
         except sa.exc.DBAPIError as exc:
-            problem, is_transient = error_summary(exc), in_the_way(exc) or exc.connection_invalidated
+            problem, is_transient = error_summary(exc), is_lock_conflict(exc) or exc.connection_invalidated
         else:
             if result is not PartitionResult.DONE:
                 raise NoOp(result)
@@ -148,7 +159,7 @@ class Cleaner:
 
         def count_pending_rows(limit: int) -> int:
             rows = target.rows(policy)
-            with target.reading(statement_ms=policy.statement_timeout) as db:
+            with target.read_transaction(statement_ms=policy.statement_timeout) as db:
                 return count_pending(db, rows, context.delivery_id, limit)
 
         bisection, allowance = Bisection(), Allowance(self._ledger(), policy, count_pending_rows)
@@ -169,14 +180,14 @@ class Cleaner:
             if batch.rejected is not None:
                 raise Refused(Category.REJECTED, batch.rejected)
             if batch.wait_us:
-                _log.warning("%s: %s", context.delivery_id, DIFFERS)
+                _log.warning("%s: %s", context.delivery_id, POLICY_MISMATCH)
                 raise Postponed(timedelta(microseconds=batch.wait_us), alone=True)
             selected, deleted = selected + batch.chosen, deleted + batch.deleted
             if batch.again:
                 if is_full_pass and selected and not deleted:
                     raise Undone
                 is_full_pass, selected, deleted = True, 0, 0
-            time.sleep(REST * (time.monotonic() - started_s))
+            time.sleep(PAUSE_RATIO * (time.monotonic() - started_s))
 
     def _narrow_cutoff(self, target: SweptDatabase, policy: RetentionPolicy, sweep: str) -> None:
         """Move the sweep's cutoff back if the retention period has been lengthened.
@@ -188,10 +199,10 @@ class Cleaner:
             return
         new_cutoff = SWEEP.c.due_at - policy.keep_us
         needs_narrowing = SWEEP.c.sweep == sweep, SWEEP.c.cutoff_at > new_cutoff
-        with target.reading() as db:
+        with target.read_transaction() as db:
             outdated_sweep = db.execute(sa.select(SWEEP.c.sweep).where(*needs_narrowing)).first()
         if outdated_sweep is not None:
-            with target.writing(lock_ms=PATIENT_MS) as db:
+            with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
                 stop_batches(db, sweep)
                 db.execute(sa.update(SWEEP).where(*needs_narrowing).values(cutoff_at=new_cutoff))
         self._narrowed_versions[policy.name] = sweep_version
@@ -200,17 +211,17 @@ class Cleaner:
         """Postpone the policy's partitions if a health check fails."""
         if policy.health == Health() or time.monotonic() < self._next_health_check_at.get(policy.name, 0):
             return
-        with target.reading() as db:
-            problem = worry(db, policy)
+        with target.read_transaction() as db:
+            problem = find_health_problem(db, policy)
         if problem is not None:
             _log.warning("cleanup policy %s is postponed: %s", policy.name, problem)
             self._record_problem(target, context, problem)
-            raise Postponed(WAIT)
-        self._next_health_check_at[policy.name] = time.monotonic() + LOOK_S
+            raise Postponed(UNHEALTHY_DELAY)
+        self._next_health_check_at[policy.name] = time.monotonic() + HEALTH_CHECK_INTERVAL_S
 
     def _batch_size(self, policy: RetentionPolicy) -> int:
         """Return the size of the next batch."""
-        initial_size = min(FIRST if policy.function is None else FIRST_FUNCTION, _largest_size(policy))
+        initial_size = min(FIRST_BATCH_SIZE if policy.function is None else FIRST_FUNCTION, _largest_size(policy))
         return min(self._sizes.get(policy.name, initial_size), policy.batch)
 
     def _run_batch_or_skip(
@@ -227,17 +238,17 @@ class Cleaner:
         try:
             batch = self._run_batch(context, target, policy, sweep, size)
         except sa.exc.DBAPIError as exc:
-            if (rejection := rejection_in(exc)) is None:
+            if (rejection := find_rejection(exc)) is None:
                 raise
-            bisection.rejected(size)
+            bisection.record_rollback(size)
             if size > 1:
                 return BatchResult(0, None)
             rows = target.rows(policy)
-            with target.reading() as db:
-                cause = cause_of(db, rows, rejection)
+            with target.read_transaction() as db:
+                cause = describe_rejection(db, rows, rejection)
         if cause is not None:  # outside the except clause, so that no later traceback includes the error's row data
             batch = self._run_batch(context, target, policy, sweep, 1, skip=cause)
-        bisection.committed(batch.chosen or size, skipped=cause is not None)
+        bisection.record_commit(batch.chosen or size, skipped=cause is not None)
         return batch
 
     def _run_batch(
@@ -251,13 +262,13 @@ class Cleaner:
     ) -> BatchResult:
         """Run one batch of up to ``max_size`` rows, retrying at half the size after a lock conflict or timeout."""
         rows, clock = target.rows(policy), self._ledger().estimate
-        for attempt in range(1, IN_THE_WAY + 1):
+        for attempt in range(1, MAX_LOCK_CONFLICTS + 1):
             usual_size = self._batch_size(policy)
             size = min(usual_size, max_size)
             try:
-                with target.writing(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
+                with target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
                     started_s = time.monotonic()
-                    batch = take(db, rows, policy, context.delivery_id, context.fence, size, clock, skip=skip)
+                    batch = process_batch(db, rows, policy, context.delivery_id, context.fence, size, clock, skip=skip)
                     elapsed_s = time.monotonic() - started_s
             except NoPartition:
                 raise self._missing_partition_error(context, target, sweep) from None
@@ -266,13 +277,13 @@ class Cleaner:
                 self._record_problem(target, context, problem)
                 raise Refused(Category.POLICY, problem) from None
             except sa.exc.DBAPIError as exc:
-                if rejection_in(exc) or not in_the_way(exc) or attempt == IN_THE_WAY:
+                if find_rejection(exc) or not is_lock_conflict(exc) or attempt == MAX_LOCK_CONFLICTS:
                     raise
                 self._sizes[policy.name] = max(1, size // 2)
                 time.sleep(0.1 * attempt)
             else:
                 if batch.chosen == usual_size or (
-                    batch.chosen and elapsed_s > SLOW_S
+                    batch.chosen and elapsed_s > SLOW_BATCH_S
                 ):  # a quick partial batch says little
                     self._sizes[policy.name] = next_size(batch.chosen, elapsed_s, _largest_size(policy))
                 return batch
@@ -280,12 +291,14 @@ class Cleaner:
 
     def _missing_partition_error(self, context: Context, target: SweptDatabase, sweep: str) -> NoOp | Retry:
         """Return the exception for a delivery that has no partition."""
-        with target.reading() as db:
+        with target.read_transaction() as db:
             if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is None:
-                return not_here(self._ledger(), context, UnknownSweep(), f"sweep {sweep} is not in the swept database")
+                return defer_to_other_worker(
+                    self._ledger(), context, UnknownSweep(), f"sweep {sweep} is not in the swept database"
+                )
         return NoOp("the sweep was cancelled and resumed, and another delivery has this partition")
 
     def _record_problem(self, target: SweptDatabase, context: Context, problem: str, *, failing: bool = False) -> None:
         """Record the partition's problem for the sweep report, ignoring database errors."""
-        with contextlib.suppress(sa.exc.DBAPIError), target.writing() as db:
-            note_problem(db, context.delivery_id, problem, failing=failing)
+        with contextlib.suppress(sa.exc.DBAPIError), target.write_transaction() as db:
+            record_problem(db, context.delivery_id, problem, failing=failing)

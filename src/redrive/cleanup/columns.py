@@ -28,12 +28,12 @@ def split_name(name: str) -> tuple[str | None, str]:
     return schema or None, table
 
 
-def quoted(name: str) -> str:
+def quote_table(name: str) -> str:
     """Quote a table name so that PostgreSQL preserves its case."""
     return ".".join(f'"{part}"' for part in name.split("."))
 
 
-def types_of(db: Connection, name: str) -> Types:
+def read_column_types(db: Connection, name: str) -> Types:
     """Return a table's column types. Raises :class:`ConfigError` if the table does not exist."""
     schema, table = split_name(name)
     inspector = sa.inspect(db)
@@ -65,7 +65,7 @@ def has_columns(db: Connection, name: str, wanted: set[str]) -> bool:
     }
 
 
-def table_of(name: str, types: Types) -> sa.TableClause:
+def table_clause(name: str, types: Types) -> sa.TableClause:
     """Build a table clause with quoted names."""
     schema, table = split_name(name)
     columns = [sa.column(quoted_name(column, True), column_type) for column, column_type in types.items()]
@@ -86,15 +86,15 @@ def parameter(column: ColumnElement[Any], name: str) -> ColumnElement[Any]:
     """Build a bind parameter for a value of the column."""
     if not is_typed(column):
         return sa.bindparam(name)
-    return sa.cast(sa.bindparam(name, type_=TEXT), uncut(column.type))
+    return sa.cast(sa.bindparam(name, type_=TEXT), without_length(column.type))
 
 
-def uncut(kind: TypeEngine[Any]) -> TypeEngine[Any]:
+def without_length(kind: TypeEngine[Any]) -> TypeEngine[Any]:
     """Remove a type's length, because a cast to ``varchar(5)`` could truncate one tenant's name to another's."""
     return sa.VARCHAR() if isinstance(kind, sa.VARCHAR | sa.CHAR) else kind
 
 
-def moment(column: ColumnElement[Any]) -> ColumnElement[Any]:
+def julian_day(column: ColumnElement[Any]) -> ColumnElement[Any]:
     """Parse SQLite text as a Julian day, or NULL unless it begins with a date.
 
     Unchecked, SQLite would read ``2026`` as a Julian day and ``12:00`` as a time in the year 2000.
@@ -102,15 +102,15 @@ def moment(column: ColumnElement[Any]) -> ColumnElement[Any]:
     return sa.func.julianday(sa.case((column.op("GLOB")(_DATE_GLOB), column)))
 
 
-def comparable(one: TypeEngine[Any], other: TypeEngine[Any]) -> bool:
+def are_comparable(one: TypeEngine[Any], other: TypeEngine[Any]) -> bool:
     """Return whether values of two types can be compared without a cast."""
     families = (sa.Enum, sa.String, sa.Uuid, (sa.Integer, sa.Numeric))
     return all(isinstance(one, family) == isinstance(other, family) for family in families)
 
 
-def equal(one: ColumnElement[Any], other: ColumnElement[Any]) -> ColumnElement[bool]:
+def columns_equal(one: ColumnElement[Any], other: ColumnElement[Any]) -> ColumnElement[bool]:
     """Compare two columns, as text if their types differ."""
-    return one == other if comparable(one.type, other.type) else read(one) == read(other)
+    return one == other if are_comparable(one.type, other.type) else read(one) == read(other)
 
 
 def condition(sql: str | None) -> ColumnElement[bool]:
@@ -127,18 +127,20 @@ def expression(sql: str, kind: TypeEngine[Any] | None = None) -> ColumnElement[A
     return sa.type_coerce(condition(sql), kind or NullType())
 
 
-def scoped(sql: str, row: sa.FromClause, table: str, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
+def correlated_expression(
+    sql: str, row: sa.FromClause, table: str, kind: TypeEngine[Any] | None = None
+) -> ColumnElement[Any]:
     """Evaluate raw SQL on an enclosing query's row of ``table``, which may have an alias or be part of a join."""
     aliased_row = sa.select(*row.c).correlate(row).subquery(quoted_name(split_name(table)[1], True))
     return sa.select(expression(sql, kind)).select_from(aliased_row).scalar_subquery()
 
 
-def on_row(sql: str | None, row: sa.FromClause, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
+def evaluate_on_row(sql: str | None, row: sa.FromClause, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
     """Evaluate raw SQL on an alias, or on the only table in the innermost FROM clause. None becomes true."""
     if sql is None:
         return sa.true()
     if isinstance(row, sa.Alias) and isinstance(row.element, sa.TableClause):
-        return scoped(sql, row, row.element.name, kind)
+        return correlated_expression(sql, row, row.element.name, kind)
     return expression(sql, kind)
 
 
@@ -147,6 +149,6 @@ def any_row(table: sa.FromClause, *conditions: ColumnElement[bool]) -> ColumnEle
     return sa.exists().select_from(table).where(*conditions).correlate_except(table)
 
 
-def filtered(table: sa.TableClause, where: ColumnElement[bool]) -> sa.FromClause:
+def filtered_alias(table: sa.TableClause, where: ColumnElement[bool]) -> sa.FromClause:
     """Return the matching rows of a table under a fresh alias."""
     return table.alias() if where is sa.true() else sa.select(table).where(where).correlate(None).subquery()

@@ -14,12 +14,21 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, FromClause, and_, func, or_
 
 from redrive.cleanup import holds
-from redrive.cleanup.columns import TEXT, any_row, condition, equal, filtered, on_row, parameter, uncut
+from redrive.cleanup.columns import (
+    TEXT,
+    any_row,
+    columns_equal,
+    condition,
+    evaluate_on_row,
+    filtered_alias,
+    parameter,
+    without_length,
+)
 from redrive.cleanup.graph import Graph, Node, Owner, Protection, Reference, TableLink, TenantPath
-from redrive.cleanup.identifiers import folded
-from redrive.cleanup.joins import Test, among, any_owner, fenced, joined, paired
-from redrive.cleanup.policy import PERIOD_UNITS, SHORTEST, RowHold, Tenants, last_name
-from redrive.cleanup.times import before, is_missing, unless
+from redrive.cleanup.identifiers import normalized_id_sql
+from redrive.cleanup.joins import Test, among, any_owner, column_pairs, join_condition, with_planner_fence
+from redrive.cleanup.policy import MIN_RETENTION, PERIOD_UNITS, RowHold, Tenants, last_name
+from redrive.cleanup.times import is_before, is_missing, is_not_true
 
 __all__ = ["AS_OF", "Conditions", "Test", "among"]
 
@@ -36,7 +45,7 @@ class Conditions:
         self.tenant: ColumnElement[Any] = sa.cast(sa.null(), TEXT) if graph.is_postgres else sa.null()
         """The batch's tenant: a parameter, or on PostgreSQL the expression ``tenant_text``."""
         if tenant_text is not None:
-            self.tenant = sa.cast(tenant_text, uncut(self.tenant_column().type))
+            self.tenant = sa.cast(tenant_text, without_length(self.tenant_column().type))
         elif graph.tenant is not None:
             self.tenant = parameter(self.tenant_column(), "1tenant")
         self.by_source: list[tuple[Node | Owner, Protection, Test]] = []
@@ -80,7 +89,7 @@ class Conditions:
         if protection.same_tenant is None:
             return holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant, fold=True))
         row_tenant = self.tenant_of(row, protection.tenant or TenantPath((), protection.same_tenant), fold=True)
-        tenant = folded(self.tenant)
+        tenant = normalized_id_sql(self.tenant)
         return [*holds.held(self._graph, node, protection, row, tenant), row_tenant.is_distinct_from(tenant)]
 
     def is_held(self, owner: Owner, protection: Protection, row: FromClause) -> Test:
@@ -96,8 +105,8 @@ class Conditions:
         for retention in node.retentions:
             policy, age = retention.policy, self._graph.age(retention.policy, node.table, row)
             cutoff = self.cutoff(policy.periods, self.tenant_of(row, retention.tenant), AS_OF - _bigint(policy.keep_us))
-            removable = or_(is_missing(age, policy.unit), before(age, policy.unit, cutoff))
-            tests.append(and_(func.coalesce(on_row(policy.where, row), sa.false()), unless(removable)))
+            removable = or_(is_missing(age, policy.unit), is_before(age, policy.unit, cutoff))
+            tests.append(and_(func.coalesce(evaluate_on_row(policy.where, row), sa.false()), is_not_true(removable)))
         return or_(*tests)
 
     def _is_referenced(self, reference: Reference, row: FromClause) -> Test:
@@ -111,14 +120,14 @@ class Conditions:
         survival_tests = []
         for node in reference.unless:
             matches = referrer.c[labels[node].name] if node in labels else sa.true()
-            survival_tests.append(unless(and_(matches, self._descends_from_root(node, referrer))))
-        return any_row(referrer, joined(reference.link, referrer, row), *survival_tests)
+            survival_tests.append(is_not_true(and_(matches, self._descends_from_root(node, referrer))))
+        return any_row(referrer, join_condition(reference.link, referrer, row), *survival_tests)
 
-    def unflagged(self, node: Node, row: FromClause) -> Iterator[Test]:
+    def not_held_conditions(self, node: Node, row: FromClause) -> Iterator[Test]:
         """Yield the tests that a row is not held by its own columns."""
         for protection in node.protections:
             if isinstance(protection.holds, RowHold):
-                yield ~holds.flagged(protection.holds, row, protection.unit)
+                yield ~holds.has_hold_flag(protection.holds, row, protection.unit)
 
     # Paths from the root to a node
 
@@ -126,14 +135,14 @@ class Conditions:
         """Follow ``links`` from table ``top`` to its descendants, and return the tables and their join conditions."""
         tables, joins = [top], []
         for link in links:
-            tables.append(filtered(self._graph.table(link.table), condition(link.where)))
-            joins.append(joined(link, tables[-1], tables[-2]))
+            tables.append(filtered_alias(self._graph.table(link.table), condition(link.where)))
+            joins.append(join_condition(link, tables[-1], tables[-2]))
         return tables, joins
 
     def _below_root(self, tables: Sequence[FromClause], *tests: Test) -> Test:
         if len(tables) == 1:
             return and_(*tests)
-        return sa.exists(fenced(sa.select(1).where(*tests).correlate_except(*tables[1:])))
+        return sa.exists(with_planner_fence(sa.select(1).where(*tests).correlate_except(*tables[1:])))
 
     def _any_descendant(self, node: Node, row: FromClause, test: Test) -> Test:
         """Build the SQL condition that a swept row has a descendant in ``node``'s table that satisfies ``test``.
@@ -145,16 +154,16 @@ class Conditions:
         *upper_links, link = node.path
         tables, joins = self._descend(self.table, upper_links)
         return self._below_root(
-            tables, *joins, any_row(row, joined(link, row, tables[-1]), on_row(link.where, row), test)
+            tables, *joins, any_row(row, join_condition(link, row, tables[-1]), evaluate_on_row(link.where, row), test)
         )
 
     def _descends_from_root(self, node: Node, row: FromClause) -> Test:
         if not node.path:
             return and_(*(row.c[name] == self.table.c[name] for name in self._graph.key))
         tables, joins = self._descend(self.table, node.path[:-1])
-        return self._below_root(tables, *joins, joined(node.path[-1], row, tables[-1]))
+        return self._below_root(tables, *joins, join_condition(node.path[-1], row, tables[-1]))
 
-    def under(self, node: Node, row: FromClause, roots: Test) -> Test:
+    def descends_from(self, node: Node, row: FromClause, roots: Test) -> Test:
         """Build the SQL condition that ``row`` descends from a row of the swept table that satisfies ``roots``.
 
         The ``where`` option of ``node`` itself is not applied.
@@ -162,7 +171,7 @@ class Conditions:
         *upper_links, link = node.path
         root_rows = sa.select(*(self.table.c[name] for name in node.path[0].referred)).where(roots).correlate(None)
         tables, joins = self._descend(root_rows.subquery(), upper_links)
-        return among(paired(link, row, tables[-1]), *joins)
+        return among(column_pairs(link, row, tables[-1]), *joins)
 
     # Tenants
 
@@ -174,7 +183,7 @@ class Conditions:
 
     def _ascend(self, row: FromClause, path: TenantPath) -> tuple[list[FromClause], list[Test]]:
         tables: list[FromClause] = [self._graph.table(link.parent).alias() for link in path.links]
-        return tables, list(map(joined, path.links, [row, *tables], tables))
+        return tables, list(map(join_condition, path.links, [row, *tables], tables))
 
     def tenant_of(self, row: FromClause, path: TenantPath | None, *, fold: bool = False) -> ColumnElement[Any]:
         """Build the SQL expression for a row's tenant, following the foreign keys in ``path``.
@@ -185,7 +194,7 @@ class Conditions:
         tables, joins = ([], []) if path is None else self._ascend(row, path)
         tenant = self.tenant if path is None else [row, *tables][-1].c[path.column]
         if fold:  # folding repeats its argument, so it belongs inside the subquery
-            tenant = folded(tenant)
+            tenant = normalized_id_sql(tenant)
         return sa.select(tenant).where(*joins).correlate_except(*tables).scalar_subquery() if tables else tenant
 
     def owned_by(self, tenant: ColumnElement[Any]) -> Test:
@@ -198,7 +207,7 @@ class Conditions:
         parents = sa.select(*(tables[0].c[name] for name in link.referred)).correlate_except(*tables)
         foreign_key = sa.tuple_(*(self.table.c[name] for name in link.columns))
         parents = parents.where(*joins[1:], tables[-1].c[path.column] == tenant)
-        return foreign_key.in_(fenced(parents) if joins[1:] else parents)
+        return foreign_key.in_(with_planner_fence(parents) if joins[1:] else parents)
 
     def cutoff(
         self, periods: Tenants | None, tenant: ColumnElement[Any], default: ColumnElement[int]
@@ -214,13 +223,13 @@ class Conditions:
         text = sa.cast(period, TEXT)
         is_number = text.regexp_match(r"^[0-9]{1,12}(\.[0-9]{1,20})?$")
         period_us = sa.cast(sa.case((is_number, text)), sa.Double[float]()) * _bigint(PERIOD_UNITS[periods.unit])
-        is_usable = period_us.between(_bigint(SHORTEST), AS_OF)
+        is_usable = period_us.between(_bigint(MIN_RETENTION), AS_OF)
         cutoff = sa.case(
             (period.is_(None), default), (is_usable, AS_OF - sa.cast(func.round(period_us), sa.BigInteger())), else_=0
         )
         earliest = sa.select(func.min(cutoff)).select_from(tenants).correlate_except(tenants)
         # The exact comparison uses the index. The second one runs only if the first finds no row.
-        matches = (equal(name, tenant), folded(name) == folded(tenant))
+        matches = (columns_equal(name, tenant), normalized_id_sql(name) == normalized_id_sql(tenant))
         return func.coalesce(
             *(earliest.where(tenant_match).scalar_subquery() for tenant_match in matches),
             default,

@@ -8,7 +8,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.report import awaits_confirmation, row_of
+from redrive.cleanup.report import awaits_confirmation, load_sweep
 from redrive.cleanup.tables import SWEEP, stop_batches
 from redrive.errors import Conflict
 
@@ -16,9 +16,9 @@ SUPERSEDED_BY: Final = "redrive"
 """The actor recorded on a sweep that a later one has superseded."""
 
 
-def pending(db: Connection, policy: RetentionPolicy, sweep: str) -> Any:
+def load_unconfirmed_sweep(db: Connection, policy: RetentionPolicy, sweep: str) -> Any:
     """Return a sweep's row. Raises :class:`Conflict` unless it can be confirmed."""
-    row = row_of(db, sweep)
+    row = load_sweep(db, sweep)
     if not awaits_confirmation(row):
         raise Conflict(f"{sweep} does not await confirmation", param="sweep", hint=f"see: redrive sweep show {sweep}")
     if row.policy_version != policy.version:
@@ -27,10 +27,10 @@ def pending(db: Connection, policy: RetentionPolicy, sweep: str) -> Any:
     return row
 
 
-def grant(db: Connection, policy: RetentionPolicy, sweep: str) -> None:
+def confirm_sweep(db: Connection, policy: RetentionPolicy, sweep: str) -> None:
     """Let a sweep that awaits an operator's confirmation start. Raises :class:`Conflict` if it was cancelled."""
     stop_batches(db, sweep)
-    pending(db, policy, sweep)
+    load_unconfirmed_sweep(db, policy, sweep)
     cleared_columns = dict.fromkeys(("cancelled_at", "cancelled_by", "cancelled_why"))
     db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**cleared_columns))
 

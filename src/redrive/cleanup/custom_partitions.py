@@ -14,9 +14,9 @@ from redrive.cleanup.policy import Divide
 from redrive.cleanup.rows import Rows, Scope
 from redrive.domain.values import check_slug, utc_us
 from redrive.errors import InvalidInput
-from redrive.ledger.times import iso
+from redrive.ledger.times import format_iso
 
-CHUNK: Final = 1000
+CHUNK_SIZE: Final = 1000
 """Tenants looked up per statement."""
 MAX_KEY: Final = 64
 _PARTITION_KEYS: Final = frozenset({"key", "tenant", "since", "until"})
@@ -27,13 +27,13 @@ def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> It
 
     One with too many rows becomes several: ``2024``, ``2024+2``, ``2024+3``. Raises :class:`InvalidInput`.
     """
-    raw_partitions = divide(db, datetime.fromisoformat(iso(cutoff_at)))
+    raw_partitions = divide(db, datetime.fromisoformat(format_iso(cutoff_at)))
     if not isinstance(raw_partitions, Iterable):
         raise InvalidInput("divide must return an iterable", param="divide", hint="yield the partitions")
     all_bounds = map(_parse_bounds, raw_partitions)
-    while chunk := list(islice(all_bounds, CHUNK)):
+    while chunk := list(islice(all_bounds, CHUNK_SIZE)):
         tenants = {str(bounds["tenant"]) for bounds in chunk}
-        tenant_rows = db.execute(*rows.named(Scope("", cutoff_at), keys=sorted(tenants))).all()
+        tenant_rows = db.execute(*rows.tenant_lookup_query(Scope("", cutoff_at), keys=sorted(tenants))).all()
         tenant_info = {tenant: (stored_name, needs_split) for tenant, stored_name, needs_split in tenant_rows}
         for yielded_bounds in chunk:
             stored_name, needs_split = tenant_info[str(yielded_bounds["tenant"])]
@@ -43,7 +43,7 @@ def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> It
             if not needs_split:
                 yield bounds
                 continue
-            for number, piece in enumerate(rows.pieces(db, Scope.of(bounds, cutoff_at)), 1):
+            for number, piece in enumerate(rows.split_scope(db, Scope.for_partition(bounds, cutoff_at)), 1):
                 key = bounds["key"] if number == 1 else f"{bounds['key']}+{number}"
                 yield {**bounds, "key": key, "after": piece.after, "upto": piece.upto}
 

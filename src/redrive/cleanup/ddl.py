@@ -12,7 +12,7 @@ from sqlalchemy import Connection, MetaData, Table, Text
 from sqlalchemy.schema import CreateColumn, CreateIndex, CreateTable
 from sqlalchemy.sql.elements import quoted_name
 
-from redrive.cleanup.columns import quoted, split_name
+from redrive.cleanup.columns import quote_table, split_name
 from redrive.cleanup.guard import EVERY_TENANT
 from redrive.cleanup.policy import Holds
 from redrive.cleanup.tables import (
@@ -164,7 +164,7 @@ class Ddl:
         """Return the unquoted schema of a table, or redrive's schema if the table does not exist. None on SQLite."""
         if not self.schema:
             return None
-        location = self._db.scalar(statement("table_schema"), {"name": quoted(table)}) or self.schema
+        location = self._db.scalar(statement("table_schema"), {"name": quote_table(table)}) or self.schema
         return str(self._db.scalar(statement("schema_name"), {"schema": location}))
 
     def _render_template(self, template: str, /, **values: str) -> str:

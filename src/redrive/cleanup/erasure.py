@@ -37,16 +37,16 @@ def erase_next(target: SweptDatabase, policy: RetentionPolicy, index: ArchiveInd
 
     Raises :class:`ConfigError` and erases nothing if the policy's holds cannot be evaluated.
     """
-    with target.reading() as db:
+    with target.read_transaction() as db:
         if db.scalar(next_due(db, ARCHIVE, [policy.name])) is None:
             return False
     # The claim commits separately, so that a batch that keeps failing does not stay first in line.
-    with target.writing() as db:
+    with target.write_transaction() as db:
         claimed = claim(db, ARCHIVE, [policy.name])
     if claimed is None:
         return False
     rows = target.rows(policy)
-    with target.writing(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
+    with target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
         archive = db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == claimed.id).with_for_update()).one()
         _erase(db, rows, archive, index)
     return True

@@ -54,7 +54,7 @@ def forecast(target: SweptDatabase, policy: RetentionPolicy, ledger: Ledger, per
     columns = PARTITION.c
     policy_sweeps = SWEEP.c.policy == policy.name, SWEEP.c.partitions > 0
     is_processed = columns.result.not_in((PartitionResult.CANCELLED, PartitionResult.DISABLED))
-    with target.reading() as db:
+    with target.read_transaction() as db:
         partitions = db.scalar(
             sa.select(SWEEP.c.partitions).where(*policy_sweeps).order_by(SWEEP.c.due_at.desc()).limit(1)
         )

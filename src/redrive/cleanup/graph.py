@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy.types import NullType, TypeEngine
 
-from redrive.cleanup.columns import Types, on_row, table_of
-from redrive.cleanup.policy import REFLECTED, Holds, RetentionPolicy, RowHold, as_tuple, last_name, terms
+from redrive.cleanup.columns import Types, evaluate_on_row, table_clause
+from redrive.cleanup.policy import REFLECTED, Holds, RetentionPolicy, RowHold, as_tuple, format_terms, last_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,12 +190,16 @@ class Graph:
 
     def age(self, policy: RetentionPolicy, table: str, row: sa.FromClause) -> sa.ColumnElement[Any]:
         """Return a row's age under a policy. An expression does not add ``row`` to the FROM clause."""
-        return on_row(policy.age, row, self.age_type(policy, table)) if policy.age_is_expression else row.c[policy.age]
+        return (
+            evaluate_on_row(policy.age, row, self.age_type(policy, table))
+            if policy.age_is_expression
+            else row.c[policy.age]
+        )
 
     def table(self, name: str, columns: Iterable[str] | None = None) -> sa.TableClause:
         """Build a new clause for one of the tables, by default with all its columns."""
         types = self.types[name] if columns is None else {column: self.types[name][column] for column in columns}
-        return table_of(name, types if self.is_postgres else dict.fromkeys(types, NullType()))
+        return table_clause(name, types if self.is_postgres else dict.fromkeys(types, NullType()))
 
     @cached_property
     def nodes(self) -> list[Node]:
@@ -334,7 +338,7 @@ class Graph:
         mentioned_terms |= {_hold_term(policy.table, holds) for holds in policy.all_holds}
         return "; ".join([policy.subject, *sorted(self._hold_terms - mentioned_terms)])
 
-    def may_do(self, subject: str) -> bool:
+    def can_continue_sweep(self, subject: str) -> bool:
         """Return whether this policy may continue a sweep that began under the policy description ``subject``.
 
         The policy must select the same rows for the same action, and still respect all of the original hold sources.
@@ -380,4 +384,4 @@ class Graph:
 
 
 def _hold_term(table: str, holds: Holds | RowHold) -> str:
-    return f"{REFLECTED}{last_name(table)} {terms(holds)}"
+    return f"{REFLECTED}{last_name(table)} {format_terms(holds)}"

@@ -26,8 +26,8 @@ from typing import Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.columns import quoted, split_name
-from redrive.cleanup.identifiers import spellings
+from redrive.cleanup.columns import quote_table, split_name
+from redrive.cleanup.identifiers import uuid_notations
 from redrive.cleanup.policy import Holds
 from redrive.cleanup.tables import dialect_of, statement
 from redrive.errors import ConfigError
@@ -43,7 +43,7 @@ def share_guard(db: Connection, sweep: str, tenant: str) -> None:
     """
     if dialect_of(db) == "sqlite":
         return
-    tenants = [EVERY_TENANT, *spellings(tenant)]
+    tenants = [EVERY_TENANT, *uuid_notations(tenant)]
     db.execute(statement("await_writers"), {"tenants": tenants}).all()
     try:
         db.execute(statement("guard_share"), {"sweep": f"redrive sweep {sweep}", "tenants": tenants}).all()
@@ -100,5 +100,5 @@ def check_holds(db: Connection, holds: Holds) -> None:
 
 def trigger_parameters(db: Connection, holds: Holds) -> dict[str, str | None]:
     """Return the parameters of the trigger statements: the hold table and its tenant column."""
-    table = quoted(holds.table) if dialect_of(db) == "postgres" else split_name(holds.table)[1]
+    table = quote_table(holds.table) if dialect_of(db) == "postgres" else split_name(holds.table)[1]
     return {"holds": table, "column": holds.tenant}

@@ -9,8 +9,8 @@ import sqlalchemy as sa
 
 from redrive.cleanup.columns import split_name
 from redrive.cleanup.hold_check import Problem
-from redrive.cleanup.holds import flagged
-from redrive.cleanup.naming import HOLD, HOLD_END, named
+from redrive.cleanup.holds import has_hold_flag
+from redrive.cleanup.naming import HOLD, HOLD_END, matching_names
 from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
@@ -19,7 +19,7 @@ from redrive.cleanup.times import has_passed
 
 def ancestors(catalog: SchemaCatalog, tables: Iterable[str]) -> list[str]:
     """Return the tables, followed by those that they refer to directly or indirectly."""
-    reached = list(dict.fromkeys(map(catalog.known_as, tables)))
+    reached = list(dict.fromkeys(map(catalog.canonical_name, tables)))
     for table in reached:
         reached += dict.fromkeys(key.to for key in catalog.of(table) if key.to not in reached)
     return reached
@@ -37,8 +37,8 @@ def undeclared_columns(catalog: SchemaCatalog, table: str, policies: Iterable[Re
     for protected, holds in declared_sources(policies):
         if catalog.overlap(holds.table if isinstance(holds, Holds) else protected, table):
             return []
-    references = {name for key in catalog.of(table) for name in key.columns if not named([key.to], HOLD)}
-    return [name for name in named(catalog.columns(table), HOLD) if name not in references]
+    references = {name for key in catalog.of(table) for name in key.columns if not matching_names([key.to], HOLD)}
+    return [name for name in matching_names(catalog.columns(table), HOLD) if name not in references]
 
 
 def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
@@ -51,7 +51,7 @@ def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         sources += [
             key.table
             for key in catalog.to(table)
-            if named([split_name(key.table)[1]], HOLD)
+            if matching_names([split_name(key.table)[1]], HOLD)
             and not any(catalog.overlap(key.table, declared) for declared in hold_tables)
         ]
         for source in dict.fromkeys(sources):
@@ -64,12 +64,17 @@ def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     db, graph = catalog.db, rows.graph
     sources = ((node.table, protection.holds, protection.unit) for node, protection, _ in rows.conditions.by_source)
     for name, holds, unit in dict.fromkeys(sources):
-        if not isinstance(holds, RowHold) or holds.column is None or holds.where or named([holds.column], HOLD_END):
+        if (
+            not isinstance(holds, RowHold)
+            or holds.column is None
+            or holds.where
+            or matching_names([holds.column], HOLD_END)
+        ):
             continue
         table, column_type = graph.table(name), graph.types[name][holds.column]
         if isinstance(column_type, sa.Boolean) or (isinstance(column_type, sa.Integer) and unit is None):
             continue
-        if db.scalar(sa.select(sa.exists().where(flagged(holds, table, unit)))):
+        if db.scalar(sa.select(sa.exists().where(has_hold_flag(holds, table, unit)))):
             continue
         column = db.dialect.identifier_preparer.quote(holds.column)
         hint = (

@@ -13,19 +13,19 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, and_, func, or_
 
-from redrive.cleanup.columns import TEXT, any_row, equal, read, split_name, table_of
+from redrive.cleanup.columns import TEXT, any_row, columns_equal, read, split_name, table_clause
 from redrive.cleanup.graph import Protection
-from redrive.cleanup.holds import applies_to, names_row, open_holds
+from redrive.cleanup.holds import applies_to, open_holds, refers_to_row
 from redrive.cleanup.policy import Holds, RetentionPolicy, as_tuple
-from redrive.cleanup.rows import Rows, key_of
+from redrive.cleanup.rows import Rows, row_key
 from redrive.cleanup.scope import Key, Scope
-from redrive.cleanup.target import in_the_way
+from redrive.cleanup.target import is_lock_conflict
 
-FAR: Final = 32_503_680_000_000_000
+FAR_FUTURE: Final = 32_503_680_000_000_000
 """The year 3000, by which every row has expired."""
 _TENANT_SAMPLE_SIZE: Final = 10
 """The number of tenants searched for a row to place the trial hold on."""
-NOBODY: Final = "0" * 32
+PLACEHOLDER_TENANT: Final = "0" * 32
 """A tenant that is valid as an integer, as text and as a UUID."""
 Problem = tuple[bool, str, str | None]
 """Whether the problem prevents sweeps, its description, and a hint."""
@@ -46,7 +46,7 @@ def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy) -> list[Proble
                 for problem in _unmatched_hold_problems(db, rows, holds, protection)
             ]
     except sa.exc.DBAPIError as exc:
-        if in_the_way(exc):
+        if is_lock_conflict(exc):
             raise  # another transaction's lock is not the policy's fault
         hint = "check the role's privileges, the where options, and the types of the compared columns"
         return [(True, f"the rows of {policy.table} cannot be queried: {_first_line(exc)}", hint)]
@@ -64,7 +64,7 @@ def _test_trial_hold(
     try:
         insert = _build_hold_insert(db, rows, holds, protection, rows.parameters(scope, [key]))
         inserted_count = db.execute(insert, execution_options={"preserve_rowcount": True}).rowcount
-        if not db.execute(*rows.still(scope, keys=[key])).all():
+        if not db.execute(*rows.removable_keys_query(scope, keys=[key])).all():
             return []
         if inserted_count:
             hint = "check the defaults, triggers and types of the columns listed in holds"
@@ -89,13 +89,13 @@ def _unmatched_hold_problems(db: Connection, rows: Rows, holds: Holds, protectio
         return bool(db.scalar(sa.select(sa.exists().where(*tests))))
 
     def is_named(test: ColumnElement[bool]) -> ColumnElement[bool]:
-        return or_(*names_row(graph, graph.root, protection, swept_table, active_holds, test))
+        return or_(*refers_to_row(graph, graph.root, protection, swept_table, active_holds, test))
 
     def any_swept_row(*tests: ColumnElement[bool]) -> bool:
         return bool(db.scalar(sa.select(any_row(swept_table, *tests))))
 
     # The indexed join settles the usual case without scanning the swept table.
-    join_tests = map(equal, objects, (swept_table.c[name] for name in protection.names))
+    join_tests = map(columns_equal, objects, (swept_table.c[name] for name in protection.names))
     if not objects or not exists(has_object) or exists(*join_tests, applies):
         return []
     if not any_swept_row(is_named(sa.true())):
@@ -111,11 +111,13 @@ def _unmatched_hold_problems(db: Connection, rows: Rows, holds: Holds, protectio
 
 def _find_free_row(db: Connection, rows: Rows) -> tuple[Scope, Key] | None:
     """Find a row on which to test a legal hold: one that no hold or related row already protects from deletion."""
-    db.execute(*rows.see(Scope(NOBODY, FAR), limit=1)).all()  # validates the statement even if the table is empty
-    for tenant, *_ in db.execute(*rows.tenants(None, FAR, _TENANT_SAMPLE_SIZE)).all():
-        scope = Scope(tenant, FAR)
-        for position in db.execute(*rows.see(scope, limit=1)).all():
-            return scope, key_of(position[1:])
+    db.execute(
+        *rows.next_positions_query(Scope(PLACEHOLDER_TENANT, FAR_FUTURE), limit=1)
+    ).all()  # validates the statement even if the table is empty
+    for tenant, *_ in db.execute(*rows.tenants(None, FAR_FUTURE, _TENANT_SAMPLE_SIZE)).all():
+        scope = Scope(tenant, FAR_FUTURE)
+        for position in db.execute(*rows.next_positions_query(scope, limit=1)).all():
+            return scope, row_key(position[1:])
     return None
 
 
@@ -127,7 +129,7 @@ def _build_hold_insert(
     schema, table = split_name(holds.table)
     inspector = sa.inspect(db)
     columns = inspector.get_columns(table, schema)
-    hold_table = table_of(holds.table, {column["name"]: column["type"] for column in columns})
+    hold_table = table_clause(holds.table, {column["name"]: column["type"] for column in columns})
     unique_keys = [inspector.get_pk_constraint(table, schema)["constrained_columns"]]
     unique_keys += [constraint["column_names"] for constraint in inspector.get_unique_constraints(table, schema)]
     copied_columns: dict[str, Any] = dict(
@@ -136,7 +138,7 @@ def _build_hold_insert(
     if holds.tenant is not None:
         copied_columns[holds.tenant] = rows.conditions.tenant_of(swept_table, rows.graph.tenant)
     row = db.execute(
-        sa.select(*map(read, copied_columns.values())).select_from(swept_table).where(rows.among_keys), parameters
+        sa.select(*map(read, copied_columns.values())).select_from(swept_table).where(rows.matches_keys), parameters
     ).first()
     values = {
         name: _typed_literal(db, value, hold_table.c[name].type)

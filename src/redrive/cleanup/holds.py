@@ -10,11 +10,11 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, and_, func, or_
 
 from redrive._compat import lazy_names
-from redrive.cleanup.columns import any_row, comparable, on_row
+from redrive.cleanup.columns import any_row, are_comparable, evaluate_on_row
 from redrive.cleanup.graph import Graph, Node, Owner, Protection
-from redrive.cleanup.identifiers import folded, may_be_uuid, normalised
+from redrive.cleanup.identifiers import may_be_uuid, normalize_id, normalized_id_sql
 from redrive.cleanup.policy import Holds, RowHold, as_tuple
-from redrive.cleanup.times import has_passed, is_false, is_true, is_unset, unless
+from redrive.cleanup.times import has_passed, is_false, is_not_true, is_true, is_unset
 
 
 def held(
@@ -26,13 +26,13 @@ def held(
     """
     holds = protection.holds
     if isinstance(holds, RowHold):
-        return [flagged(holds, rows, protection.unit)]
+        return [has_hold_flag(holds, rows, protection.unit)]
     active_holds = open_holds(graph, holds, protection.unit)
     applies = applies_to(holds, active_holds, tenant)
     if holds.object is None:
         return [any_row(active_holds, applies)]
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
-    tests = names_row(graph, node, protection, rows, active_holds, applies)
+    tests = refers_to_row(graph, node, protection, rows, active_holds, applies)
     # A NULL in the object matches any value, so a hold without an object covers its whole tenant.
     for size in range(len(pairs)):
         for set_pairs in combinations(pairs, size):
@@ -45,8 +45,8 @@ def held(
                 ),
             )
             keys, objects = (
-                [folded(rows.c[name]) for _, name in set_pairs],
-                [folded(active_holds.c[hold_column]) for hold_column, _ in set_pairs],
+                [normalized_id_sql(rows.c[name]) for _, name in set_pairs],
+                [normalized_id_sql(active_holds.c[hold_column]) for hold_column, _ in set_pairs],
             )
             tests.append(
                 _match_without_index(keys, objects, active_holds, partial_match)
@@ -56,12 +56,12 @@ def held(
     return tests
 
 
-def flagged(hold: RowHold, rows: sa.FromClause, unit: str | None) -> ColumnElement[bool]:
+def has_hold_flag(hold: RowHold, rows: sa.FromClause, unit: str | None) -> ColumnElement[bool]:
     """Test whether a row is held by its own columns."""
     if hold.column is None:
         return _not_false(hold.where, rows)
     column = rows.c[hold.column]
-    return and_(unless(or_(is_unset(column), has_passed(column, unit))), _not_false(hold.where, rows))
+    return and_(is_not_true(or_(is_unset(column), has_passed(column, unit))), _not_false(hold.where, rows))
 
 
 def open_holds(graph: Graph, holds: Holds, unit: str | None) -> sa.FromClause:
@@ -71,18 +71,18 @@ def open_holds(graph: Graph, holds: Holds, unit: str | None) -> sa.FromClause:
     if holds.released is not None:
         # SQLite stores true as 1, but an integer column with a unit stores times, as it does on PostgreSQL.
         if unit is not None and isinstance(graph.types[holds.table][holds.released], sa.Integer):
-            tests.append(unless(has_passed(table.c[holds.released], unit)))
+            tests.append(is_not_true(has_passed(table.c[holds.released], unit)))
         else:
             tests.append(is_open(table.c[holds.released], unit))
     if holds.active is not None:
-        tests.append(unless(is_false(table.c[holds.active])))
+        tests.append(is_not_true(is_false(table.c[holds.active])))
     columns = dict.fromkeys((*as_tuple(holds.object), *as_tuple(holds.tenant)))
     return sa.select(*(table.c[name] for name in columns)).where(*tests).subquery()
 
 
 def is_open(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
     """Test whether a hold is open, given its ``released`` column."""
-    return or_(column.is_(None), unless(or_(is_true(column), has_passed(column, unit))))
+    return or_(column.is_(None), is_not_true(or_(is_true(column), has_passed(column, unit))))
 
 
 def applies_to(holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any]) -> ColumnElement[bool]:
@@ -90,10 +90,10 @@ def applies_to(holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any]) -
 
     The condition is also true if either ``tenant`` or the hold's tenant is NULL.
     """
-    return sa.true() if holds.tenant is None else unless(folded(cases.c[holds.tenant]) != tenant)
+    return sa.true() if holds.tenant is None else is_not_true(normalized_id_sql(cases.c[holds.tenant]) != tenant)
 
 
-def names_row(
+def refers_to_row(
     graph: Graph,
     node: Node | Owner,
     protection: Protection,
@@ -107,7 +107,7 @@ def names_row(
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
     columns = [(cases.c[hold_column], rows.c[name]) for hold_column, name in pairs]
     type_pairs = [(graph.types[holds.table][hold_column], graph.types[node.table][name]) for hold_column, name in pairs]
-    types_match = all(comparable(*pair) for pair in type_pairs)
+    types_match = all(are_comparable(*pair) for pair in type_pairs)
     tests = []
     if (
         not types_match
@@ -133,7 +133,7 @@ def names_row(
     ]
     if text_keys or not types_match:
         numeric_flags = [any(isinstance(column_type, sa.Integer) for column_type in pair) for pair in type_pairs]
-        objects, keys = (list(map(normalised, side, numeric_flags)) for side in zip(*columns, strict=True))
+        objects, keys = (list(map(normalize_id, side, numeric_flags)) for side in zip(*columns, strict=True))
         needs_normalising = or_(*map(may_be_uuid, text_keys)) if types_match else sa.true()
         tests.append(_match_without_index(keys, objects, cases, applies, needs_normalising))
     return tests
@@ -152,7 +152,7 @@ def _match_without_index(
 
 
 def _not_false(where: str | None, row: sa.FromClause) -> ColumnElement[bool]:
-    return sa.true() if where is None else func.coalesce(on_row(where, row), sa.true())
+    return sa.true() if where is None else func.coalesce(evaluate_on_row(where, row), sa.true())
 
 
 __getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "unheld")

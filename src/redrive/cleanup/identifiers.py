@@ -18,7 +18,7 @@ _UUID_DIGITS: Final = 32
 _UUID_NOTATION: Final = re.compile(r"urn:uuid:|[-{} ]")
 
 
-def normalised(value: ColumnElement[Any], is_number: bool = False) -> ColumnElement[Any]:
+def normalize_id(value: ColumnElement[Any], is_number: bool = False) -> ColumnElement[Any]:
     """Convert a value to text. A number loses its leading zeros, and a UUID becomes 32 lower-case digits."""
     if is_number:
         return func.ltrim(func.trim(_as_text(value)), "0")
@@ -29,15 +29,15 @@ def normalised(value: ColumnElement[Any], is_number: bool = False) -> ColumnElem
 
 def may_be_uuid(value: ColumnElement[Any]) -> ColumnElement[bool]:
     """Test whether a value has the length of a UUID, ignoring its notation."""
-    return func.length(_uuid_digits(value) if is_typed(value) else normalised(value)) == _UUID_DIGITS
+    return func.length(_uuid_digits(value) if is_typed(value) else normalize_id(value)) == _UUID_DIGITS
 
 
-def folded(tenant: ColumnElement[Any]) -> ColumnElement[Any]:
+def normalized_id_sql(tenant: ColumnElement[Any]) -> ColumnElement[Any]:
     """Build the SQL expression for a tenant ID as normalised lower-case text, since tenant locks also ignore case."""
-    return func.lower(normalised(tenant))
+    return func.lower(normalize_id(tenant))
 
 
-def spellings(tenant: str) -> list[str]:
+def uuid_notations(tenant: str) -> list[str]:
     """Return the common notations of a tenant ID that is a UUID, so that a batch can lock the tenant under each one."""
     try:
         value = UUID(tenant)

@@ -12,15 +12,15 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.conditions import Test
-from redrive.cleanup.custom_partitions import CHUNK
+from redrive.cleanup.custom_partitions import CHUNK_SIZE
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import Scope
-from redrive.cleanup.survey import HoldCount, scopes, survey
+from redrive.cleanup.survey import HoldCount, count_sweep_rows, scopes
 from redrive.cleanup.tenant_counts import count_each, count_matching, run_each
 from redrive.domain.units import DAY
 from redrive.ledger.records import Record
-from redrive.ledger.times import span
+from redrive.ledger.times import format_span
 
 TABLE_MINIMUM: Final = 10
 """The fewest rows of a table whose removal can exceed ``max_share``."""
@@ -43,7 +43,7 @@ class TableImpact(Record):
     """``affected`` as a fraction of ``total``, from 0 to 1."""
 
     def __str__(self) -> str:
-        return f"{self.affected:,} of {self.total:,} rows in {self.table} ({percent(self.share)})"
+        return f"{self.affected:,} of {self.total:,} rows in {self.table} ({format_percent(self.share)})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,9 +76,9 @@ class Impact(Record):
     """How long deleted rows stay in the archive before they are finally erased. None if they are erased at once."""
 
 
-def measure(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
+def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
     """Count the effect of a sweep. Reads every affected table in full."""
-    policy, totals = rows.policy, survey(db, rows, cutoff_at)
+    policy, totals = rows.policy, count_sweep_rows(db, rows, cutoff_at)
     action = "delete" if policy.deletes else "anonymise" if policy.anonymise else "soft-delete"
     tables = tuple(
         TableImpact(table.table, table.affected, table.total, table.affected / max(table.total, 1))
@@ -149,7 +149,7 @@ def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tupl
         return count_query.select_from(rows.conditions.table).where(rows.conditions.owned_by(rows.conditions.tenant))
 
     covered, last_tenant = Counter[tuple[str, str]](), None
-    while in_force and (tenants := db.execute(*rows.tenants(last_tenant, 0, CHUNK)).all()):
+    while in_force and (tenants := db.execute(*rows.tenants(last_tenant, 0, CHUNK_SIZE)).all()):
         last_tenant, group = tenants[-1][0], [Scope(tenant, 0) for tenant, *_ in tenants]
         for _, (totals,) in run_each(db, rows, lambda rows, scope: (statement(rows), rows.parameters(scope)), group):
             covered.update(dict(zip(in_force, totals, strict=True)))
@@ -161,12 +161,12 @@ def short_period(policy: RetentionPolicy) -> str | None:
     if policy.keep_us >= DAY or not policy.keep_us:
         return None
     return (
-        f"rows of {policy.table} are kept for ONLY {span(policy.keep_us)} after {policy.age}. "
+        f"rows of {policy.table} are kept for ONLY {format_span(policy.keep_us)} after {policy.age}. "
         'In keep, "m" means minutes and a bare number means seconds; use "d", "mo" or "y" for days, months or years'
     )
 
 
-def percent(share: float) -> str:
+def format_percent(share: float) -> str:
     """Format a fraction as a percentage, without rounding it to none or all."""
     if 0 < share < 0.001:
         return "<0.1%"

@@ -13,17 +13,17 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.columns import condition, split_name, table_of
-from redrive.cleanup.hold_check import FAR, NOBODY, Problem
+from redrive.cleanup.columns import condition, split_name, table_clause
+from redrive.cleanup.hold_check import FAR_FUTURE, PLACEHOLDER_TENANT, Problem
 from redrive.cleanup.holds import open_holds
 from redrive.cleanup.planner import EXPRESSION, Planner, Search
 from redrive.cleanup.policy import Holds, as_tuple
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Asked, Rows
 from redrive.cleanup.scope import Scope
-from redrive.cleanup.target import in_the_way
+from redrive.cleanup.target import is_lock_conflict
 
-SMALL: Final = 10_000
+SMALL_TABLE_ROWS: Final = 10_000
 """A table with fewer rows than this needs no index."""
 _UNKNOWN_EFFECT: Final = "batches may scan the table; the query plan is not available to this role"
 
@@ -48,7 +48,7 @@ def index_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         message = f"{missing.table} has no index for lookups by {', '.join(missing.columns)}"
         advice, is_fatal = "create it", False
         if _is_small(catalog.db, missing.partitions):
-            message += f", which is acceptable below {SMALL:,} rows"
+            message += f", which is acceptable below {SMALL_TABLE_ROWS:,} rows"
         elif missing.effect:
             message += f", so {missing.effect}"
         else:
@@ -90,7 +90,7 @@ class _Finder:
         if not partitions:
             return
         # Like a batch, this statement reads the first due rows in order. It omits the lookups in other tables.
-        query, parameters = self._rows.border(Scope(NOBODY, FAR))
+        query, parameters = self._rows.boundary_query(Scope(PLACEHOLDER_TENANT, FAR_FUTURE))
         searches = self._plan_searches(table, (query.offset(None), parameters))
         if searches is None:
             yield self._missing_index(table, needed_columns, partitions, ideal_columns, _UNKNOWN_EFFECT)
@@ -167,7 +167,7 @@ class _Finder:
         try:
             return self._planner.searches(table, query)
         except sa.exc.DBAPIError as exc:
-            if in_the_way(exc):
+            if is_lock_conflict(exc):
                 raise
             return None  # for example, ON DELETE SET NULL also updates tables that the role may not read
 
@@ -190,18 +190,21 @@ def _is_exact(search: Search, tenant: Sequence[str], age: str) -> bool:
 
 
 def _is_small(db: Connection, tables: Sequence[str]) -> bool:
-    """Return whether the tables together have fewer than :data:`SMALL` rows. Statistics could be out of date."""
+    """Return whether the tables together have fewer than :data:`SMALL_TABLE_ROWS` rows.
+
+    Statistics could be out of date.
+    """
     total = 0
     try:
         with db.begin_nested():
             for table in tables:
-                sample = sa.select(1).select_from(table_of(table, {})).limit(SMALL - total).subquery()
+                sample = sa.select(1).select_from(table_clause(table, {})).limit(SMALL_TABLE_ROWS - total).subquery()
                 total += db.execute(sa.select(sa.func.count()).select_from(sample)).scalar_one()
     except sa.exc.DBAPIError as exc:
-        if in_the_way(exc):
+        if is_lock_conflict(exc):
             raise
         return False
-    return total < SMALL
+    return total < SMALL_TABLE_ROWS
 
 
 def create_index(db: Connection, table: str, columns: Sequence[str], *, concurrently: bool = False) -> str:

@@ -8,7 +8,7 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, FromClause, and_, or_
 
-from redrive.cleanup.columns import TEXT, comparable, condition, equal, read, scoped
+from redrive.cleanup.columns import TEXT, are_comparable, columns_equal, condition, correlated_expression, read
 from redrive.cleanup.graph import Graph, OwnerStep, TableLink
 
 Test = ColumnElement[bool]
@@ -18,14 +18,14 @@ _Pairs = Sequence[tuple[ColumnElement[Any], ColumnElement[Any]]]
 def among(pairs: _Pairs, *where: Test) -> Test:
     """Test whether the left columns equal the right columns of any row that matches ``where``."""
     comparable_pairs = [
-        (column, counterpart) if comparable(column.type, counterpart.type) else (read(column), read(counterpart))
+        (column, counterpart) if are_comparable(column.type, counterpart.type) else (read(column), read(counterpart))
         for column, counterpart in pairs
     ]
     left_columns, right_columns = zip(*comparable_pairs, strict=True)
-    return sa.tuple_(*left_columns).in_(fenced(sa.select(*right_columns).where(*where).correlate(None)))
+    return sa.tuple_(*left_columns).in_(with_planner_fence(sa.select(*right_columns).where(*where).correlate(None)))
 
 
-def fenced(query: Any) -> Any:
+def with_planner_fence(query: Any) -> Any:
     """Add ``OFFSET 0`` to a subquery, so that PostgreSQL plans it separately from the outer query.
 
     Once PostgreSQL merges it into a semi-join or anti-join, planning time grows exponentially with its tables.
@@ -33,13 +33,13 @@ def fenced(query: Any) -> Any:
     return query.offset(0)
 
 
-def joined(link: TableLink, child: FromClause, parent: FromClause) -> Test:
+def join_condition(link: TableLink, child: FromClause, parent: FromClause) -> Test:
     """Test whether ``child`` refers to ``parent``. The link's ``where`` is not applied."""
     # With the parent on the left, SQLite uses the same collation as it does for the foreign key.
-    return and_(*(equal(referred, column) for column, referred in paired(link, child, parent)))
+    return and_(*(columns_equal(referred, column) for column, referred in column_pairs(link, child, parent)))
 
 
-def paired(link: TableLink, child: FromClause, parent: FromClause) -> _Pairs:
+def column_pairs(link: TableLink, child: FromClause, parent: FromClause) -> _Pairs:
     """Return each of the child's columns with the parent's value for it."""
     return [
         (child.c[column], sa.cast(parent.c[referred], TEXT) if column in link.as_text else parent.c[referred])
@@ -81,7 +81,8 @@ def any_owner(
     else:
         tests.append(test(row))
     return and_(
-        has_reference, sa.exists(fenced(sa.select(1).select_from(*tables).where(*tests).correlate_except(*tables)))
+        has_reference,
+        sa.exists(with_planner_fence(sa.select(1).select_from(*tables).where(*tests).correlate_except(*tables))),
     )
 
 
@@ -103,7 +104,9 @@ def owners(graph: Graph, step: OwnerStep, rows: FromClause, which: Test) -> tupl
 def _references(step: OwnerStep, row: FromClause) -> list[ColumnElement[Any]]:
     """Return a row's referring columns for each link of a step. They are NULL if the link's ``where`` excludes it."""
     return [
-        row.c[name] if link.where is None else sa.case((scoped(link.where, row, link.table), row.c[name]))
+        row.c[name]
+        if link.where is None
+        else sa.case((correlated_expression(link.where, row, link.table), row.c[name]))
         for link in step.links
         for name in link.columns
     ]
@@ -111,7 +114,7 @@ def _references(step: OwnerStep, row: FromClause) -> list[ColumnElement[Any]]:
 
 def _refers(step: OwnerStep, references: Sequence[ColumnElement[Any]], parent: FromClause) -> Test:
     values = iter(references)
-    return or_(*(and_(*(equal(parent.c[name], next(values)) for name in link.referred)) for link in step.links))
+    return or_(*(and_(*(columns_equal(parent.c[name], next(values)) for name in link.referred)) for link in step.links))
 
 
 def _reference_chain(graph: Graph, step: OwnerStep, base_query: sa.Select[Any]) -> FromClause:

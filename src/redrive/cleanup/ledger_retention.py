@@ -16,7 +16,7 @@ from redrive.cleanup.policy import Holds, RetentionPolicy
 from redrive.cleanup.report import SweepView, TenantView
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import OWN_RETENTION
-from redrive.domain.schedule import instant
+from redrive.domain.schedule import format_due_time
 from redrive.domain.units import SECOND
 from redrive.domain.values import utc_us
 from redrive.errors import NotFound
@@ -25,10 +25,10 @@ from redrive.ledger.maintenance.purge import PURGED
 from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.queries.search import MAX_PAGE, search_audit
 from redrive.ledger.tables.audit import AuditEntry
-from redrive.ledger.tables.retention import ENDED, SHORTEST, RetentionRules
+from redrive.ledger.tables.retention import FINAL_STATES, MIN_RETENTION_US, RetentionRules
 
 
-def is_one(sweep: str) -> bool:
+def is_retention_run(sweep: str) -> bool:
     """Return whether a sweep ID names a ledger retention run."""
     return sweep.startswith(f"{OWN_RETENTION}:")
 
@@ -36,29 +36,29 @@ def is_one(sweep: str) -> bool:
 def policy(ledger: Ledger) -> RetentionPolicy:
     """Build a policy for display in reports. ``keep_us`` is the shortest retention period of the last run."""
     rules = [RetentionRules.parse(_run_details(entry)["rules"]) for entry in _purge_entries(ledger, limit=1)]
-    keep_us = (rules[0].shortest if rules else None) or SHORTEST
+    keep_us = (rules[0].shortest if rules else None) or MIN_RETENTION_US
     return RetentionPolicy(
         OWN_RETENTION, "delivery", "disposition", "ended_at", keep_us, Holds("dead_letter", "seq"), key="seq"
     )
 
 
-def latest(ledger: Ledger, limit: int, seen: tuple[int, str] | None = None) -> list[SweepView]:
+def list_runs(ledger: Ledger, limit: int, seen: tuple[int, str] | None = None) -> list[SweepView]:
     """Return the runs that deleted anything, newest first. ``seen`` is the previous page's last due time and ID."""
     until = None
     if seen is not None:
-        until = seen[0] + (SECOND if f"{OWN_RETENTION}:{instant(seen[0])}" < seen[1] else 0)
+        until = seen[0] + (SECOND if f"{OWN_RETENTION}:{format_due_time(seen[0])}" < seen[1] else 0)
     return [_to_sweep_view(entry) for entry in _purge_entries(ledger, limit=limit, until=until)]
 
 
-def show(ledger: Ledger, sweep: str) -> SweepView:
+def get_run(ledger: Ledger, sweep: str) -> SweepView:
     """Return one run. Raises :class:`NotFound`."""
     return _to_sweep_view(_find_entry(ledger, sweep))
 
 
-def ends(ledger: Ledger, sweep: str) -> Iterator[TenantView]:
+def counts_by_state(ledger: Ledger, sweep: str) -> Iterator[TenantView]:
     """Yield a run's counts of deleted and retained deliveries for each final state."""
     details = _run_details(_find_entry(ledger, sweep))
-    for state in ENDED:
+    for state in FINAL_STATES:
         deleted, held = details[state.label], details["held"] if state is Disposition.DEAD else 0
         if deleted or held:
             counts = (deleted + held, deleted, held, 0, 0)
@@ -95,7 +95,7 @@ def _to_sweep_view(entry: AuditEntry) -> SweepView:
     rules, began_at = RetentionRules.parse(details["rules"]), entry.at - details["duration_us"]
     ended_at = entry.at // SECOND * SECOND
     return SweepView(
-        id=f"{OWN_RETENTION}:{instant(ended_at)}",
+        id=f"{OWN_RETENTION}:{format_due_time(ended_at)}",
         policy=OWN_RETENTION,
         policy_version=hashlib.sha256(str(rules).encode()).hexdigest()[:12],
         due_at=ended_at,
@@ -108,7 +108,7 @@ def _to_sweep_view(entry: AuditEntry) -> SweepView:
         cancelled_why=None,
         partitions=0,
         done=0,
-        deleted=sum(details[state.label] for state in ENDED),
+        deleted=sum(details[state.label] for state in FINAL_STATES),
         children=0,
         held=details["held"],
         narrowed=0,

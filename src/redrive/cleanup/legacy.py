@@ -12,10 +12,10 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
 from sqlalchemy.types import NullType
 
-from redrive.cleanup.columns import TEXT, Types, any_row, has_columns, is_typed, parameter, table_of
+from redrive.cleanup.columns import TEXT, Types, any_row, has_columns, is_typed, parameter, table_clause
 from redrive.cleanup.graph import Graph, Node, Protection
 from redrive.cleanup.holds import held
-from redrive.cleanup.identifiers import folded
+from redrive.cleanup.identifiers import normalized_id_sql
 from redrive.cleanup.policy import Holds, HoldSource, RetentionPolicy, as_tuple
 from redrive.cleanup.references import ForeignKey, SchemaCatalog
 from redrive.cleanup.schema import read_schema
@@ -31,7 +31,7 @@ class Schema:
 
     def table(self, name: str, columns: Iterable[str]) -> sa.TableClause:
         """Build a clause with some of a table's columns."""
-        return table_of(name, {column: self.types.get(name, {}).get(column, NullType()) for column in columns})
+        return table_clause(name, {column: self.types.get(name, {}).get(column, NullType()) for column in columns})
 
 
 class ForeignKeys:
@@ -43,7 +43,7 @@ class ForeignKeys:
 
     def known_as(self, table: str) -> str:
         """Return a table's canonical name, in lower case on SQLite."""
-        return self._fold_case(self.catalog.known_as(table))
+        return self._fold_case(self.catalog.canonical_name(table))
 
     def cases(self, policy: RetentionPolicy) -> set[str]:
         """Return the hold tables that protect a policy's rows."""
@@ -151,7 +151,11 @@ def unheld(source: HoldSource, rows: sa.TableClause, schema: Schema | Graph) -> 
     policy = RetentionPolicy("", source.table, source.tenant, source.age, 0, holds)
     graph = Graph(policy, node, as_tuple(source.key), True, None, [], [], types, is_typed(tenant))
     tests = held(
-        graph, node, Protection(holds, (key_column,), source.unit, None), rows, folded(parameter(tenant, "1tenant"))
+        graph,
+        node,
+        Protection(holds, (key_column,), source.unit, None),
+        rows,
+        normalized_id_sql(parameter(tenant, "1tenant")),
     )
     if holds in schema.closed_too:
         tests.append(any_row(hold_table, rows.c[key_column] == hold_table.c[holds.object]))

@@ -27,7 +27,7 @@ class Lifecycle:
     ) -> None:
         self._databases: dict[SweptDatabase, list[RetentionPolicy]] = {}
         for policy in policies:
-            self._databases.setdefault(targets.of(policy), []).append(policy)
+            self._databases.setdefault(targets.for_policy(policy), []).append(policy)
         self._targets = targets
         self._database = database
         if database is not None:
@@ -51,7 +51,7 @@ class Lifecycle:
                 )
 
         for target, policies in self._selected_targets(or_default=bool(forget)):
-            target.altering(partial(install, policies))
+            target.alter_schema(partial(install, policies))
         return sorted(policy.name for policies in self._databases.values() for policy in policies)
 
     def install_sql(self, forget: Collection[str]) -> str:
@@ -73,7 +73,7 @@ class Lifecycle:
             return False
         audit()
         for target, policies in self._selected_targets(or_default=True):
-            target.altering(partial(uninstall, policies))
+            target.alter_schema(partial(uninstall, policies))
         return True
 
     def uninstall_sql(self, *, force: bool) -> str:
@@ -81,7 +81,7 @@ class Lifecycle:
         return self._build_script(partial(_plan_uninstall, force=force), or_default=True)
 
     def _default_target(self) -> SweptDatabase:
-        return self._targets.of(RetentionPolicy("", "", None, "", 0, None, database=self._database))
+        return self._targets.for_policy(RetentionPolicy("", "", None, "", 0, None, database=self._database))
 
     def _selected_targets(self, *, or_default: bool) -> list[tuple[SweptDatabase, list[RetentionPolicy]]]:
         return list(self._databases.items()) or ([(self._default_target(), [])] if or_default else [])
@@ -91,7 +91,7 @@ class Lifecycle:
     ) -> str:
         sections = []
         for target, policies in self._selected_targets(or_default=or_default):
-            with target.reading() as db:
+            with target.read_transaction() as db:
                 change = plan(db, policies)
             if not change.statements:
                 continue

@@ -25,7 +25,7 @@ def lineages(children: Sequence[Child]) -> Iterator[tuple[Child, ...]]:
 def declared_path(catalog: SchemaCatalog, policy: RetentionPolicy, lineage: Sequence[Child]) -> tuple[TableLink, ...]:
     """Return the links from a policy's table down through nested children."""
     path: list[TableLink] = []
-    parent, key, siblings = catalog.known_as(policy.table), policy.key_columns, policy.children
+    parent, key, siblings = catalog.canonical_name(policy.table), policy.key_columns, policy.children
     for child in lineage:
         if len(key) > len(as_tuple(child.column)):  # partitioning by time forces the age column into the key
             key = tuple(name for name in key if name != policy.age)
@@ -38,7 +38,7 @@ def _child_link(
     catalog: SchemaCatalog, parent: str, key: tuple[str, ...], child: Child, siblings: Sequence[Child]
 ) -> TableLink:
     """Link a child to its parent. Raises :class:`ConfigError` if the link could match children of other rows."""
-    table, columns = catalog.known_as(child.table), as_tuple(child.column)
+    table, columns = catalog.canonical_name(child.table), as_tuple(child.column)
     check_columns(catalog, child.table, *columns)
     check_condition(catalog, child.table, child.where)
     catalog.columns(table)
@@ -65,11 +65,13 @@ def _child_link(
             raise ConfigError(message, param="children", hint=f'use table = "{partitioned_table}"')
     for fk in to_parent:
         if set(link.pairs) <= fk.pairs:  # a NULL in any of its other columns disables the foreign key
-            return replace(link, enforced=is_enforced(fk) and set(fk.columns) <= {*columns, *catalog.required(table)})
+            return replace(
+                link, enforced=is_enforced(fk) and set(fk.columns) <= {*columns, *catalog.not_null_columns(table)}
+            )
 
     # A child may also get the parent's key through a foreign key to one of its siblings.
     sibling_columns = {
-        (catalog.known_as(sibling.table), name) for sibling in siblings for name in as_tuple(sibling.column)
+        (catalog.canonical_name(sibling.table), name) for sibling in siblings for name in as_tuple(sibling.column)
     }
     other_keys = [fk for fk in outgoing if set(columns) <= set(fk.columns)]
     if other_keys and not any(
@@ -122,7 +124,7 @@ def tenant_path(catalog: SchemaCatalog, policy: RetentionPolicy, path: Sequence[
     if policy.tenant is None:
         return None
     via = policy.tenant if isinstance(policy.tenant, Via) else Via((), policy.tenant)
-    table, links = catalog.known_as(policy.table), list(reversed(path))
+    table, links = catalog.canonical_name(policy.table), list(reversed(path))
     for column in via.via:
         check_columns(catalog, table, column)
         keys = [key for key in catalog.of(table) if column in key.columns]

@@ -10,11 +10,11 @@ from typing import Final
 
 from redrive.domain.metrics import SweepBacklog
 
-WAIT_S: Final = 3.0
+MAX_WAIT_S: Final = 3.0
 """The longest that a scrape waits for new counts before it uses the previous ones."""
-CHEAP_S: Final = 1.0
+FAST_COUNT_S: Final = 1.0
 """A count that takes less time than this is repeated on every scrape."""
-REUSE: Final = 50
+CACHE_FACTOR: Final = 50
 """A slower count is reused for this multiple of its duration."""
 _log = logging.getLogger("redrive.cleanup")
 
@@ -30,7 +30,7 @@ class Monitor:
 
     def read(self, policies: Iterable[str]) -> dict[str, SweepBacklog | None]:
         """Return each policy's latest backlog, or None if the count failed or the first one is still running."""
-        names, deadline = sorted(policies), time.monotonic() + WAIT_S
+        names, deadline = sorted(policies), time.monotonic() + MAX_WAIT_S
         threads = [self._start_refresh(name) for name in names if self._is_due(name)]
         for thread in threads:
             thread.join(max(0, deadline - time.monotonic()))
@@ -55,4 +55,4 @@ class Monitor:
             _log.warning("cannot count the overdue rows of %s: %s", policy, exc)
         else:
             elapsed_s = time.monotonic() - started_s
-            self._fresh_until[policy] = started_s + (REUSE * elapsed_s if elapsed_s > CHEAP_S else 0)
+            self._fresh_until[policy] = started_s + (CACHE_FACTOR * elapsed_s if elapsed_s > FAST_COUNT_S else 0)

@@ -12,16 +12,18 @@ HOLD_END: Final = r".*(until|till|through|(?<!susp)end|expir|releas|lift).*"
 """The name of a column that stores when a hold ends."""
 
 
-def named(names: Iterable[str], *patterns: str) -> list[str]:
+def matching_names(names: Iterable[str], *patterns: str) -> list[str]:
     """Return the names whose snake case matches a pattern, in the order of the patterns."""
-    return list(dict.fromkeys(name for pattern in patterns for name in names if re.fullmatch(pattern, snake(name))))
+    return list(
+        dict.fromkeys(name for pattern in patterns for name in names if re.fullmatch(pattern, to_snake_case(name)))
+    )
 
 
-def snake(name: str) -> str:
+def to_snake_case(name: str) -> str:
     """Convert a name to snake case."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", name).lower()
 
 
-def singular(name: str) -> str:
+def singular_stem(name: str) -> str:
     """Reduce a table or class name to a stem, so that ``BlogEntry`` and ``blog_entries`` are equal."""
     return re.sub(r"(ies|y|s?e?s|e)$", "", re.sub(r"[^a-z0-9]", "", name.lower()))

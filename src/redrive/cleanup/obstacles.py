@@ -9,18 +9,18 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, and_
 
-from redrive.cleanup.columns import TEXT, condition, is_typed, quoted, split_name
+from redrive.cleanup.columns import TEXT, condition, is_typed, quote_table, split_name
 from redrive.cleanup.explain import explain
 from redrive.cleanup.graph import Graph, TableLink
-from redrive.cleanup.hold_check import FAR, NOBODY, Problem
+from redrive.cleanup.hold_check import FAR_FUTURE, PLACEHOLDER_TENANT, Problem
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import Scope
 from redrive.cleanup.tables import dialect_of, statement
-from redrive.cleanup.target import in_the_way
+from redrive.cleanup.target import is_lock_conflict
 from redrive.cleanup.times import is_flag
 
-SAMPLE: Final = 1000
+SAMPLE_SIZE: Final = 1000
 """The number of rows on which a CHECK constraint is evaluated."""
 
 
@@ -36,7 +36,7 @@ class _Update(NamedTuple):
     fix: str
 
 
-def obstacles(catalog: SchemaCatalog, rows: Rows) -> list[Problem]:
+def find_obstacles(catalog: SchemaCatalog, rows: Rows) -> list[Problem]:
     """Report the publications, rules, triggers and constraints that obstruct a sweep, in any table that it changes."""
     graph, policy = rows.graph, rows.policy
     changes = [(graph.root.table, "DELETE" if policy.deletes else "UPDATE")]
@@ -54,7 +54,7 @@ def obstacles(catalog: SchemaCatalog, rows: Rows) -> list[Problem]:
 def _interception_problems(catalog: SchemaCatalog, table: str, event: str) -> Iterator[Problem]:
     """Report the publications, rules and triggers that prevent a DELETE or UPDATE."""
     db, verb = catalog.db, event.lower()
-    parameters = {"name": quoted(table) if catalog.is_postgres else table, "event": event}
+    parameters = {"name": quote_table(table) if catalog.is_postgres else table, "event": event}
     for trigger in db.scalars(statement("rejecting_triggers", dialect_of(db)), parameters).all():
         yield False, f"trigger {trigger} can refuse to {verb} rows of {table}", "exclude those rows with where"
     if not catalog.is_postgres:
@@ -67,12 +67,16 @@ def _interception_problems(catalog: SchemaCatalog, table: str, event: str) -> It
             hint,
         )
     for partition in catalog.parts(table):
-        publication_query = statement("publication_without_identity"), parameters | {"name": quoted(partition)}
+        publication_query = statement("publication_without_identity"), parameters | {"name": quote_table(partition)}
         if not catalog.is_partitioned(partition) and (publication := db.scalar(*publication_query)):
             message = (
                 f"cannot {verb} rows of {partition}: it is in publication {publication} but has no replica identity"
             )
-            yield True, message, f"add a primary key, or run: ALTER TABLE {quoted(partition)} REPLICA IDENTITY FULL"
+            yield (
+                True,
+                message,
+                f"add a primary key, or run: ALTER TABLE {quote_table(partition)} REPLICA IDENTITY FULL",
+            )
 
 
 def _swept_table_update(graph: Graph) -> Iterator[_Update]:
@@ -109,7 +113,7 @@ def _reset_update(catalog: SchemaCatalog, link: TableLink) -> _Update:
 
 def _reset_columns(catalog: SchemaCatalog, link: TableLink) -> list[str]:
     """Return the columns that a foreign key resets. Since PostgreSQL 15, it may list a subset of its columns."""
-    parameters = {"name": quoted(link.table), "columns": list(link.columns)}
+    parameters = {"name": quote_table(link.table), "columns": list(link.columns)}
     definitions = catalog.db.scalars(statement("foreign_key_definitions"), parameters) if catalog.is_postgres else ()
     subset = re.search(r"ON DELETE SET \w+ \((.*?)\)", "\n".join(definitions))
     return subset[1].replace('"', "").split(", ") if subset else list(link.columns)
@@ -117,7 +121,7 @@ def _reset_columns(catalog: SchemaCatalog, link: TableLink) -> list[str]:
 
 def _constraint_problems(catalog: SchemaCatalog, graph: Graph, update: _Update) -> Iterator[Problem]:
     """Report the NOT NULL and CHECK constraints that an update violates."""
-    for name in sorted(catalog.required(update.table) & set(update.values)):
+    for name in sorted(catalog.not_null_columns(update.table) & set(update.values)):
         if update.values[name] is None:
             yield True, f"{update.table}.{name} cannot be NULL, but {update.cause} clears it", update.fix
     schema, table = split_name(update.table)
@@ -142,13 +146,13 @@ def _count_violations(db: Connection, graph: Graph, update: _Update, columns: li
             values[name] = sa.cast(sa.null(), table.c[name].type) if is_typed(table.c[name]) else sa.null()
     updated_rows = sa.select(*(value.label(name) for name, value in values.items() if value is not None))
     if not set(columns) <= set(update.values):  # otherwise the result is the same for every row, even a future one
-        updated_rows = updated_rows.where(update.rows).limit(SAMPLE)
+        updated_rows = updated_rows.where(update.rows).limit(SAMPLE_SIZE)
     counts = sa.select(sa.func.count(), sa.func.count().filter(sa.not_(condition(check))))
     try:
         with db.begin_nested():
             sampled, violating = db.execute(counts.select_from(updated_rows.subquery(table.name))).one()
     except sa.exc.DBAPIError as exc:
-        if in_the_way(exc):
+        if is_lock_conflict(exc):
             raise
         return 0, 0  # the role need not be able to read a table that only a foreign key changes
     return sampled, violating
@@ -170,7 +174,7 @@ def _rejected_statements(db: Connection, rows: Rows) -> Iterator[Problem]:
     """Plan the statements of a batch, so that the database reports any other reason to reject them."""
     if rows.policy.function is not None:
         return
-    scope = Scope(NOBODY, FAR)
+    scope = Scope(PLACEHOLDER_TENANT, FAR_FUTURE)
     if rows.graph.single_statement:
         removal = rows.remove_next(scope, limit=1, inner=b"", outer=b"")
     else:
@@ -182,7 +186,7 @@ def _rejected_statements(db: Connection, rows: Rows) -> Iterator[Problem]:
             with db.begin_nested():
                 explain(db, *query)
         except sa.exc.DBAPIError as exc:
-            if in_the_way(exc):
+            if is_lock_conflict(exc):
                 raise
             reason = str(exc.orig).partition("\n")[0]
             hint = f"check the rules, triggers, foreign keys and column types of {table}"

@@ -8,9 +8,9 @@ from datetime import timedelta
 from typing import Any, Final
 
 from redrive.cleanup.policy import (
-    BATCH,
+    DEFAULT_BATCH_SIZE,
+    MIN_RETENTION,
     PERIOD_UNITS,
-    SHORTEST,
     UNITS,
     AfterDelete,
     Child,
@@ -99,7 +99,7 @@ def _read_policy(name: str, table: object) -> RetentionPolicy:
 
 
 def _check_combination(policy: RetentionPolicy) -> None:
-    if policy.keep_us < SHORTEST and not policy.expires:
+    if policy.keep_us < MIN_RETENTION and not policy.expires:
         raise InvalidInput("keep must be at least one hour", param="keep", hint='for example, "180d", "84mo" or "7y"')
     for action in ("function", "soft_delete"):
         for other_action in ("anonymise", "children", "soft_delete"):
@@ -112,7 +112,7 @@ def _check_combination(policy: RetentionPolicy) -> None:
             if value is not None and getattr(policy, action):
                 hint = f"{option} applies only to rows that redrive deletes; remove one of the two options"
                 raise InvalidInput(f"{option} cannot be combined with {action}", param=option, hint=hint)
-    if policy.archive_us is not None and policy.archive_us < SHORTEST:
+    if policy.archive_us is not None and policy.archive_us < MIN_RETENTION:
         raise InvalidInput("archive must be at least one hour", param="archive", hint='for example, archive = "30d"')
     if policy.tenant is None:
         sources = (*policy.all_holds, *_child_holds(policy.children))
@@ -354,7 +354,7 @@ OPTIONS: Final = options_of(
     function=Option(_read_function, "Python only: a [function](sweeps.md#custom-functions) that removes the rows."),
     database=Option(_read_database, "A database URL or ``env:NAME``.", default_text="the ledger's database"),
     enabled=Option(boolean, "``false`` disables the policy, including sweeps in progress."),
-    batch=Option(integer_in(1, BATCH), "Maximum rows per transaction."),
+    batch=Option(integer_in(1, DEFAULT_BATCH_SIZE), "Maximum rows per transaction."),
     partition=Option(integer_in(1, 10_000_000), "Maximum rows per delivery."),
     divide=Option(_read_function, "Python only: a [function](sweeps.md#custom-functions) that partitions a sweep."),
     tenants=Option(

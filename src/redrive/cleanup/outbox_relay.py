@@ -34,10 +34,10 @@ def relay_next(target: SweptDatabase, policies: Collection[str], queue: JobQueue
     A job that the ledger would reject stays in the outbox, without delaying the others.
     """
     runnable = OUTBOX.c.handler.in_(list(queue.handlers()))
-    with target.reading() as db:
+    with target.read_transaction() as db:
         if db.scalar(next_due(db, OUTBOX, policies, runnable)) is None:
             return False
-    with target.writing() as db:
+    with target.write_transaction() as db:
         entry = claim(db, OUTBOX, policies, runnable)
     if entry is None:
         return False
@@ -50,7 +50,7 @@ def relay_next(target: SweptDatabase, policies: Collection[str], queue: JobQueue
             rejected[key], problem = payload, exc.message
     if jobs:
         queue.accept(jobs)
-    with target.writing() as db:
+    with target.write_transaction() as db:
         if rejected:
             _log.warning("%s: %d after_delete jobs stay in the outbox: %s", entry.sweep, len(rejected), problem)
             db.execute(sa.update(OUTBOX).where(OUTBOX.c.id == entry.id).values(payloads=rejected, jobs=len(rejected)))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
-from redrive.cleanup.columns import quoted, split_name
+from redrive.cleanup.columns import quote_table, split_name
 from redrive.cleanup.explain import explain, plan_nodes
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Asked
@@ -59,7 +59,7 @@ class Planner:
     def searches(self, table: str, query: Asked) -> dict[str, list[Search]]:
         """Plan a query, and return the index searches on each of the table's :meth:`partitions`."""
         if not self._catalog.is_postgres:
-            return {self._catalog.known_as(table): self._sqlite_searches(split_name(table)[1], query)}
+            return {self._catalog.canonical_name(table): self._sqlite_searches(split_name(table)[1], query)}
         savepoint = self._catalog.db.begin_nested()
         try:
             self._catalog.db.execute(statement("prefer_indexes"))
@@ -92,7 +92,7 @@ class Planner:
 
     def _postgres_indexes(self, table: str) -> list[Index]:
         if table not in self._indexes:
-            rows = self._catalog.db.execute(statement("index_keys"), {"name": quoted(table)})
+            rows = self._catalog.db.execute(statement("index_keys"), {"name": quote_table(table)})
             self._indexes[table] = [
                 Index(name, tuple(key or EXPRESSION for key in keys), partial, valid)
                 for name, keys, partial, valid in rows

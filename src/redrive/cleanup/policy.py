@@ -20,10 +20,10 @@ UNITS: Final = {"s": 1_000_000, "ms": 1000, "us": 1}
 """Units of numeric timestamps, in microseconds."""
 PERIOD_UNITS: Final = {"s": SECOND, "h": HOUR, "d": DAY, "w": 7 * DAY, "mo": 31 * DAY, "y": 366 * DAY}
 """Units of retention periods. Months and years have their greatest length, so no row is deleted early."""
-SHORTEST: Final = HOUR
+MIN_RETENTION: Final = HOUR
 """Minimum retention period."""
-BATCH: Final = 5000
-PARTITION: Final = 50_000
+DEFAULT_BATCH_SIZE: Final = 5000
+DEFAULT_PARTITION_SIZE: Final = 50_000
 LOCK_MS: Final = 500
 """Default lock timeout, which is below PostgreSQL's default ``deadlock_timeout``."""
 STATEMENT_MS: Final = 15_000
@@ -185,9 +185,9 @@ class RetentionPolicy:
     database: str | None = None
     """The database URL, or ``env:NAME``. Defaults to the ledger's database."""
     enabled: bool = True
-    batch: int = BATCH
+    batch: int = DEFAULT_BATCH_SIZE
     """Maximum rows per transaction."""
-    partition: int = PARTITION
+    partition: int = DEFAULT_PARTITION_SIZE
     """Maximum rows per delivery."""
     divide: Divide | None = None
     """Yields a sweep's partitions. By default, each tenant with expired rows gets one or more."""
@@ -290,14 +290,14 @@ class RetentionPolicy:
         The retention period is left out because it may be lengthened during a sweep.
         """
         parts = [self.table, ",".join(self.key_columns), str(self.tenant or "-"), _escaped(self.age), self.unit or "-"]
-        parts += [f"holds {terms(holds)}" for holds in self.all_holds]
-        parts += sorted(f"also {source.tenant} {terms(source.holds)}" for source in self.others)
+        parts += [f"holds {format_terms(holds)}" for holds in self.all_holds]
+        parts += sorted(f"also {source.tenant} {format_terms(source.holds)}" for source in self.others)
         if self.where is not None:
             parts += ["where", _escaped(self.where)]
         if self.delete_unexpired:
             parts += ["delete_unexpired", *sorted(self.delete_unexpired)]
         if self.periods is not None:
-            parts += ["periods", terms(self.periods)]
+            parts += ["periods", format_terms(self.periods)]
         if self.function is not None:
             parts.append("function")
         elif self.anonymise:
@@ -308,14 +308,14 @@ class RetentionPolicy:
             parts += ["archive", str(self.archive_us)]
         for job in self.after_delete:
             parts += ["after_delete", job.handler, job.table or "-", *job.columns]
-        child_holds = {f"{source.table} {source.tenant} {terms(source.holds)}" for source in self.child_sources}
+        child_holds = {f"{source.table} {source.tenant} {format_terms(source.holds)}" for source in self.child_sources}
         return "; ".join([" ".join(parts), *sorted(child_holds)])
 
     def may_do(self, subject: str) -> bool:
         """Return whether this policy may continue a sweep that began under the policy description ``subject``.
 
         The descriptions must match, except that this policy may have additional legal holds on child tables. Terms that
-        depend on the schema are left to :meth:`redrive.cleanup.graph.Graph.may_do`.
+        depend on the schema are left to :meth:`redrive.cleanup.graph.Graph.can_continue_sweep`.
         """
         (stored_subject, *stored_holds), (current_subject, *current_holds) = (
             subject.split("; "),
@@ -325,7 +325,7 @@ class RetentionPolicy:
         return current_subject == stored_subject and set(stored_holds) <= set(current_holds)
 
 
-def terms(options: Holds | RowHold | Tenants) -> str:
+def format_terms(options: Holds | RowHold | Tenants) -> str:
     """Format options as ``name=value`` pairs for the policy description that is stored with a sweep."""
     return _escaped(" ".join(f"{name}={value}" for name, value in asdict(options).items() if value is not None))
 

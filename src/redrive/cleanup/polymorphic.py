@@ -8,14 +8,14 @@ from typing import Final, NamedTuple
 
 import sqlalchemy as sa
 
-from redrive.cleanup.columns import split_name, table_of
+from redrive.cleanup.columns import split_name, table_clause
 from redrive.cleanup.hold_check import Problem
-from redrive.cleanup.naming import named, singular, snake
+from redrive.cleanup.naming import matching_names, singular_stem, to_snake_case
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
-from redrive.cleanup.target import in_the_way
+from redrive.cleanup.target import is_lock_conflict
 
-SAMPLE: Final = 1000
+SAMPLE_SIZE: Final = 1000
 """The number of rows whose values are compared with table names."""
 _TYPE_NAME: Final = (
     r"(.*_)?(model|table)(_?(name|id))?"
@@ -54,7 +54,7 @@ def polymorphic_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem
 
 def polymorphic_references(catalog: SchemaCatalog, table: str, parent: str) -> Iterator[tuple[str, TypeColumn]]:
     """Yield each ID column of a table that may refer to ``parent``, with the type column that names ``parent``."""
-    ids = named(_unconstrained_columns(catalog, table, parent), rf".+{_ID_SUFFIX}")
+    ids = matching_names(_unconstrained_columns(catalog, table, parent), rf".+{_ID_SUFFIX}")
     for type_column in type_columns(catalog, table, parent) if ids else ():
         if type_column.value is not None:
             paired_ids = [name for name in ids if catalog.type_column(table, name) == type_column.name]
@@ -63,14 +63,14 @@ def polymorphic_references(catalog: SchemaCatalog, table: str, parent: str) -> I
 
 def type_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[TypeColumn]:
     """Return the columns whose values name tables, followed by those that are only named like a type column."""
-    tables = {singular(name) for name in sa.inspect(catalog.db).get_table_names(split_name(parent)[0])}
-    parent_stem, columns = singular(split_name(parent)[1]), {}
+    tables = {singular_stem(name) for name in sa.inspect(catalog.db).get_table_names(split_name(parent)[0])}
+    parent_stem, columns = singular_stem(split_name(parent)[1]), {}
     for name, values in _sample_text_columns(catalog, table).items():
         value = next((value for value in values if parent_stem in _stems(value)), None)
         table_name_count = sum(not tables.isdisjoint(_stems(value)) for value in values)
         if (value or table_name_count > 1) and 2 * table_name_count >= len(values):
             columns[name] = TypeColumn(name, value)
-    for name in named(catalog.columns(table), _TYPE_NAME):
+    for name in matching_names(catalog.columns(table), _TYPE_NAME):
         columns.setdefault(name, TypeColumn(name, None))
     return list(columns.values())
 
@@ -78,8 +78,8 @@ def type_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[TypeCo
 def _unconstrained_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[str]:
     """Return the columns that have no foreign key, and that are not named after ``parent`` as ``note_id`` is."""
     constrained = {name for key in catalog.of(table) for name in key.columns}
-    parent_stem = singular(split_name(parent)[1])
-    stems = {name: singular(re.sub(_ID_SUFFIX, "", snake(name))) for name in catalog.columns(table)}
+    parent_stem = singular_stem(split_name(parent)[1])
+    stems = {name: singular_stem(re.sub(_ID_SUFFIX, "", to_snake_case(name))) for name in catalog.columns(table)}
     return [
         name
         for name, stem in stems.items()
@@ -89,19 +89,19 @@ def _unconstrained_columns(catalog: SchemaCatalog, table: str, parent: str) -> l
 
 def _stems(value: str) -> set[str]:
     """Return the tables that a value such as ``Post``, ``res.partner`` or ``App\\Models\\Post`` could name."""
-    return {singular(value), singular(re.split(r"[.:\\]", value)[-1])}
+    return {singular_stem(value), singular_stem(re.split(r"[.:\\]", value)[-1])}
 
 
 def _sample_text_columns(catalog: SchemaCatalog, table: str) -> dict[str, list[str]]:
     """Return the distinct values of each text column that contains nothing but identifiers."""
     names = [name for name, column_type in catalog.columns(table).items() if isinstance(column_type, sa.String)]
-    columns = table_of(table, dict.fromkeys(names, sa.Text())).c
-    query = sa.select(*(sa.func.substr(sa.cast(column, sa.Text()), 1, 101) for column in columns)).limit(SAMPLE)
+    columns = table_clause(table, dict.fromkeys(names, sa.Text())).c
+    query = sa.select(*(sa.func.substr(sa.cast(column, sa.Text()), 1, 101) for column in columns)).limit(SAMPLE_SIZE)
     try:
         with catalog.db.begin_nested():
             rows = catalog.db.execute(query).all() if names else []
     except sa.exc.DBAPIError as exc:
-        if in_the_way(exc):
+        if is_lock_conflict(exc):
             raise
         return {}  # the role may not read every column
     samples = {name: sorted({row[number] for row in rows if row[number]}) for number, name in enumerate(names)}

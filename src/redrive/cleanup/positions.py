@@ -17,7 +17,7 @@ from redrive.cleanup.report import latest_complete
 from redrive.cleanup.tables import PARTITION, SWEEP, admit_alone
 from redrive.cleanup.target import SweptDatabase, error_summary
 
-PAGE: Final = 1000
+PAGE_SIZE: Final = 1000
 """Partitions updated per transaction."""
 ERASED: Final = "positions_erased"
 """Set in the bounds of a sweep's first partition once the sweep has no positions, so that it is not scanned again."""
@@ -38,7 +38,7 @@ def erase_earlier(target: SweptDatabase, policy: str, due_at: int) -> None:
         columns.sweep == SWEEP.c.sweep, columns.number == 1, columns.bounds[ERASED].as_string().is_(None)
     )
     try:
-        with target.reading() as db:
+        with target.read_transaction() as db:
             earlier_query = sa.select(SWEEP).where(SWEEP.c.policy == policy, SWEEP.c.due_at < due_at, unmarked)
             sweeps = db.execute(earlier_query).all()
             last_complete = latest_complete(db, policy) if sweeps else None
@@ -62,14 +62,16 @@ def _erase_positions(target: SweptDatabase, sweep: Any, *, is_obsolete: bool) ->
     )
     last_number = 0
     while True:
-        with target.writing() as db:
-            partitions = db.execute(page_query.where(columns.number > last_number).limit(PAGE).with_for_update()).all()
+        with target.write_transaction() as db:
+            partitions = db.execute(
+                page_query.where(columns.number > last_number).limit(PAGE_SIZE).with_for_update()
+            ).all()
             for partition in partitions:
                 bounds = without_positions(partition.bounds)
                 if partition.result in (None, *RESUMABLE) and bounds != partition.bounds:
                     bounds["until_at"] = 0  # now covers no rows; without bounds it would overlap its neighbours
                 _update_partition(db, partition, bounds=bounds, cursor=None)
-            if len(partitions) < PAGE:
+            if len(partitions) < PAGE_SIZE:
                 _mark_if_erased(db, sweep.sweep, is_obsolete=is_obsolete)
                 return
         last_number = partitions[-1].number

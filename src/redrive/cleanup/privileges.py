@@ -24,7 +24,7 @@ class RequiredPrivilege(NamedTuple):
     columns: tuple[str, ...] = ()
 
 
-def missing(db: Connection, needs: Iterable[RequiredPrivilege]) -> list[Problem]:
+def find_missing_privileges(db: Connection, needs: Iterable[RequiredPrivilege]) -> list[Problem]:
     """Return one problem for each missing privilege, with its GRANT statement as the hint."""
     if db.dialect.name != "postgresql":
         return []
@@ -38,17 +38,17 @@ def missing(db: Connection, needs: Iterable[RequiredPrivilege]) -> list[Problem]
     return list(problems.values())
 
 
-def to_resolve(owner: RetentionPolicy | Child) -> Iterator[RequiredPrivilege]:
+def inspection_privileges(owner: RetentionPolicy | Child) -> Iterator[RequiredPrivilege]:
     """Yield the SELECT privileges needed to inspect a policy's table, its legal hold tables and its child tables."""
     yield RequiredPrivilege(owner.table, "SELECT", "find expired rows")
     for holds in owner.holds if isinstance(owner, Child) else owner.all_holds:
         if isinstance(holds, Holds):
             yield RequiredPrivilege(holds.table, "SELECT", "read legal holds")
     for child in owner.children:
-        yield from to_resolve(child)
+        yield from inspection_privileges(child)
 
 
-def to_count(graph: Graph) -> Iterator[RequiredPrivilege]:
+def count_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:
     """Yield the privileges needed to count a policy's rows."""
     policy = graph.policy
     for node in graph.affected_nodes:
@@ -70,10 +70,10 @@ def to_count(graph: Graph) -> Iterator[RequiredPrivilege]:
     yield from (RequiredPrivilege(guard.table, "SELECT", "find protected rows") for guard in graph.guards)
 
 
-def to_sweep(graph: Graph) -> Iterator[RequiredPrivilege]:
+def sweep_privileges(graph: Graph) -> Iterator[RequiredPrivilege]:
     """Yield the privileges needed to run a sweep. Those that a custom function needs are unknown."""
     policy = graph.policy
-    yield from to_count(graph)
+    yield from count_privileges(graph)
     if not policy.deletes:
         columns = (*dict(policy.anonymise), *as_tuple(policy.soft_delete))
         yield RequiredPrivilege(policy.table, "UPDATE", "change expired rows", columns)

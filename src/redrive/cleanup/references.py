@@ -15,7 +15,7 @@ from sqlalchemy import Connection
 from sqlalchemy.types import NullType, TypeEngine
 
 from redrive._compat import lazy_names
-from redrive.cleanup.columns import TEXT, Types, expression, quoted, split_name, table_of, types_of
+from redrive.cleanup.columns import TEXT, Types, expression, quote_table, read_column_types, split_name, table_clause
 from redrive.cleanup.policy import last_name
 from redrive.cleanup.tables import dialect_of, statement
 
@@ -68,11 +68,11 @@ class SchemaCatalog:
 
     # Tables
 
-    def known_as(self, table: str) -> str:
+    def canonical_name(self, table: str) -> str:
         """Return a table's canonical name."""
         if table not in self._names:
             if self.is_postgres:
-                name = _unquoted(self.db.execute(statement("known_as"), {"name": quoted(table)}).scalar_one())
+                name = _unquoted(self.db.execute(statement("known_as"), {"name": quote_table(table)}).scalar_one())
             else:
                 name = _match_case(split_name(table)[1], self._inspector.get_table_names())
             self._names[table] = name
@@ -81,21 +81,21 @@ class SchemaCatalog:
     def columns(self, table: str) -> Types:
         """Return a table's column types. Raises :class:`ConfigError` if the table does not exist."""
         if table not in self.types:
-            self.types[table] = types_of(self.db, table)
+            self.types[table] = read_column_types(self.db, table)
         return self.types[table]
 
     def expression_type(self, table: str, sql: str) -> TypeEngine[Any]:
         """Return the type of an expression over a table's columns, or NullType unless it is a time or an integer."""
-        key = self.known_as(table), sql
+        key = self.canonical_name(table), sql
         if key not in self.expression_types:
-            empty_query = sa.select(expression(sql)).select_from(table_of(table, {})).limit(0).scalar_subquery()
+            empty_query = sa.select(expression(sql)).select_from(table_clause(table, {})).limit(0).scalar_subquery()
             # coalesce with NULL reduces a domain to its base type.
             query = sa.select(sa.cast(sa.func.pg_typeof(sa.func.coalesce(empty_query, sa.null())), TEXT))
             name = self.db.execute(query).scalar_one() if self.is_postgres else ""
             self.expression_types[key] = _EXPRESSION_TYPES.get(name, NullType())
         return self.expression_types[key]
 
-    def required(self, table: str) -> set[str]:
+    def not_null_columns(self, table: str) -> set[str]:
         """Return the NOT NULL columns."""
         schema, name = split_name(table)
         return {column["name"] for column in self._inspector.get_columns(name, schema) if not column["nullable"]}
@@ -113,18 +113,18 @@ class SchemaCatalog:
 
     def parts(self, table: str) -> list[str]:
         """Return a table and all its partitions and inheriting tables."""
-        tables = [self.known_as(table)]
+        tables = [self.canonical_name(table)]
         for name in tables:
             tables.extend(self._child_tables.get(name, ()))
         return tables
 
     def is_partitioned(self, table: str) -> bool:
         """Return whether a table has partitions."""
-        return self.known_as(table) in self._partitioned
+        return self.canonical_name(table) in self._partitioned
 
     def partition_of(self, table: str) -> list[str]:
         """Return the partitioned tables that contain this one."""
-        return [parent for parent in sorted(self._partitioned) if self.known_as(table) in self.parts(parent)[1:]]
+        return [parent for parent in sorted(self._partitioned) if self.canonical_name(table) in self.parts(parent)[1:]]
 
     def overlap(self, one: str, other: str) -> bool:
         """Return whether two names can reach the same rows."""
@@ -152,7 +152,7 @@ class SchemaCatalog:
     def unique_keys(self, table: str) -> list[tuple[str, ...]]:
         """Return the unique keys, starting with the primary key."""
         if self.is_postgres:
-            return [tuple(key) for key in self.db.scalars(statement("unique_keys"), {"name": quoted(table)})]
+            return [tuple(key) for key in self.db.scalars(statement("unique_keys"), {"name": quote_table(table)})]
         return [columns for columns, unique in self._list_indexes(table) if unique and columns and all(columns)]
 
     def is_unique(self, table: str, columns: Sequence[str]) -> bool:
@@ -163,7 +163,7 @@ class SchemaCatalog:
         """Return whether an index begins with the columns, on the table or on each of its partitions."""
         if any(index_columns[: len(columns)] == tuple(columns) for index_columns, _ in self._list_indexes(table)):
             return True
-        partitions = self._child_tables.get(self.known_as(table), ())
+        partitions = self._child_tables.get(self.canonical_name(table), ())
         return self.is_partitioned(table) and all(self.has_index(partition, columns) for partition in partitions)
 
     def _list_indexes(self, table: str) -> list[tuple[tuple[str, ...], bool]]:
@@ -191,7 +191,7 @@ class SchemaCatalog:
 
     def resets(self, key: ForeignKey) -> bool:
         """Return whether deleting a referred row resets the key's columns, so that the referring row stays."""
-        nullable = key.action == "SET NULL" and not set(key.columns) <= self.required(key.table)
+        nullable = key.action == "SET NULL" and not set(key.columns) <= self.not_null_columns(key.table)
         return nullable or key.action == "SET DEFAULT"
 
     def of(self, table: str) -> list[ForeignKey]:
@@ -206,7 +206,7 @@ class SchemaCatalog:
         rows = self.db.execute(statement("foreign_keys", dialect_of(self.db))).all()
         for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):
             _, _, columns, parents, referred, action, deferred = zip(*pairs, strict=True)
-            parent = _unquoted(parents[0]) if self.is_postgres else self.known_as(parents[0])
+            parent = _unquoted(parents[0]) if self.is_postgres else self.canonical_name(parents[0])
             if self.is_postgres or (all(referred) and self._inspector.has_table(parent)):
                 keys.append(ForeignKey(_unquoted(table), columns, parent, referred, action[0], bool(deferred[0])))
         return keys
@@ -221,7 +221,9 @@ class SchemaCatalog:
 def read_cascades(db: Connection, tables: Sequence[str] | None = None) -> frozenset[tuple[str, str]]:
     """Return the table and identity of each foreign key with an ON DELETE action on ``tables``, or on any table."""
     dialect = dialect_of(db)
-    names = tables and json.dumps([quoted(name) if dialect == "postgres" else split_name(name)[1] for name in tables])
+    names = tables and json.dumps(
+        [quote_table(name) if dialect == "postgres" else split_name(name)[1] for name in tables]
+    )
     return frozenset(map(tuple, db.execute(statement("cascades", dialect), {"tables": names})))
 
 

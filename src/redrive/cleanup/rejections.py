@@ -17,7 +17,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.policy import RetentionPolicy, last_name
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import dialect_of, statement
-from redrive.cleanup.target import refusal
+from redrive.cleanup.target import describe_violation
 
 MAX_CONSECUTIVE: Final = 100
 """The number of consecutive rejected rows after which a partition stops trying the rest."""
@@ -36,16 +36,16 @@ class RejectedRows:
     """The rows that the partition had deleted when this pass began."""
 
     @classmethod
-    def of(cls, bounds: Mapping[str, Any]) -> Self:
+    def from_bounds(cls, bounds: Mapping[str, Any]) -> Self:
         """Read the rejections from a partition's bounds."""
         return cls(**bounds.get("rejections", {}))
 
-    def stored_in(self, bounds: Mapping[str, Any]) -> dict[str, Any]:
+    def to_bounds(self, bounds: Mapping[str, Any]) -> dict[str, Any]:
         """Return a partition's bounds with these rejections."""
         other_bounds = {name: value for name, value in bounds.items() if name != "rejections"}
         return other_bounds if self == RejectedRows() else {**other_bounds, "rejections": asdict(self)}
 
-    def plus(self, cause: str) -> RejectedRows:
+    def with_rejection(self, cause: str) -> RejectedRows:
         """Count one more rejected row."""
         causes = list(dict.fromkeys((*self.causes, cause)))[:MAX_CAUSES]
         return replace(self, count=self.count + 1, consecutive=self.consecutive + 1, causes=causes)
@@ -74,24 +74,24 @@ class Bisection:
         """Return the size of the next batch, which is at most ``size``."""
         return min(size, self._limit or size)
 
-    def rejected(self, size: int) -> None:
+    def record_rollback(self, size: int) -> None:
         """Record that a batch was rolled back."""
         self._suspect_count, self._limit = size, max(1, size // 2)
 
-    def committed(self, size: int, *, skipped: bool) -> None:
+    def record_commit(self, size: int, *, skipped: bool) -> None:
         """Record that a batch was committed, or that it ``skipped`` the rejected row."""
         if self._limit is not None:
             self._suspect_count = 0 if skipped else max(0, self._suspect_count - size)
             self._limit = 1 if skipped else max(1, self._suspect_count // 2) if self._suspect_count else 2 * size
 
 
-def rejection_in(exc: BaseException | None) -> sa.exc.DBAPIError | None:
+def find_rejection(exc: BaseException | None) -> sa.exc.DBAPIError | None:
     """Return the error of a trigger or constraint that caused ``exc``, or None if there is none.
 
     It may be an earlier error in the chain: after SQLite's ``RAISE(ROLLBACK)``, leaving a savepoint fails too.
     """
     while exc is not None:
-        if isinstance(exc, sa.exc.DBAPIError) and (refusal(exc) is not None or _is_from_trigger(exc)):
+        if isinstance(exc, sa.exc.DBAPIError) and (describe_violation(exc) is not None or _is_from_trigger(exc)):
             return exc
         exc = exc.__context__
     return None
@@ -109,13 +109,13 @@ def _is_from_trigger(exc: sa.exc.DBAPIError) -> bool:
     return error_class == "P0" or (error_class == "22" and error.diag.context is not None)
 
 
-def cause_of(db: Connection, rows: Rows, exc: sa.exc.DBAPIError) -> str:
+def describe_rejection(db: Connection, rows: Rows, exc: sa.exc.DBAPIError) -> str:
     """Name the table and the trigger or constraint that rejected a row.
 
     The error's text may contain row data, so it is only used to look up the trigger in the catalog.
     """
     if not _is_from_trigger(exc):
-        return str(refusal(exc))
+        return str(describe_violation(exc))
     error: Any = exc.orig
     triggers = list(db.execute(statement("application_triggers", dialect_of(db))))
     if isinstance(error, sqlite3.Error):

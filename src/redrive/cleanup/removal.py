@@ -14,9 +14,9 @@ from redrive.cleanup.archive_tables import tables_for
 from redrive.cleanup.graph import Node
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.references import read_cascades
-from redrive.cleanup.rows import Asked, Rows, acquire, key_of, key_text
+from redrive.cleanup.rows import Asked, Rows, acquire_locks, key_text, row_key
 from redrive.cleanup.scope import Key, Place, Scope
-from redrive.cleanup.tables import keeping_locks
+from redrive.cleanup.tables import preserve_locks
 from redrive.errors import ConfigError
 
 
@@ -45,9 +45,9 @@ def first_statement(
 ) -> Asked:
     """Return the statement that selects a batch. For a simple policy on PostgreSQL, it also deletes the rows."""
     if not rows.graph.single_statement:
-        return rows.choose(scope, limit=size)
+        return rows.lock_next_query(scope, limit=size)
     if tables_for(policy):
-        return rows.see(scope, limit=size)
+        return rows.next_positions_query(scope, limit=size)
     inner, outer = hmac_keys(secret)
     return rows.remove_next(scope, limit=size, inner=inner, outer=outer)
 
@@ -81,15 +81,15 @@ def _remove(
     positions = result.all()
     if not positions:
         return RemovedRows(0, None, 0, "")
-    keys, children = [key_of(place[1:]) for place in positions], 0
+    keys, children = [row_key(place[1:]) for place in positions], 0
     if rows.graph.is_postgres and not rows.graph.single_statement:
         for lock in rows.locks:
-            acquire(db, lock, rows.parameters(scope, keys))
-        keys = _fetch_keys(db, rows.still(scope, keys=keys))
+            acquire_locks(db, lock, rows.parameters(scope, keys))
+        keys = _fetch_keys(db, rows.removable_keys_query(scope, keys=keys))
     if policy.function is not None and keys:
-        with keeping_locks(db):
+        with preserve_locks(db):
             policy.function(db, keys)
-        if db.execute(*rows.there(scope, keys=keys)).first() is not None:
+        if db.execute(*rows.expired_keys_query(scope, keys=keys)).first() is not None:
             raise NotDone
     elif keys:
         archiver = Archiver(db, rows, sweep, str(scope.tenant)) if tables_for(policy) else None
@@ -97,7 +97,9 @@ def _remove(
         if archiver is not None:
             archiver.finish(len(keys))
         if not policy.deletes and keys:
-            restored = set(_fetch_keys(db, rows.there(scope, keys=keys)))  # by one of the application's triggers
+            restored = set(
+                _fetch_keys(db, rows.expired_keys_query(scope, keys=keys))
+            )  # by one of the application's triggers
             keys = [key for key in keys if key not in restored]
     return RemovedRows(len(positions), list(positions[-1]), len(keys), keyed_digest(secret, keys), children)
 
@@ -129,7 +131,7 @@ def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], arc
     if archiver is None:
         return _fetch_keys(db, (action, parameters))
     if rows.graph.single_statement:  # the rows are not locked, so an update may have placed a hold on them since
-        action = action.where(*rows.conditions.unflagged(rows.graph.root, action.table))
+        action = action.where(*rows.conditions.not_held_conditions(rows.graph.root, action.table))
     return archiver.delete(rows.graph.root, action, parameters)
 
 
@@ -148,7 +150,7 @@ def _delete_rows(
 
 
 def _fetch_keys(db: Connection, query: Asked) -> list[Key]:
-    return [key_of(row) for row in db.execute(*query).all()]
+    return [row_key(row) for row in db.execute(*query).all()]
 
 
 def keyed_digest(secret: str, keys: Sequence[Key]) -> str:

@@ -13,14 +13,14 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive_report import ArchiveView
-from redrive.cleanup.batch import BLOCKED, FAILING, RESUMABLE, PartitionResult, chained
+from redrive.cleanup.batch import BLOCKED, FAILING, RESUMABLE, PartitionResult, chain_digest
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows, Scope
 from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP
 from redrive.errors import NotFound
 from redrive.ledger.records import Record
 
-PAGE: Final = 1000
+PAGE_SIZE: Final = 1000
 _MAX_EXAMINED: Final = 20
 _STATES_WORST_FIRST: Final = (
     "dead",
@@ -136,7 +136,7 @@ class ReceiptVerification(Record):
     problems: tuple[str, ...]
 
 
-def row_of(db: Connection, sweep: str) -> Any:
+def load_sweep(db: Connection, sweep: str) -> Any:
     """Return a sweep's row. Raises :class:`NotFound`."""
     row = db.execute(sa.select(SWEEP).where(SWEEP.c.sweep == sweep)).one_or_none()
     if row is None:
@@ -152,7 +152,7 @@ def awaits_confirmation(row: Any) -> bool:
     return row.cancelled_at is not None and row.cancelled_by is None
 
 
-def view(db: Connection, row: Any) -> SweepView:
+def build_sweep_view(db: Connection, row: Any) -> SweepView:
     """Summarise a sweep's current state from its database row and the totals of its partitions."""
     partition_columns = PARTITION.c
     columns = (
@@ -199,7 +199,7 @@ def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
             return f"{first_failing.tenant}: {first_failing.problem}"
     if not sweep.blocked:
         return None
-    blocked_query = sa.select(PARTITION.c.bounds).where(PARTITION.c.sweep == sweep.id, BLOCKED > 0).limit(PAGE)
+    blocked_query = sa.select(PARTITION.c.bounds).where(PARTITION.c.sweep == sweep.id, BLOCKED > 0).limit(PAGE_SIZE)
     tables = sorted({table for bounds in db.scalars(blocked_query) for table in bounds["blocked_by"]})
     return f"{sweep.blocked:,} expired {'row is' if sweep.blocked == 1 else 'rows are'} blocked by {', '.join(tables)}"
 
@@ -207,7 +207,7 @@ def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
 def last_complete(db: Connection, policy: str) -> int | None:
     """Return the time at which a policy's latest complete sweep ended."""
     row = latest_complete(db, policy)
-    return None if row is None else view(db, row).ended_at
+    return None if row is None else build_sweep_view(db, row).ended_at
 
 
 def latest_complete(db: Connection, policy: str) -> Any:
@@ -223,7 +223,7 @@ def latest_complete(db: Connection, policy: str) -> Any:
     return db.execute(query.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
 
 
-def broken(db: Connection, sweep: str, standing: Standing) -> str | None:
+def describe_failed_partition(db: Connection, sweep: str, standing: Standing) -> str | None:
     """Describe an unfinished partition that will not be retried. Examines a few, starting with those with errors."""
     columns = PARTITION.c
     unfinished = sa.select(columns.delivery, columns.tenant, columns.problem).where(
@@ -237,17 +237,17 @@ def broken(db: Connection, sweep: str, standing: Standing) -> str | None:
     return None
 
 
-def receipts(db: Connection, sweep: str) -> int:
+def count_receipts(db: Connection, sweep: str) -> int:
     """Count a sweep's receipts, one per batch."""
     query = sa.select(sa.func.coalesce(sa.func.sum(PARTITION.c.batches), 0)).where(PARTITION.c.sweep == sweep)
     return int(db.execute(query).scalar_one())
 
 
-def tenants(
+def tenant_results(
     db: Connection, policy: RetentionPolicy, rows: Rows, sweep: str, standing: Standing, after: str | None = None
 ) -> Iterator[TenantView]:
     """Yield each tenant's result in admission order, optionally starting ``after`` a tenant."""
-    row, last_number = row_of(db, sweep), 0
+    row, last_number = load_sweep(db, sweep), 0
     # A changed policy would count different rows.
     countable_rows = rows if policy.may_do(row.subject) else None
     if after is not None:
@@ -309,13 +309,13 @@ def _partition_status(
     if partition.result not in _UNFINISHED or rows is None:
         blocked = partition.bounds.get("blocked", 0)
         return _PartitionStatus("blocked" if blocked else state, partition, partition.held, blocked, blocked)
-    counts = rows.count(db, Scope.of(partition.bounds, cutoff_at))
+    counts = rows.count(db, Scope.for_partition(partition.bounds, cutoff_at))
     return _PartitionStatus(state, partition, counts.held, counts.free + counts.blocked, counts.blocked)
 
 
-def prove(db: Connection, sweep: str) -> ReceiptVerification:
+def verify_receipts(db: Connection, sweep: str) -> ReceiptVerification:
     """Recompute each partition's receipt chain and totals."""
-    partition_count = row_of(db, sweep).partitions
+    partition_count = load_sweep(db, sweep).partitions
     receipts, deleted, problems, sweep_digest = 0, 0, list[str](), hashlib.sha256(sweep.encode())
     expected_number = 1
     for partition in _iter_partitions(db, sweep):
@@ -360,7 +360,7 @@ def _chain_problems(partition: Any, receipts: Sequence[Any]) -> Iterable[str]:
     digest = ""
     for number, receipt in enumerate(receipts, 1):
         receipt_fields = {name: value for name, value in receipt._mapping.items() if name != "digest"}
-        digest = chained(digest, receipt_fields)
+        digest = chain_digest(digest, receipt_fields)
         if receipt.number != number:
             yield f"receipt {number} is missing"
             return
@@ -377,7 +377,7 @@ def _iter_partitions(db: Connection, sweep: str, last_number: int = 0) -> Iterat
     """Yield the partitions after number ``last_number``, using constant memory."""
     while True:
         query = sa.select(PARTITION).where(PARTITION.c.sweep == sweep, PARTITION.c.number > last_number)
-        page = db.execute(query.order_by(PARTITION.c.number).limit(PAGE)).all()
+        page = db.execute(query.order_by(PARTITION.c.number).limit(PAGE_SIZE)).all()
         if not page:
             return
         yield from page

@@ -18,7 +18,7 @@ from redrive.cleanup.archive_format import (
     use_exact_text,
 )
 from redrive.cleanup.archive_index import ArchiveIndex
-from redrive.cleanup.archive_report import batches, layouts, record_text, selection
+from redrive.cleanup.archive_report import batch_conditions, batches, layouts, record_text
 from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.batch import PartitionResult
 from redrive.cleanup.links import lineages
@@ -27,11 +27,11 @@ from redrive.cleanup.restore_batch import BatchRestore
 from redrive.cleanup.restore_schema import LiveSchema, RestoreOptions
 from redrive.cleanup.scope import ALL_ROWS
 from redrive.cleanup.tables import PARTITION, SWEEP
-from redrive.cleanup.target import LONG_MS, PATIENT_MS, SweptDatabase
+from redrive.cleanup.target import LONG_LOCK_TIMEOUT_MS, LONG_TIMEOUT_MS, SweptDatabase
 from redrive.errors import Conflict
 from redrive.ledger.records import Record
 
-LISTED: Final = 100
+MAX_LISTED_CONFLICTS: Final = 100
 """Maximum number of conflicts that a report lists."""
 STILL_EXPIRED: Final = (
     "restored rows are still expired, so the next sweep deletes them again; "
@@ -90,11 +90,11 @@ def stop_partitions(
     Waits for their running batches. Raises :class:`Conflict` if a sweep may still gain partitions.
     """
     active_sweeps = sa.select(SWEEP.c.sweep).where(SWEEP.c.policy.in_(policies), SWEEP.c.cancelled_at.is_(None))
-    archived_tenants = sa.select(ARCHIVE.c.tenant).where(*selection(sweep, tenants), ARCHIVE.c.records > 0)
+    archived_tenants = sa.select(ARCHIVE.c.tenant).where(*batch_conditions(sweep, tenants), ARCHIVE.c.records > 0)
     selected = sa.true() if tenants is None else PARTITION.c.tenant.in_(tenants)
     affected = sa.or_(sa.and_(PARTITION.c.sweep == sweep, selected), PARTITION.c.tenant.in_(archived_tenants))
     unfinished = PARTITION.c.sweep.in_(active_sweeps), PARTITION.c.result.is_(None), affected
-    with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS) as db:
+    with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS) as db:
         if (starting_sweep := db.scalar(active_sweeps.where(SWEEP.c.admitted_at.is_(None)).limit(1))) is not None:
             hint = f"try again when it has started, or run: redrive sweep cancel {starting_sweep} --reason TEXT"
             raise Conflict(
@@ -123,7 +123,7 @@ class Restore:
 
     def run(self, tenants: Collection[str] | None) -> RestoreReport:
         """Restore the records of some tenants, or of all."""
-        with self._target.reading() as db:
+        with self._target.read_transaction() as db:
             schema = LiveSchema(db, self._policy, layouts(db, self._sweep, tenants), self._options)
             related_sweeps = self._related_sweeps(db, schema, tenants)
         for archive in batches(self._target, self._sweep, tenants):
@@ -147,7 +147,7 @@ class Restore:
     def _related_sweeps(self, db: Connection, schema: LiveSchema, tenants: Collection[str] | None) -> tuple[str, ...]:
         children = (lineage[-1].table for lineage in lineages(self._policy.children))
         referrers = set(map(last_name, (*schema.referrers, *children)))
-        latest = db.scalar(sa.select(sa.func.max(ARCHIVE.c.number)).where(*selection(self._sweep, tenants)))
+        latest = db.scalar(sa.select(sa.func.max(ARCHIVE.c.number)).where(*batch_conditions(self._sweep, tenants)))
         sweeps = sa.select(ARCHIVE.c.sweep, ARCHIVE.c.swept_table).where(
             ARCHIVE.c.policy != self._policy.name,
             ARCHIVE.c.records > 0,
@@ -159,8 +159,10 @@ class Restore:
 
     def _transaction(self) -> AbstractContextManager[Connection]:
         if self._preview:
-            return self._target.trying()
-        return self._target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS, idle_ms=LONG_MS)
+            return self._target.dry_run_transaction()
+        return self._target.write_transaction(
+            lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS, idle_ms=LONG_TIMEOUT_MS
+        )
 
     def _restore_batch(self, db: Connection, schema: LiveSchema, archive: str) -> None:
         # The lock excludes erasure and other restores.
@@ -189,5 +191,5 @@ class Restore:
         )
         if restored_records:
             self._tenants.add(header.tenant)
-        for key, conflict in list(batch.conflicts.items())[: LISTED - len(self._conflicts)]:
+        for key, conflict in list(batch.conflicts.items())[: MAX_LISTED_CONFLICTS - len(self._conflicts)]:
             self._conflicts.append(RestoreConflict(header.tenant, record_text(key), *conflict))

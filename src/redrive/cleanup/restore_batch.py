@@ -15,19 +15,19 @@ from redrive.cleanup.archive_format import (
     ROW_NUMBER,
     Part,
     RecordKey,
-    escaped,
-    identifier,
+    escape_colons,
+    quote_identifier,
     records_in,
 )
 from redrive.cleanup.archive_index import ArchivedBatch, ArchiveIndex
-from redrive.cleanup.columns import quoted
+from redrive.cleanup.columns import quote_table
 from redrive.cleanup.graph import TableLink, TenantPath
 from redrive.cleanup.references import ForeignKey
 from redrive.cleanup.restore_schema import ConflictKind, LiveSchema, reference_key
 from redrive.cleanup.row_tenants import tenant_sql
 from redrive.cleanup.scope import ALL_ROWS
 from redrive.cleanup.tables import compose, dialect_of
-from redrive.cleanup.target import error_summary, in_the_way
+from redrive.cleanup.target import error_summary, is_lock_conflict
 
 
 class _Rejected(Exception):
@@ -214,7 +214,7 @@ class BatchRestore:
 
     def _orphan_indexes(self, part: Part, key: ForeignKey) -> Sequence[int]:
         """Return the indexes of a part's rows that refer to a row which does not exist."""
-        is_set = " AND ".join(f"archived.{identifier(name)} IS NOT NULL" for name in key.columns)
+        is_set = " AND ".join(f"archived.{quote_identifier(name)} IS NOT NULL" for name in key.columns)
         return self._select_indexes(
             part, key.columns, f"{is_set} AND NOT {_exists_sql(key.to, key.referred, key.columns)}"
         )
@@ -250,9 +250,9 @@ class BatchRestore:
     def _insert(self, part: Part) -> None:
         table, table_columns = part.layout.table, self._schema.columns[part.layout.table]
         columns = [name for name in part.layout.columns if name in table_columns and not table_columns[name].generated]
-        names, rows = ", ".join(map(identifier, columns)), part.as_query(self._db, table_columns, columns)
+        names, rows = ", ".join(map(quote_identifier, columns)), part.as_query(self._db, table_columns, columns)
         insert = compose(
-            "insert_archived", dialect_of(self._db), table=escaped(quoted(table)), columns=names, rows=rows
+            "insert_archived", dialect_of(self._db), table=escape_colons(quote_table(table)), columns=names, rows=rows
         )
         if self._execute(part, insert).rowcount < len(part.rows):
             raise _Rejected(table, ConflictKind.REJECTED, "a trigger or rule skipped the row")
@@ -262,15 +262,15 @@ class BatchRestore:
         layout, table_columns = part.layout, self._schema.columns[part.layout.table]
         if not set(layout.columns) <= set(table_columns):
             return 0
-        tests = [f"live.{name} = archived.{name}" for name in map(identifier, layout.row_key or ())]
+        tests = [f"live.{name} = archived.{name}" for name in map(quote_identifier, layout.row_key or ())]
         for column in layout.link:
-            name, default = identifier(column), escaped(table_columns[column].default or "NULL")
+            name, default = quote_identifier(column), escape_colons(table_columns[column].default or "NULL")
             tests.append(f"(live.{name} IS NULL OR live.{name} IN (archived.{name}, ({default})))")
-        assignments = ", ".join(f"{name} = archived.{name}" for name in map(identifier, layout.link))
+        assignments = ", ".join(f"{name} = archived.{name}" for name in map(quote_identifier, layout.link))
         sql = compose(
             "relink_archived",
             dialect_of(self._db),
-            table=escaped(quoted(layout.table)),
+            table=escape_colons(quote_table(layout.table)),
             assignments=assignments,
             rows=part.as_query(self._db, table_columns, layout.columns),
             test=" AND ".join(tests),
@@ -287,9 +287,9 @@ class BatchRestore:
 
 
 def _exists_sql(table: str, columns: Sequence[str], archived: Sequence[str]) -> str:
-    pairs = zip(map(identifier, columns), map(identifier, archived), strict=True)
+    pairs = zip(map(quote_identifier, columns), map(quote_identifier, archived), strict=True)
     tests = " AND ".join(f"live.{live_column} = archived.{archived_column}" for live_column, archived_column in pairs)
-    return compose("live_row_exists", table=escaped(quoted(table)), test=tests)
+    return compose("live_row_exists", table=escape_colons(quote_table(table)), test=tests)
 
 
 def _comparable(tenant: Any) -> str:
@@ -310,7 +310,7 @@ def _classify_rejection(exc: sa.exc.DBAPIError) -> tuple[str, str] | None:
         return ConflictKind.UNIQUE_VIOLATION if "UNIQUE" in str(driver_error) else ConflictKind.REJECTED, str(
             driver_error
         )
-    if in_the_way(exc) or sqlstate[:2] not in ("22", "23", "P0"):  # data, constraint and PL/pgSQL errors
+    if is_lock_conflict(exc) or sqlstate[:2] not in ("22", "23", "P0"):  # data, constraint and PL/pgSQL errors
         return None
     kind = {"23505": ConflictKind.UNIQUE_VIOLATION, "23503": ConflictKind.PARENT_MISSING}.get(sqlstate)
     constraint = driver_error.diag.constraint_name

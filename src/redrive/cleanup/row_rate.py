@@ -72,7 +72,7 @@ def reserve(ledger: Ledger, policy: str, rate: Rate, count: int) -> int:
         full_ns = min(full_at * 1000, now * 1000 + burst * interval_ns)
         wait_us = max(0, gates.refilled_at(full_ns, interval_ns, burst, count) - now)
         if not wait_us:
-            full_ns = gates.spent(full_ns, interval_ns, now, count)
+            full_ns = gates.spend_tokens(full_ns, interval_ns, now, count)
         tx.run(sql("row_rate_spend"), (bucket, full_ns // 1000))
         return wait_us
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from redrive.cleanup.archive_format import escaped, identifier
-from redrive.cleanup.columns import quoted
+from redrive.cleanup.archive_format import escape_colons, quote_identifier
+from redrive.cleanup.columns import quote_table
 from redrive.cleanup.graph import TableLink, TenantPath
 from redrive.cleanup.links import tenant_path
 from redrive.cleanup.policy import RetentionPolicy
@@ -50,8 +50,12 @@ class TenantLocator:
 def tenant_sql(path: TenantPath) -> str:
     """Return the SQL expression for the tenant at the end of a path from the row ``archived``."""
     aliases = ["archived", *(f"live{depth}" for depth in range(len(path.links)))]
-    value = f"{aliases[-1]}.{identifier(path.column)}"
+    value = f"{aliases[-1]}.{quote_identifier(path.column)}"
     for link, child, parent in reversed(list(zip(path.links, aliases, aliases[1:], strict=False))):
-        test = " AND ".join(f"{parent}.{identifier(to)} = {child}.{identifier(column)}" for column, to in link.pairs)
-        value = compose("live_value", value=value, table=escaped(quoted(link.parent)), alias=parent, test=test)
+        test = " AND ".join(
+            f"{parent}.{quote_identifier(to)} = {child}.{quote_identifier(column)}" for column, to in link.pairs
+        )
+        value = compose(
+            "live_value", value=value, table=escape_colons(quote_table(link.parent)), alias=parent, test=test
+        )
     return value

@@ -17,10 +17,21 @@ from sqlalchemy import ColumnElement, Connection, and_, or_
 from sqlalchemy.dialects.postgresql import aggregate_order_by, array
 
 from redrive.cleanup import times
-from redrive.cleanup.columns import NUMBERS, TEXT, any_row, condition, equal, is_typed, parameter, read, table_of, uncut
+from redrive.cleanup.columns import (
+    NUMBERS,
+    TEXT,
+    any_row,
+    columns_equal,
+    condition,
+    is_typed,
+    parameter,
+    read,
+    table_clause,
+    without_length,
+)
 from redrive.cleanup.conditions import Conditions
 from redrive.cleanup.graph import Graph, Node, OwnerStep
-from redrive.cleanup.joins import Test, joined, owners
+from redrive.cleanup.joins import Test, join_condition, owners
 from redrive.cleanup.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.schema import read_schema
 from redrive.cleanup.scope import ALL_ROWS, ExpiredRowCounts, Key, Place, Scope, Value
@@ -36,7 +47,7 @@ Asked = tuple[Any, dict[str, Any]]
 """A statement and its parameters, ready for ``execute``."""
 
 
-def built_once(build: Callable[[Rows, Scope], Any]) -> Callable[..., Asked]:
+def cached_statement(build: Callable[[Rows, Scope], Any]) -> Callable[..., Asked]:
     """Decorate a SQL statement builder so that it caches the statement and returns it with its bind parameters.
 
     One statement is cached for each combination of optional :class:`Scope` bounds. Building a statement takes
@@ -73,40 +84,46 @@ class Rows:
         self._in_tenant = self.conditions.owned_by(self.conditions.tenant)
 
     @classmethod
-    def of(cls, db: Connection, policy: RetentionPolicy) -> Self:
+    def reflect(cls, db: Connection, policy: RetentionPolicy) -> Self:
         """Reflect the schema. Raises :class:`ConfigError` if the policy cannot run safely on it."""
         return cls(policy, read_schema(db, policy))
 
     # Selecting and locking
 
-    @built_once
-    def choose(self, scope: Scope) -> Any:
+    @cached_statement
+    def lock_next_query(self, scope: Scope) -> Any:
         """Build the SELECT that locks the next removable rows and returns each one's timestamp and key."""
         return _for_update(self._select_next(scope))
 
-    @built_once
-    def see(self, scope: Scope) -> Any:
+    @cached_statement
+    def next_positions_query(self, scope: Scope) -> Any:
         """Select the positions of the next removable rows without locking them."""
         return self._select_next(scope)
 
     def _select_next(self, scope: Scope) -> Any:
-        return sa.select(*_labelled_values(self._order)).where(self.free(scope)).order_by(*self._order).limit(_LIMIT)
+        return (
+            sa.select(*_labelled_values(self._order))
+            .where(self.is_removable(scope))
+            .order_by(*self._order)
+            .limit(_LIMIT)
+        )
 
     @cached_property
     def locks(self) -> list[Any]:
         """Statements that lock the other rows on which removing ``keys`` depends.
 
         These are descendants, rows whose column would be reset, owners, and the rows on the paths to their tenants.
-        Run each with :func:`acquire`.
+        Run each with :func:`acquire_locks`.
         """
         graph, lock_queries = self.graph, []
         for node in (graph.root, *graph.locked_nodes):
-            table, row_filter = self._table, self.among_keys
+            table, row_filter = self._table, self.matches_keys
             if node.path:
                 table, link = graph.table(node.table), node.path[-1]
                 # Under a foreign key, also lock the rows that an update could bring into ``where``.
                 row_filter = and_(
-                    self.conditions.under(node, table, row_filter), condition(None if link.enforced else link.where)
+                    self.conditions.descends_from(node, table, row_filter),
+                    condition(None if link.enforced else link.where),
                 )
                 lock_queries.append(_counted(_for_update(sa.select(1).select_from(table).where(row_filter))))
             lock_queries += self.ancestor_locks(node, table, row_filter)
@@ -126,18 +143,18 @@ class Rows:
             else:
                 yield _counted(_for_update(sa.select(1).select_from(parent).where(test), shared=True))
 
-    @built_once
-    def still(self, scope: Scope) -> Any:
+    @cached_statement
+    def removable_keys_query(self, scope: Scope) -> Any:
         """Select the ``keys`` that are still removable.
 
         This must be a separate statement after all locks, so that its snapshot includes the changes they waited for.
         """
-        return sa.select(*_labelled_values(self._key)).where(self.among_keys, self.free(scope))
+        return sa.select(*_labelled_values(self._key)).where(self.matches_keys, self.is_removable(scope))
 
-    @built_once
-    def there(self, scope: Scope) -> Any:
+    @cached_statement
+    def expired_keys_query(self, scope: Scope) -> Any:
         """Select the ``keys`` that still have an expired row."""
-        return sa.select(*_labelled_values(self._key)).where(self.due(scope), self.among_keys)
+        return sa.select(*_labelled_values(self._key)).where(self.is_due(scope), self.matches_keys)
 
     # Removing
 
@@ -148,10 +165,10 @@ class Rows:
         for node in self.graph.deletion_order:
             table = self.graph.table(node.table)
             link = node.path[-1]
-            filters = [self.conditions.under(node, table, self._locked_rows_filter), condition(link.where)]
+            filters = [self.conditions.descends_from(node, table, self._locked_rows_filter), condition(link.where)]
             if link.table == link.parent:  # a row that refers to itself is deleted as the parent
-                filters.append(times.unless(joined(link, table, table)))
-            deletions.append(sa.delete(table).where(*filters, *self.conditions.unflagged(node, table)))
+                filters.append(times.is_not_true(join_condition(link, table, table)))
+            deletions.append(sa.delete(table).where(*filters, *self.conditions.not_held_conditions(node, table)))
         return deletions
 
     @cached_property
@@ -162,18 +179,20 @@ class Rows:
         condition also checks again that each row is removable.
         """
         if self.graph.is_postgres and any(not link.enforced for node in self.graph.locked_nodes for link in node.path):
-            return and_(self.among_keys, self.conditions.free)
-        return self.among_keys
+            return and_(self.matches_keys, self.conditions.free)
+        return self.matches_keys
 
-    @built_once
+    @cached_statement
     def remove(self, scope: Scope) -> Any:
         """Apply the policy's action to the locked ``keys``, and return the keys affected."""
         # Deleting children can change the outcome of ``where``, or fire a trigger that updates the parent's age.
-        row_filter = self._locked_rows_filter if self.graph.root.children else and_(self.among_keys, self.due(scope))
+        row_filter = (
+            self._locked_rows_filter if self.graph.root.children else and_(self.matches_keys, self.is_due(scope))
+        )
         action = sa.delete(self._table) if self.policy.deletes else sa.update(self._table).values(self._new_values)
         return action.where(row_filter).returning(*_labelled_values(self._key))
 
-    @built_once
+    @cached_statement
     def remove_next(self, scope: Scope) -> Any:
         """Select and delete a batch in one PostgreSQL statement.
 
@@ -182,10 +201,10 @@ class Rows:
         columns, so PostgreSQL re-evaluates them after a concurrent update.
         """
         (key,) = self._key
-        candidates = sa.select(self._age.label("age"), key.label("key")).where(self.free(scope))
+        candidates = sa.select(self._age.label("age"), key.label("key")).where(self.is_removable(scope))
         selected_rows = candidates.order_by(*self._order).limit(_LIMIT).cte("chosen")
         keys = sa.func.array(sa.select(selected_rows.c.key).scalar_subquery(), type_=sa.ARRAY(key.type))
-        recheck = self.due(scope), *self.conditions.unflagged(self.graph.root, self._table)
+        recheck = self.is_due(scope), *self.conditions.not_held_conditions(self.graph.root, self._table)
         deleted_rows = sa.delete(self._table).where(key == sa.any_(keys), *recheck).returning(read(key)).cte("gone")
         last_position = sa.select(array([read(selected_rows.c.age), read(selected_rows.c.key)]))
         last_position = last_position.order_by(selected_rows.c.age.desc(), selected_rows.c.key.desc()).limit(1)
@@ -195,7 +214,7 @@ class Rows:
         inner_hash = sa.func.sha256(sa.bindparam("1inner", type_=_BYTES).concat(key_bytes), type_=_BYTES)
         digest = sa.func.encode(sa.func.sha256(sa.bindparam("1outer", type_=_BYTES).concat(inner_hash)), "hex")
         count = sa.select(sa.func.count()).select_from(selected_rows).scalar_subquery()
-        due_count = sa.select(sa.func.count()).select_from(self._table).where(self.due(scope)).scalar_subquery()
+        due_count = sa.select(sa.func.count()).select_from(self._table).where(self.is_due(scope)).scalar_subquery()
         return sa.select(
             count,
             last_position.scalar_subquery(),
@@ -217,15 +236,15 @@ class Rows:
             return {column: _constant(column, 1)}
         # On SQLite, Prisma stores numbers in DATETIME columns.
         is_numeric = isinstance(column_type, (*NUMBERS, type(self.graph.age_type(self.policy, self.graph.root.table))))
-        return {column: times.now(column, self.policy.unit if is_numeric else None)}
+        return {column: times.database_now(column, self.policy.unit if is_numeric else None)}
 
     # Counting
 
-    @built_once
-    def left(self, scope: Scope) -> Any:
+    @cached_statement
+    def remaining_counts_query(self, scope: Scope) -> Any:
         """Count the expired rows, and the removable ones among them."""
         free_count = sa.func.count().filter(self.conditions.free)
-        return sa.select(sa.func.count(), free_count).select_from(self._table).where(self.due(scope))
+        return sa.select(sa.func.count(), free_count).select_from(self._table).where(self.is_due(scope))
 
     def count(self, db: Connection, scope: Scope) -> ExpiredRowCounts:
         """Count the expired rows by outcome."""
@@ -239,25 +258,25 @@ class Rows:
             blocked[self.conditions.blocked[number][0]] += count
         return ExpiredRowCounts(free, held, dict(blocked))
 
-    @built_once
+    @cached_statement
     def outcomes(self, scope: Scope) -> Any:
         """Select a number for each outcome, and its count of expired rows."""
         blocked = ((test, number) for number, (_, test) in enumerate(self.conditions.blocked))
         outcome = sa.case((or_(sa.false(), *self.conditions.held), _HELD), *blocked, else_=_FREE)
-        counts = sa.select(outcome, sa.func.count()).select_from(self._table).where(self.due(scope))
+        counts = sa.select(outcome, sa.func.count()).select_from(self._table).where(self.is_due(scope))
         return counts.group_by(sa.literal_column("1"))
 
     # Tenants and partitions
 
-    @built_once
-    def lives(self, scope: Scope) -> Any:
+    @cached_statement
+    def tenant_exists_query(self, scope: Scope) -> Any:
         """Select whether the tenant exists in the policy's tenants table."""
         tenants = self.policy.tenants
         assert tenants is not None
         table = self.graph.table(tenants.table)
-        return sa.select(any_row(table, equal(table.c[tenants.column], self.conditions.tenant)))
+        return sa.select(any_row(table, columns_equal(table.c[tenants.column], self.conditions.tenant)))
 
-    @built_once
+    @cached_statement
     def tenant_cutoff(self, scope: Scope) -> Any:
         """Select the cutoff under the tenant's current period, which defaults to the scope's cutoff."""
         return sa.select(self._cutoff(self.conditions.tenant))
@@ -278,11 +297,11 @@ class Rows:
             return self._first_tenants(Scope("", cutoff_at), limit=limit)
         return self._later_tenants(Scope(after, cutoff_at), limit=limit)
 
-    @built_once
+    @cached_statement
     def _first_tenants(self, scope: Scope) -> Any:
         return self._scan_tenants(resume=False)
 
-    @built_once
+    @cached_statement
     def _later_tenants(self, scope: Scope) -> Any:
         return self._scan_tenants(resume=True)
 
@@ -305,46 +324,46 @@ class Rows:
         first_expired = expired.select_from(self._table).limit(1).correlate_except(self._table)
         return first_expired.exists(), first_expired.offset(self.policy.partition).exists()
 
-    @built_once
-    def named(self, scope: Scope) -> Any:
+    @cached_statement
+    def tenant_lookup_query(self, scope: Scope) -> Any:
         """Select each tenant ID in ``keys``, its stored form, and whether its expired rows need several partitions."""
         tenant_id = self._keys_column()
         if self.graph.tenant is None:
             return sa.select(tenant_id, sa.literal(ALL_ROWS), self._volume_tests(sa.null())[1])
         column = self.conditions.tenant_column()
-        tenant = sa.cast(tenant_id, uncut(column.type)) if is_typed(column) else tenant_id
+        tenant = sa.cast(tenant_id, without_length(column.type)) if is_typed(column) else tenant_id
         stored_tenant = (
             sa.select(column).where(column == tenant).limit(1).correlate_except(column.table).scalar_subquery()
         )
         stored_name = read(sa.func.coalesce(stored_tenant, tenant)) if is_typed(column) else stored_tenant
         return sa.select(tenant_id, stored_name, self._volume_tests(tenant)[1])
 
-    @built_once
-    def border(self, scope: Scope) -> Any:
+    @cached_statement
+    def boundary_query(self, scope: Scope) -> Any:
         """Select the positions of the last row that fits in a partition and of the row after it."""
-        positions = sa.select(*_labelled_values(self._order)).where(self.due(scope))
+        positions = sa.select(*_labelled_values(self._order)).where(self.is_due(scope))
         return positions.order_by(*self._order).limit(2).offset(self.policy.partition - 1)
 
-    def pieces(self, db: Connection, rest: Scope) -> Iterator[Scope]:
+    def split_scope(self, db: Connection, rest: Scope) -> Iterator[Scope]:
         """Split a scope into partitions of bounded size. The last one has no upper bound."""
-        while len(positions := db.execute(*self.border(rest)).all()) == 2:
+        while len(positions := db.execute(*self.boundary_query(rest)).all()) == 2:
             border = list(positions[0])
             yield replace(rest, upto=border)
-            rest = rest.beyond(border)
+            rest = rest.starting_after(border)
         yield rest
 
     # Conditions
 
-    def free(self, scope: Scope) -> Test:
+    def is_removable(self, scope: Scope) -> Test:
         """Test whether a row is due, and neither held nor blocked."""
-        return and_(self.due(scope), self.conditions.free)
+        return and_(self.is_due(scope), self.conditions.free)
 
-    def due(self, scope: Scope) -> Test:
+    def is_due(self, scope: Scope) -> Test:
         """Test whether a row is in the scope, has expired, and has not been anonymised or soft-deleted yet."""
         cutoff = self._cutoff(self.conditions.tenant) if scope.as_of is None else _CUTOFF
         tests = [self._in_tenant, self._expired(cutoff, bounded=scope.after is not None or scope.since_at is not None)]
         if scope.since_at is not None:
-            tests.append(times.since(self._age, self.policy.unit, _SINCE))
+            tests.append(times.is_at_or_after(self._age, self.policy.unit, _SINCE))
         if scope.after is not None:
             tests.append(sa.tuple_(*self._order) > self._position_params("after"))
         if scope.upto is not None:
@@ -356,16 +375,16 @@ class Rows:
         return and_(*tests)
 
     def _expired(self, cutoff: ColumnElement[int], *, bounded: bool = False) -> Test:
-        has_time = times.since(self._age, self.policy.unit, times.EARLIEST)
+        has_time = times.is_at_or_after(self._age, self.policy.unit, times.EARLIEST)
         if bounded:  # hide this bound from the index, so that the scan starts at the scope's own lower bound
             has_time = has_time.is_(sa.true())
-        return and_(has_time, times.before(self._age, self.policy.unit, cutoff), condition(self.policy.where))
+        return and_(has_time, times.is_before(self._age, self.policy.unit, cutoff), condition(self.policy.where))
 
     def _cutoff(self, tenant: ColumnElement[Any]) -> ColumnElement[int]:
         return self.conditions.cutoff(self.policy.periods, tenant, _CUTOFF)
 
     @cached_property
-    def among_keys(self) -> Test:
+    def matches_keys(self) -> Test:
         """The test that a row has one of the ``keys``."""
         return self._has_key(self._key)
 
@@ -376,10 +395,10 @@ class Rows:
             return sa.tuple_(*columns).in_(sa.select(*parts))
         if len(key) == 1:
             return columns[0] == sa.any_(
-                sa.cast(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), sa.ARRAY(uncut(key[0].type)))
+                sa.cast(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), sa.ARRAY(without_length(key[0].type)))
             )
         values = sa.cast(key_values, sa.JSON())
-        typed_values = (sa.cast(values[n].as_string(), uncut(column.type)) for n, column in enumerate(key))
+        typed_values = (sa.cast(values[n].as_string(), without_length(column.type)) for n, column in enumerate(key))
         return sa.tuple_(*columns).in_(sa.select(*typed_values))
 
     def _keys_column(self) -> Any:
@@ -420,12 +439,12 @@ class Rows:
 
     def remove_children(self, child: Child, keys: Sequence[Value]) -> Asked:
         """Delete one child table's rows for ``keys``, without checking holds."""
-        table = table_of(child.table, dict.fromkeys(as_tuple(child.column), sa.types.NullType()))
+        table = table_clause(child.table, dict.fromkeys(as_tuple(child.column), sa.types.NullType()))
         deletion = sa.delete(table).where(self._has_key(list(table.c)), condition(child.where))
         return deletion, self.parameters(Scope("", 0), keys)
 
 
-def key_of(columns: Sequence[Value]) -> Key:
+def row_key(columns: Sequence[Value]) -> Key:
     """Return a row's key: a single value, or a tuple if it is composite."""
     return columns[0] if len(columns) == 1 else tuple(columns)
 
@@ -437,7 +456,7 @@ def key_text(key: Key) -> str:
     return str(key)
 
 
-def acquire(db: Connection, lock: Any, parameters: dict[str, Any]) -> None:
+def acquire_locks(db: Connection, lock: Any, parameters: dict[str, Any]) -> None:
     """Run a locking statement.
 
     A chain of references within a table is followed as it was before the statement waited for a writer, who may have

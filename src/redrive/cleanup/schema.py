@@ -79,7 +79,7 @@ class _Builder:
 
     def build(self) -> Graph:
         catalog, policy = self._catalog, self._policy
-        root = self._build_node(catalog.known_as(policy.table), (), ())
+        root = self._build_node(catalog.canonical_name(policy.table), (), ())
         for table in policy.delete_unexpired:
             if not any(node.path and node.table in catalog.parts(table) for node in root.walk()):
                 message = f"delete_unexpired lists {table}, but no rows of {table} are deleted with {policy.table}"
@@ -156,7 +156,7 @@ class _Builder:
     def _add_child(self, node: Node, lineage: tuple[Child, ...]) -> None:
         table = lineage[-1].table
         # A declared child ends where its declaration does, so it may be in its parent's own table.
-        if self._catalog.known_as(table) != node.table and (reason := self._cannot_descend(node, table)):
+        if self._catalog.canonical_name(table) != node.table and (reason := self._cannot_descend(node, table)):
             hint = "remove it from children; a row stays while a foreign key from that table refers to it"
             raise ConfigError(f"{table} cannot be a child: {reason}", param="children", hint=hint)
         path = declared_path(self._catalog, self._policy, lineage)

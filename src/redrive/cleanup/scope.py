@@ -31,7 +31,7 @@ class Scope:
     the policy's cutoff, and statements substitute the tenant's own period if there is one."""
 
     @classmethod
-    def of(cls, bounds: Mapping[str, Any], cutoff_at: int) -> Self:
+    def for_partition(cls, bounds: Mapping[str, Any], cutoff_at: int) -> Self:
         """Build the scope of a partition. A cutoff stored for its tenant replaces the sweep's ``cutoff_at``."""
         cutoff_at = bounds.get("cutoff_at", cutoff_at)
         until_at = bounds.get("until_at")
@@ -45,7 +45,7 @@ class Scope:
             bounds.get("as_of"),
         )
 
-    def beyond(self, place: Place | None) -> Scope:
+    def starting_after(self, place: Place | None) -> Scope:
         """Return the part of the scope after a position."""
         return self if place is None else replace(self, after=place)
 

@@ -14,10 +14,10 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.columns import NUMBERS, split_name, table_of
+from redrive.cleanup.columns import NUMBERS, split_name, table_clause
 from redrive.cleanup.hold_advice import ancestors, declared_sources, undeclared_columns
 from redrive.cleanup.indexes import missing_indexes
-from redrive.cleanup.naming import HOLD, named, snake
+from redrive.cleanup.naming import HOLD, matching_names, to_snake_case
 from redrive.cleanup.options import build
 from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
 from redrive.cleanup.polymorphic import polymorphic_references
@@ -71,7 +71,7 @@ def suggest(db: Connection, table: str, database: str | None = None, policies: S
         [table_name for table_name in tables if not last_name(table_name).startswith("redrive_")],
         policies,
     )
-    policy_name = re.sub(r"[^a-z0-9]+", "_", snake(name)).strip("_")
+    policy_name = re.sub(r"[^a-z0-9]+", "_", to_snake_case(name)).strip("_")
     return draft.write(f"{policy_name}_rows" if policy_name == OWN_RETENTION else policy_name or "rows", database)
 
 
@@ -84,9 +84,9 @@ class _Draft:
         self._other_tables = [name for name in tables if name != table and not catalog.partition_of(name)]
         self._policies = policies
         self._columns = catalog.columns(table)
-        required = catalog.required(table) | set(catalog.primary_key(table))
+        required = catalog.not_null_columns(table) | set(catalog.primary_key(table))
         self._key = next((key for key in catalog.unique_keys(table) if required.issuperset(key)), ())
-        self._hold_tables = [name for name in tables if name != table and named([split_name(name)[1]], HOLD)]
+        self._hold_tables = [name for name in tables if name != table and matching_names([split_name(name)[1]], HOLD)]
         self._options: dict[str, Any] = {}
         self._lines: list[str] = []
 
@@ -121,8 +121,8 @@ class _Draft:
         """Choose the nearest tenant column. Nullable ones are skipped, because rows without a tenant never expire."""
         paths: list[tuple[str, tuple[str, ...]]] = [(self._table, ())]
         for table, via in paths:
-            required = self._catalog.required(table) | set(self._catalog.primary_key(table))
-            if candidates := named(sorted(required), *_TENANT_PATTERNS):
+            required = self._catalog.not_null_columns(table) | set(self._catalog.primary_key(table))
+            if candidates := matching_names(sorted(required), *_TENANT_PATTERNS):
                 tenant = {"via": _one_or_list(via), "column": candidates[0]} if via else candidates[0]
                 self._set_option(
                     "tenant",
@@ -137,13 +137,13 @@ class _Draft:
 
     def _suggest_age(self) -> None:
         units = dict(self._time_columns())
-        times = [name for name in units if not named([name], HOLD)]
-        deadlines = named(
+        times = [name for name in units if not matching_names([name], HOLD)]
+        deadlines = matching_names(
             times,
             _DELETION_PATTERN,
-            *([_EXPIRY_PATTERN] if named([split_name(self._table)[1]], _DISPOSABLE_PATTERN) else []),
+            *([_EXPIRY_PATTERN] if matching_names([split_name(self._table)[1]], _DISPOSABLE_PATTERN) else []),
         )
-        candidates = list(dict.fromkeys([*deadlines, *named(times, *_AGE_PATTERNS)]))
+        candidates = list(dict.fromkeys([*deadlines, *matching_names(times, *_AGE_PATTERNS)]))
         if not candidates:
             self._add_comment(
                 'REVIEW: no time column was found. Set age and keep, and unit = "s" if the time is a number.'
@@ -160,7 +160,7 @@ class _Draft:
                 "age", candidates[0], f"The retention period starts at this time.{_other_candidates_note(candidates)}"
             )
             self._set_option("keep", "10y", 'Replace this with your retention period, such as "90d", "18mo" or "7y".')
-            for name in named(times, _EXPIRY_PATTERN)[:1]:
+            for name in matching_names(times, _EXPIRY_PATTERN)[:1]:
                 self._add_comment(f'If rows are useless after {name}, replace age and keep with expires = "{name}".')
         if unit := units[candidates[0]]:
             self._set_option("unit", unit, f"Inferred from the values of {candidates[0]}.")
@@ -173,9 +173,9 @@ class _Draft:
             if is_time_type and is_postgres:
                 yield name, None
             elif is_time_type or (
-                named([name], _TIME_PATTERN) and (isinstance(column_type, NUMBERS) or not is_postgres)
+                matching_names([name], _TIME_PATTERN) and (isinstance(column_type, NUMBERS) or not is_postgres)
             ):
-                column = table_of(self._table, {name: sa.types.NullType()}).c[name]
+                column = table_clause(self._table, {name: sa.types.NullType()}).c[name]
                 sample = sa.select(column).where(column.is_not(None)).limit(_SAMPLE_SIZE).subquery()
                 value = self._catalog.db.scalar(sa.select(sa.func.max(sample.c[0])))
                 if isinstance(value, int | float):
@@ -184,7 +184,7 @@ class _Draft:
                     yield name, None
 
     def _suggest_holds(self) -> None:
-        sources = [self._hold_column(name) for name in named(self._columns, HOLD)]
+        sources = [self._hold_column(name) for name in matching_names(self._columns, HOLD)]
         tables = {table: self._hold_table(table) for table in self._hold_tables}
         sources += filter(None, tables.values())
         value = _one_or_list(sources) if sources else False
@@ -214,9 +214,11 @@ class _Draft:
     def _hold_column(self, name: str) -> dict[str, Any]:
         """Describe a hold on the row. A time is read as the start of the hold, unless it is named like an end."""
         column_type = self._columns[name]
-        if isinstance(column_type, sa.Boolean) or named([name], ".*until"):
+        if isinstance(column_type, sa.Boolean) or matching_names([name], ".*until"):
             return {"column": name}
-        if isinstance(column_type, NUMBERS) and not named([name], _TIME_PATTERN, ".*_id"):  # a flag, or a numeric time
+        if isinstance(column_type, NUMBERS) and not matching_names(
+            [name], _TIME_PATTERN, ".*_id"
+        ):  # a flag, or a numeric time
             return {"where": f"coalesce({self._quote(name)}, 0) <> 0"}
         return {"where": f"{self._quote(name)} IS NOT NULL"}
 
@@ -224,21 +226,21 @@ class _Draft:
         """Describe a hold table, or return None if its link to the swept table is unclear."""
         columns, source = self._catalog.columns(table), dict[str, Any](table=table)
         keys = [key for key in self._catalog.to(self._table) if self._catalog.overlap(key.table, table)]
-        stem = re.escape(snake(split_name(self._table)[1]).removesuffix("s"))
+        stem = re.escape(to_snake_case(split_name(self._table)[1]).removesuffix("s"))
         if len(keys) == 1:
             source["object"] = _one_or_list(keys[0].columns)
             if keys[0].referred != self._key:
                 source["names"] = _one_or_list(keys[0].referred)
-        elif not keys and (linked := named(columns, rf"{stem}s?(_?id)?")):
+        elif not keys and (linked := matching_names(columns, rf"{stem}s?(_?id)?")):
             source["object"] = linked[0]
         else:
             return None
         tenant = self._options["tenant"]
         if (column := tenant["column"] if isinstance(tenant, dict) else tenant) in columns:
             source["tenant"] = column
-        if released := named(columns, _RELEASED_PATTERN):
+        if released := matching_names(columns, _RELEASED_PATTERN):
             source["released"] = released[0]
-        elif active := named(columns, "(is_)?active"):
+        elif active := matching_names(columns, "(is_)?active"):
             source["active"] = active[0]
         return source
 
@@ -260,7 +262,7 @@ class _Draft:
         for table in self._other_tables if len(self._key) == 1 else ():
             references = () if table in self._hold_tables else polymorphic_references(self._catalog, table, self._table)
             for column, type_column in references:
-                if not named([column], *_TENANT_PATTERNS):
+                if not matching_names([column], *_TENANT_PATTERNS):
                     yield {
                         "table": table,
                         "column": column,
@@ -270,7 +272,7 @@ class _Draft:
     def _list_consequences(self, name: str) -> None:
         """Resolve the draft as a sweep would, and list its cascades and missing indexes."""
         try:
-            rows = Rows.of(self._catalog.db, build(name, **self._options))
+            rows = Rows.reflect(self._catalog.db, build(name, **self._options))
         except (ConfigError, InvalidInput) as exc:
             self._add_comment(
                 f"REVIEW: this policy cannot run yet: {exc.message}" + (f" ({exc.hint})" if exc.hint else "")

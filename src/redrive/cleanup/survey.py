@@ -11,11 +11,11 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, and_
 
 from redrive.cleanup.columns import condition
-from redrive.cleanup.custom_partitions import CHUNK, partitions
-from redrive.cleanup.holds import flagged, open_holds
+from redrive.cleanup.custom_partitions import CHUNK_SIZE, partitions
+from redrive.cleanup.holds import has_hold_flag, open_holds
 from redrive.cleanup.joins import Test, among
 from redrive.cleanup.policy import Holds, RowHold
-from redrive.cleanup.rows import Rows, built_once
+from redrive.cleanup.rows import Rows, cached_statement
 from redrive.cleanup.scope import ExpiredRowCounts, Scope
 from redrive.cleanup.tenant_counts import count_each, count_matching, run_each
 from redrive.ledger.records import Record
@@ -60,15 +60,17 @@ class SweepSurvey:
 def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
     """Yield scopes that together cover the rows of a sweep."""
     if rows.policy.divide is not None:
-        yield from (Scope.of(bounds, cutoff_at) for bounds in partitions(db, rows, rows.policy.divide, cutoff_at))
+        yield from (
+            Scope.for_partition(bounds, cutoff_at) for bounds in partitions(db, rows, rows.policy.divide, cutoff_at)
+        )
         return
     last_tenant = None
-    while tenants := db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK)).all():
+    while tenants := db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK_SIZE)).all():
         yield from (Scope(tenant, cutoff_at) for tenant, has_expired, _ in tenants if has_expired)
         last_tenant = tenants[-1][0]
 
 
-def survey(db: Connection, rows: Rows, cutoff_at: int) -> SweepSurvey:
+def count_sweep_rows(db: Connection, rows: Rows, cutoff_at: int) -> SweepSurvey:
     """Count the rows that a sweep would remove or keep. Reads every affected table in full."""
     graph, children, sources = rows.graph, _child_tables(rows), list(_tests_by_source(rows))
     free, held, blocked, sums = 0, 0, Counter[str](), Counter[str | _Source]()
@@ -108,7 +110,7 @@ def _tests_by_source(rows: Rows) -> dict[_Source, list[Test]]:
     return tests_by_source
 
 
-@built_once
+@cached_statement
 def _affected(rows: Rows, scope: Scope) -> Any:
     """Build a count of the deleted rows for each child table. A row reached by several paths counts once."""
     queries = {}
@@ -117,11 +119,12 @@ def _affected(rows: Rows, scope: Scope) -> Any:
         nodes = [node for node in rows.graph.nodes[1:] if node.table == name]
         links = [node.path[-1] for node in nodes]
         paths = [
-            and_(rows.conditions.under(node, table, rows.free(scope)), condition(node.path[-1].where)) for node in nodes
+            and_(rows.conditions.descends_from(node, table, rows.is_removable(scope)), condition(node.path[-1].where))
+            for node in nodes
         ]
         if name == rows.graph.root.table:  # rows that are removable by themselves have been counted already
             key = [(table.c[column], rows.conditions.table.c[column]) for column in rows.graph.key]
-            paths = [and_(path, ~among(key, rows.free(scope))) for path in paths]
+            paths = [and_(path, ~among(key, rows.is_removable(scope))) for path in paths]
         if len(paths) == 1:
             queries[name] = _count_query(table).where(*paths)
             continue
@@ -136,10 +139,10 @@ def _affected(rows: Rows, scope: Scope) -> Any:
     return sa.select(*(count.correlate(None).scalar_subquery() for count in queries.values()))
 
 
-@built_once
+@cached_statement
 def _protected(rows: Rows, scope: Scope) -> Any:
     counts = (count_matching(rows, tests) for tests in _tests_by_source(rows).values())
-    return sa.select(*counts).select_from(rows.conditions.table).where(rows.due(scope))
+    return sa.select(*counts).select_from(rows.conditions.table).where(rows.is_due(scope))
 
 
 def _count_open_holds(rows: Rows, source: _Source) -> Any:
@@ -147,7 +150,7 @@ def _count_open_holds(rows: Rows, source: _Source) -> Any:
     if isinstance(holds, Holds):
         return _count_query(open_holds(rows.graph, holds, unit))
     table = rows.graph.table(name)
-    return _count_query(table).where(flagged(holds, table, unit))
+    return _count_query(table).where(has_hold_flag(holds, table, unit))
 
 
 def _count_query(table: sa.FromClause) -> Any:

@@ -16,14 +16,14 @@ import sqlalchemy as sa
 from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
 from redrive.cleanup import archive_check, archive_report, confirmation, ledger_retention, privileges, report
-from redrive.cleanup.admission import CHUNK, Queue, SweepPartition, admit, sweep_id
+from redrive.cleanup.admission import CHUNK_SIZE, Queue, SweepPartition, admit_sweep, sweep_id
 from redrive.cleanup.batch import PartitionResult
-from redrive.cleanup.check import PolicyFinding, look
+from redrive.cleanup.check import PolicyFinding, check_policy
 from redrive.cleanup.cleaner import Cleaner
 from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
 from redrive.cleanup.guard import admit_alone, stop_batches
-from redrive.cleanup.impact import Impact, measure, short_period
+from redrive.cleanup.impact import Impact, measure_impact, short_period
 from redrive.cleanup.lifecycle import Lifecycle
 from redrive.cleanup.monitor import Monitor
 from redrive.cleanup.policy import RetentionPolicy, last_name
@@ -34,8 +34,8 @@ from redrive.cleanup.report import (
     SweepView,
     TenantView,
     awaits_confirmation,
-    row_of,
-    view,
+    build_sweep_view,
+    load_sweep,
 )
 from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
 from redrive.cleanup.restore_schema import RestoreOptions
@@ -43,7 +43,13 @@ from redrive.cleanup.rows import Scope, Value
 from redrive.cleanup.suggest import suggest
 from redrive.cleanup.survey import scopes
 from redrive.cleanup.tables import PARTITION, SWEEP, check_installed
-from redrive.cleanup.target import LONG_MS, PATIENT_MS, SweptDatabase, SweptDatabases, explained
+from redrive.cleanup.target import (
+    LONG_LOCK_TIMEOUT_MS,
+    LONG_TIMEOUT_MS,
+    SweptDatabase,
+    SweptDatabases,
+    translate_errors,
+)
 from redrive.cleanup.tenant_counts import count_each
 from redrive.domain.actor import Role
 from redrive.domain.handlers import OWN_RETENTION
@@ -136,14 +142,16 @@ class Sweeps:
     # Before anything is deleted.
 
     @operation(Role.ADMIN, "draft cleanup policies")
-    @explained()
+    @translate_errors()
     def suggest(self, table: str, *, database: str | None = None, actor: str = "library") -> str:
         """Draft a commented TOML policy for a table. ``database`` is a URL or ``env:NAME``, by default the ledger's."""
-        with self._targets.of(RetentionPolicy(table, table, None, "", 0, None, database=database)).reading() as db:
+        with self._targets.for_policy(
+            RetentionPolicy(table, table, None, "", 0, None, database=database)
+        ).read_transaction() as db:
             return suggest(db, table, database, tuple(self._policies.values()))
 
     @operation(Role.ADMIN, "install cleanup policies")
-    @explained()
+    @translate_errors()
     def install(
         self,
         *,
@@ -165,13 +173,13 @@ class Sweeps:
         return self._lifecycle(database).install(forget, allow_published=allow_published)
 
     @operation(Role.ADMIN, "install cleanup policies")
-    @explained()
+    @translate_errors()
     def install_sql(self, *, database: str | None = None, forget: Sequence[str] = (), actor: str = "library") -> str:
         """Return the SQL that :meth:`install` would run, which is empty if the installation is up to date."""
         return self._lifecycle(database).install_sql(forget)
 
     @operation(Role.ADMIN, "uninstall cleanup policies")
-    @explained()
+    @translate_errors()
     def uninstall(
         self, *, database: str | None = None, force: bool = False, reason: str | None = None, actor: str = "library"
     ) -> bool:
@@ -197,7 +205,7 @@ class Sweeps:
         )
 
     @operation(Role.ADMIN, "uninstall cleanup policies")
-    @explained()
+    @translate_errors()
     def uninstall_sql(self, *, database: str | None = None, force: bool = False, actor: str = "library") -> str:
         """Return the SQL that :meth:`uninstall` would run, after the same checks."""
         return self._lifecycle(database).uninstall_sql(force=force)
@@ -206,36 +214,36 @@ class Sweeps:
         return Lifecycle(self._targets, self._policies.values(), database)
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/findings", "check_policies"))
-    @explained()
+    @translate_errors()
     def check(self, policy: str | None = None, *, actor: str = "library") -> Sequence[PolicyFinding]:
         """Check one policy, or all of them, against the live schema. See also :meth:`impact`."""
         all_findings: list[PolicyFinding] = []
         checked: set[SweptDatabase] = set()
         for cleanup_policy in self._policies.values() if policy is None else [self._cleanup_policy(policy)]:
-            with self._targets.of(cleanup_policy).trying() as db:
-                findings = list(look(db, cleanup_policy))
+            with self._targets.for_policy(cleanup_policy).dry_run_transaction() as db:
+                findings = list(check_policy(db, cleanup_policy))
                 if not any(finding.stops for finding in findings):
-                    findings += archive_check.findings(db, cleanup_policy)
-                if self._targets.of(cleanup_policy) not in checked:
-                    findings += archive_check.abandoned(db, cleanup_policy)
-            checked.add(self._targets.of(cleanup_policy))
+                    findings += archive_check.check_archive(db, cleanup_policy)
+                if self._targets.for_policy(cleanup_policy) not in checked:
+                    findings += archive_check.find_abandoned_archives(db, cleanup_policy)
+            checked.add(self._targets.for_policy(cleanup_policy))
             all_findings += findings
         return all_findings
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/impact", "measure_sweep"))
-    @explained()
+    @translate_errors()
     def impact(self, policy: str, at: datetime | None = None, *, actor: str = "library") -> Impact:
         """Return a sweep's cutoff, its effect on each table, and the open holds. Reads the affected tables in full."""
         return self._measure_impact(self._cleanup_policy(policy), self._resolve_due_at(at))
 
     def _measure_impact(self, policy: RetentionPolicy, due_at: int) -> Impact:
-        target = self._targets.of(policy)
+        target = self._targets.for_policy(policy)
         rows = target.rows(_undivided(policy))
-        with target.reading(snapshot=True) as db:
-            for _, message, hint in privileges.missing(db, privileges.to_count(rows.graph)):
+        with target.read_transaction(snapshot=True) as db:
+            for _, message, hint in privileges.find_missing_privileges(db, privileges.count_privileges(rows.graph)):
                 raise ConfigError(message, param="cleanup", hint=hint)
             return replace(
-                measure(db, rows, due_at - policy.keep_us),
+                measure_impact(db, rows, due_at - policy.keep_us),
                 upper_bound=policy.divide is not None,
                 archive_us=policy.archive_us,
             )
@@ -246,12 +254,12 @@ class Sweeps:
     ) -> Iterator[TenantBacklog]:
         """Count each tenant's expired rows, optionally starting ``after`` a tenant. Deletes and locks no rows."""
         cleanup_policy = self._cleanup_policy(policy)
-        target = self._targets.of(cleanup_policy)
-        with explained():
+        target = self._targets.for_policy(cleanup_policy)
+        with translate_errors():
             rows, cutoff_at = target.rows(cleanup_policy), self._resolve_due_at(at) - cleanup_policy.keep_us
         if cleanup_policy.divide is not None:
             totals = defaultdict[str, Counter[str]](Counter)
-            with explained(), target.reading() as db:
+            with translate_errors(), target.read_transaction() as db:
                 for scope in scopes(db, rows, cutoff_at):
                     if str(scope.tenant) > (after or "") and (counts := rows.count(db, scope)).due:
                         totals[str(scope.tenant)].update(eligible=counts.due, held=counts.held, blocked=counts.blocked)
@@ -259,8 +267,8 @@ class Sweeps:
             return
         last_tenant: Value | None = after
         while True:
-            with explained(), target.reading() as db:
-                tenants = db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK)).all()
+            with translate_errors(), target.read_transaction() as db:
+                tenants = db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK_SIZE)).all()
                 expired = (Scope(tenant, cutoff_at) for tenant, has_old_rows, _ in tenants if has_old_rows)
                 for scope, counts in count_each(db, rows, expired):
                     yield TenantBacklog(str(scope.tenant), counts.due, counts.held, counts.blocked)
@@ -269,30 +277,30 @@ class Sweeps:
             last_tenant = tenants[-1][0]
 
     @operation(Role.VIEWER, "view sweeps")
-    @explained()
+    @translate_errors()
     def explain(self, policy: str, at: datetime | None = None, *, actor: str = "library") -> Sequence[str]:
         """Return the query plan of a batch for the first tenant that has expired rows."""
         cleanup_policy = self._cleanup_policy(policy)
-        target = self._targets.of(cleanup_policy)
+        target = self._targets.for_policy(cleanup_policy)
         rows, cutoff_at = target.rows(cleanup_policy), self._resolve_due_at(at) - cleanup_policy.keep_us
         first_tenant = next((due.tenant for due in self.plan(policy, at)), "")
-        with target.reading() as db:
+        with target.read_transaction() as db:
             return explain(
                 db, *first_statement(db, rows, cleanup_policy, Scope(first_tenant, cutoff_at), cleanup_policy.batch)
             )
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/forecast", "forecast_sweep"))
-    @explained()
+    @translate_errors()
     def forecast(self, policy: str, *, actor: str = "library") -> Forecast:
         """Estimate the duration of the policy's next sweep."""
         cleanup_policy = self._cleanup_policy(policy)
-        target = self._targets.of(cleanup_policy)
+        target = self._targets.for_policy(cleanup_policy)
         return forecast(target, cleanup_policy, self._ledger(), self._period(policy))
 
     # Running.
 
     @operation(Role.ADMIN, "run sweeps", endpoint=post("/sweeps", "run_sweep", idempotent_with="at"))
-    @explained()
+    @translate_errors()
     def run(self, policy: str, at: datetime | None = None, *, actor: str | None = None) -> SweepView:
         """Start a sweep, which workers then carry out. Idempotent for the same ``at``.
 
@@ -300,12 +308,12 @@ class Sweeps:
         ``max_share`` is returned with ``awaits_confirmation`` set. Raises :class:`ConfigError` if :meth:`check` fails.
         """
         cleanup_policy, due_at = self._cleanup_policy(policy), self._resolve_due_at(at)
-        target = self._targets.of(cleanup_policy)
+        target = self._targets.for_policy(cleanup_policy)
         self._require_ready(cleanup_policy)
         sweep, stop_reason = sweep_id(policy, due_at), self._over_limit(cleanup_policy, due_at)
         if actor is not None:
             self._audit("sweep.run", sweep, None, actor)
-        sweep_view = self.show(admit(target, cleanup_policy, due_at, self._now, self._queue, stop_reason))
+        sweep_view = self.show(admit_sweep(target, cleanup_policy, due_at, self._now, self._queue, stop_reason))
         if actor is None:  # unattended, so the log is the only place to warn
             if warning := short_period(cleanup_policy):
                 _log.warning("%s: %s", sweep, warning)
@@ -322,7 +330,7 @@ class Sweeps:
         return None if policy.max_share is None else self._measure_impact(policy, due_at).over_limit
 
     @operation(Role.ADMIN, "confirm sweeps", endpoint=post("/sweeps/{sweep}/confirm", "confirm_sweep"))
-    @explained()
+    @translate_errors()
     def confirm(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
         """Start a sweep that ``max_share`` stopped, and record the actor, reason and row counts in the audit log.
 
@@ -331,27 +339,27 @@ class Sweeps:
         check_reason(reason)
         policy, target = self._policy_and_target(sweep)
         self._require_ready(policy)
-        with target.reading() as db:
-            due_at = confirmation.pending(db, policy, sweep).due_at
+        with target.read_transaction() as db:
+            due_at = confirmation.load_unconfirmed_sweep(db, policy, sweep).due_at
         counts = {impact.table: impact.affected for impact in self._measure_impact(policy, due_at).tables}
         # The ledger may be another database. Write to it first, so that no deletion lacks its audit entry.
         self._audit("sweep.confirmed", sweep, reason, actor, json.dumps(counts))
-        with target.writing(lock_ms=PATIENT_MS) as db:
-            confirmation.grant(db, policy, sweep)
-        return self.show(admit(target, policy, due_at, self._now, self._queue))
+        with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
+            confirmation.confirm_sweep(db, policy, sweep)
+        return self.show(admit_sweep(target, policy, due_at, self._now, self._queue))
 
     @operation(Role.OPERATOR, "cancel sweeps", endpoint=post("/sweeps/{sweep}/cancel", "cancel_sweep"))
-    @explained()
+    @translate_errors()
     def cancel(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
         """Cancel a sweep. It deletes nothing after this method returns."""
         check_reason(reason)
         _, target = self._policy_and_target(sweep)
-        with target.writing(lock_ms=PATIENT_MS) as db:
+        with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
             stop_batches(db, sweep)
-            row = row_of(db, sweep)
+            row = load_sweep(db, sweep)
             if row.cancelled_by is not None:
                 raise Conflict(f"{sweep} is already cancelled", param="sweep")
-            if view(db, row).ended_at is not None:
+            if build_sweep_view(db, row).ended_at is not None:
                 raise Conflict(f"{sweep} has ended: there is nothing left to cancel", param="sweep")
             cancellation = {
                 "cancelled_at": self._now(),
@@ -363,7 +371,7 @@ class Sweeps:
         return self.show(sweep)
 
     @operation(Role.ADMIN, "resume sweeps", endpoint=post("/sweeps/{sweep}/resume", "resume_sweep"))
-    @explained()
+    @translate_errors()
     def resume(self, sweep: str, *, reason: str | None = None, actor: str = "library") -> SweepView:
         """Resume a sweep that was cancelled, interrupted during admission, or ended by a disabled policy.
 
@@ -371,25 +379,25 @@ class Sweeps:
         cancelled before it started is checked against ``max_share`` again.
         """
         policy, target = self._policy_and_target(sweep)
-        with target.reading() as db:
-            row = row_of(db, sweep)
+        with target.read_transaction() as db:
+            row = load_sweep(db, sweep)
         if awaits_confirmation(row):
             hint = f"run: redrive sweep confirm {sweep} --reason TEXT"
             raise Conflict(f"{sweep} awaits confirmation: {row.cancelled_why}", param="sweep", hint=hint)
         if row.cancelled_at is not None and not row.queued and (stop_reason := self._over_limit(policy, row.due_at)):
-            with target.writing(lock_ms=PATIENT_MS) as db:
+            with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
                 confirmation.request_again(db, sweep, stop_reason)
             self._audit("sweep.resumed", sweep, reason, actor)
             return self.show(sweep)
         last_number: int | None = 0
         while last_number is not None:  # one transaction per page, because each blocks other writers on SQLite
-            with target.writing(lock_ms=PATIENT_MS) as db:
+            with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
                 admit_alone(db, sweep)
                 stop_batches(db, sweep)
-                row = row_of(db, sweep)
+                row = load_sweep(db, sweep)
                 last_number = self._reopen_partitions(db, row, last_number)
         self._audit("sweep.resumed", sweep, reason, actor)
-        return self.show(admit(target, policy, row.due_at, self._now, self._queue))
+        return self.show(admit_sweep(target, policy, row.due_at, self._now, self._queue))
 
     @staticmethod
     def _reopen_partitions(db: sa.Connection, sweep: Any, last_number: int) -> int | None:
@@ -413,7 +421,7 @@ class Sweeps:
             sa.select(*columns)
             .where(*is_stopped, partition_columns.number > last_number)
             .order_by(partition_columns.number)
-            .limit(CHUNK)
+            .limit(CHUNK_SIZE)
         )
         partitions = db.execute(page_query).all()
         for delivery, number, round_, tenant, bounds in partitions:
@@ -434,7 +442,7 @@ class Sweeps:
     # The archive.
 
     @operation(Role.ADMIN, "restore sweeps", endpoint=get("/sweeps/{sweep}/restore", "preview_sweep_restore"))
-    @explained()
+    @translate_errors()
     def preview_restore(
         self,
         sweep: str,
@@ -450,7 +458,7 @@ class Sweeps:
         return Restore(target, rule, sweep, options, preview=True).run(tenants)
 
     @operation(Role.ADMIN, "restore sweeps", endpoint=post("/sweeps/{sweep}/restore", "restore_sweep"))
-    @explained()
+    @translate_errors()
     def restore(
         self,
         sweep: str,
@@ -484,7 +492,7 @@ class Sweeps:
         options = RestoreOptions(discard_dropped_columns, allow_cross_tenant)
         # The ledger may be another database. Write to it first, so that no restored row lacks an audit entry.
         self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope | options._asdict()))
-        with target.reading() as db:
+        with target.read_transaction() as db:
             tables = {last_name(layout.table) for layout in archive_report.layouts(db, sweep, tenants)}
         deleting_policies = {policy.name, *(peer.name for peer in policy.peers if last_name(peer.table) in tables)}
         stopped_count = stop_partitions(target, sweep, tenants, deleting_policies, self._now())
@@ -494,7 +502,7 @@ class Sweeps:
         return replace(report, stopped_partitions=stopped_count)
 
     @operation(Role.ADMIN, "export sweep archives")
-    @explained()
+    @translate_errors()
     def export(
         self, sweep: str, *, tenant: str | None = None, reason: str | None = None, actor: str = "library"
     ) -> Iterator[dict[str, Any]]:
@@ -515,17 +523,17 @@ class Sweeps:
         self, sweep: str, tenant: str | None, actor: str
     ) -> tuple[RetentionPolicy, SweptDatabase, frozenset[str] | None]:
         """Return an archived sweep's policy and database, and the tenants that a call covers. None means all."""
-        tenants, (policy, target) = lookup.tenants(actor, tenant), self._policy_and_target(sweep)
-        with target.reading() as db:
+        tenants, (policy, target) = lookup.resolve_tenants(actor, tenant), self._policy_and_target(sweep)
+        with target.read_transaction() as db:
             check_installed(db)
-            row_of(db, sweep)
-            archive_report.require(db, sweep, tenants)
+            load_sweep(db, sweep)
+            archive_report.require_archive(db, sweep, tenants)
         return policy, target, tenants
 
     # Reporting.
 
     @operation(Role.VIEWER, "view sweeps")
-    @explained()
+    @translate_errors()
     def latest(
         self, policy: str | None = None, limit: int = 100, *, after: str | None = None, actor: str = "library"
     ) -> Sequence[SweepView]:
@@ -535,13 +543,13 @@ class Sweeps:
         except NotFound:
             raise InvalidInput("the 'after' parameter must be a sweep ID", param="after") from None
         if policy == OWN_RETENTION:
-            return ledger_retention.latest(self._ledger(), limit, cursor)
+            return ledger_retention.list_runs(self._ledger(), limit, cursor)
         if policy is not None:
             self.policy(policy)
-        sweeps = [] if policy else ledger_retention.latest(self._ledger(), limit, cursor)
+        sweeps = [] if policy else ledger_retention.list_runs(self._ledger(), limit, cursor)
         for target, policies in self._policies_by_target():
             names = [candidate.name for candidate in policies if policy in (None, candidate.name)]
-            with target.reading() as db:
+            with target.read_transaction() as db:
                 check_installed(db)
                 query = sa.select(SWEEP).where(SWEEP.c.policy.in_(names)).order_by(SWEEP.c.due_at.desc())
                 if cursor is not None:
@@ -553,23 +561,26 @@ class Sweeps:
         )[:limit]
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/{sweep}", "show_sweep"))
-    @explained()
+    @translate_errors()
     def show(self, sweep: str, *, actor: str = "library") -> SweepView:
         """Return a sweep's current state. Raises :class:`NotFound`."""
-        if ledger_retention.is_one(sweep):
-            return ledger_retention.show(self._ledger(), sweep)
+        if ledger_retention.is_retention_run(sweep):
+            return ledger_retention.get_run(self._ledger(), sweep)
         _, target = self._policy_and_target(sweep)
-        with target.reading() as db:
+        with target.read_transaction() as db:
             check_installed(db)
-            return self._build_view(db, row_of(db, sweep))
+            return self._build_view(db, load_sweep(db, sweep))
 
     def _build_view(self, db: sa.Connection, row: Any) -> SweepView:
-        sweep_view = view(db, row)
+        sweep_view = build_sweep_view(db, row)
         if {"archive", "after_delete"} & set(re.split("[ ;]", row.subject)):  # otherwise the role may lack access
             sweep_view = replace(sweep_view, archive=archive_report.summary(db, row.sweep))
         if sweep_view.ended_at is not None or row.cancelled_at is not None:
             return sweep_view
-        return replace(sweep_view, problem=report.broken(db, sweep_view.id, self._delivery_state) or sweep_view.problem)
+        return replace(
+            sweep_view,
+            problem=report.describe_failed_partition(db, sweep_view.id, self._delivery_state) or sweep_view.problem,
+        )
 
     def describe_problem(self, policy: str) -> str | None:
         """Return the reason why a policy's latest sweep needs an operator, or None if it does not."""
@@ -586,54 +597,54 @@ class Sweeps:
         """Return each enabled policy's overdue rows and last complete sweep, or None where they are unavailable."""
         return self._monitor.read(name for name, policy in self._policies.items() if policy.enabled)
 
-    @explained()
+    @translate_errors()
     def _count_backlog(self, policy: str) -> SweepBacklog:
         cleanup_policy, target = self._policy_and_target(policy)
         rows, cutoff_at = target.rows(_undivided(cleanup_policy)), self._resolve_due_at(None) - cleanup_policy.keep_us
-        with target.reading(statement_ms=LONG_MS) as db:
+        with target.read_transaction(statement_ms=LONG_TIMEOUT_MS) as db:
             overdue = sum(counts.due - counts.held for _, counts in count_each(db, rows, scopes(db, rows, cutoff_at)))
             return SweepBacklog(overdue, report.last_complete(db, policy))
 
     @operation(Role.VIEWER, "view sweeps")
     def tenants(self, sweep: str, after: str | None = None, *, actor: str = "library") -> Iterator[TenantView]:
         """Yield each tenant's result, optionally starting ``after`` a tenant. Ledger purges are grouped by state."""
-        if ledger_retention.is_one(sweep):
-            state_counts = list(ledger_retention.ends(self._ledger(), sweep))
+        if ledger_retention.is_retention_run(sweep):
+            state_counts = list(ledger_retention.counts_by_state(self._ledger(), sweep))
             yield from state_counts[
                 next((position for position, entry in enumerate(state_counts, 1) if entry.tenant == after), 0) :
             ]
             return
         policy, target = self._policy_and_target(sweep)
-        with explained(), target.reading(snapshot=True) as db:
-            yield from report.tenants(db, policy, target.rows(policy), sweep, self._delivery_state, after)
+        with translate_errors(), target.read_transaction(snapshot=True) as db:
+            yield from report.tenant_results(db, policy, target.rows(policy), sweep, self._delivery_state, after)
 
-    @explained()
+    @translate_errors()
     def describe_failure(self, one: SweepView) -> str | None:
         """Describe a partition of an unfinished sweep that will not be retried, if there is one."""
-        if ledger_retention.is_one(one.id) or one.ended_at is not None or one.cancelled_at is not None:
+        if ledger_retention.is_retention_run(one.id) or one.ended_at is not None or one.cancelled_at is not None:
             return None
         _, target = self._policy_and_target(one.id)
-        with target.reading() as db:
-            return report.broken(db, one.id, self._delivery_state)
+        with target.read_transaction() as db:
+            return report.describe_failed_partition(db, one.id, self._delivery_state)
 
     @operation(Role.VIEWER, "view sweeps")
-    @explained()
+    @translate_errors()
     def receipts(self, sweep: str, *, actor: str = "library") -> int:
         """Count a sweep's receipts. Ledger purges have none."""
-        if ledger_retention.is_one(sweep):
+        if ledger_retention.is_retention_run(sweep):
             return 0
         _, target = self._policy_and_target(sweep)
-        with target.reading() as db:
-            return report.receipts(db, sweep)
+        with target.read_transaction() as db:
+            return report.count_receipts(db, sweep)
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/{sweep}/proof", "verify_sweep"))
-    @explained()
+    @translate_errors()
     def verify(self, sweep: str, *, actor: str = "library") -> ReceiptVerification:
         """Verify the chain and totals of a sweep's receipts."""
         _, target = self._policy_and_target(sweep)
-        with target.reading(snapshot=True) as db:
+        with target.read_transaction(snapshot=True) as db:
             check_installed(db)
-            return report.prove(db, sweep)
+            return report.verify_receipts(db, sweep)
 
     def _now(self) -> int:
         return self._ledger().estimate()
@@ -652,12 +663,12 @@ class Sweeps:
 
     def _policy_and_target(self, sweep: str) -> tuple[RetentionPolicy, SweptDatabase]:
         policy = self._cleanup_policy(sweep.partition(":")[0])
-        return policy, self._targets.of(policy)
+        return policy, self._targets.for_policy(policy)
 
     def _policies_by_target(self) -> Iterator[tuple[SweptDatabase, list[RetentionPolicy]]]:
         policies_by_target: dict[SweptDatabase, list[RetentionPolicy]] = {}
         for policy in self._policies.values():
-            policies_by_target.setdefault(self._targets.of(policy), []).append(policy)
+            policies_by_target.setdefault(self._targets.for_policy(policy), []).append(policy)
         yield from policies_by_target.items()
 
 

@@ -163,7 +163,7 @@ def _temporary_setting(db: Connection, name: str, value: str) -> Iterator[None]:
 
 
 @contextmanager
-def keeping_locks(db: Connection) -> Iterator[None]:
+def preserve_locks(db: Connection) -> Iterator[None]:
     """Keep the batch's locks while the application's code runs, since that code cannot be interrupted.
 
     PostgreSQL would release them on an idle timeout, and as soon as a statement fails outside a savepoint.

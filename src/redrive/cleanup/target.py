@@ -21,18 +21,18 @@ from redrive.cleanup.policy import LOCK_MS, STATEMENT_MS, RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, statement
 from redrive.errors import ConfigError, RedriveError
-from redrive.ledger.opening import begin_anew, is_postgres, same
+from redrive.ledger.opening import is_postgres, is_same_ledger, reset_after_fork
 from redrive.process import fork
 
-PATIENT_MS: Final = 30_000
+LONG_LOCK_TIMEOUT_MS: Final = 30_000
 """Lock timeout for transactions that wait for running batches while holding no row locks."""
-IDLE_MS: Final = 10_000
+IDLE_TIMEOUT_MS: Final = 10_000
 """Idle timeout for transactions that can block others, in case their worker freezes."""
-LONG_MS: Final = 600_000
+LONG_TIMEOUT_MS: Final = 600_000
 """Idle and statement timeout for transactions that do not block others: reads, and starting a sweep."""
-KNOWN_S: Final = 60.0
+SCHEMA_CACHE_TTL_S: Final = 60.0
 """How long a worker caches reflected columns and foreign keys."""
-LEAVES: Final = 0.5
+WRITER_PAUSE_RATIO: Final = 0.5
 """The pause for other SQLite writers after a transaction, as a fraction of its duration."""
 _READ_ONLY_OPTION: Final = "redrive_reads"
 
@@ -45,14 +45,14 @@ class SweptDatabaseError(RedriveError):
 
 
 @contextmanager
-def explained() -> Iterator[None]:
+def translate_errors() -> Iterator[None]:
     """Convert driver errors to :class:`SweptDatabaseError`."""
     try:
         yield
     except sa.exc.DBAPIError as exc:
         message = str(exc.orig).partition("\n")[0]
         hint = "nothing was deleted; check the policy's database option, which defaults to the ledger's database"
-        if in_the_way(exc):
+        if is_lock_conflict(exc):
             hint = "the table is locked or busy; try again later"
         elif denied := re.fullmatch("permission denied for schema (.+)", message):
             hint = f'GRANT USAGE ON SCHEMA "{denied[1]}" TO the role that redrive connects as'
@@ -74,7 +74,7 @@ class SqliteWriteLock:
         self._started_at = time.monotonic()
 
     def __exit__(self, *exc: object) -> None:
-        time.sleep(LEAVES * (time.monotonic() - self._started_at))
+        time.sleep(WRITER_PAUSE_RATIO * (time.monotonic() - self._started_at))
         self._lock.release()
 
 
@@ -88,26 +88,26 @@ class SweptDatabase:
         self._rows: dict[RetentionPolicy, tuple[float, Rows]] = {}
         self._write_turn: AbstractContextManager[Any] = nullcontext() if is_postgres(url) else SqliteWriteLock()
         self._url = url
-        fork.in_child(self, SweptDatabase._after_fork)
+        fork.register_after_fork(self, SweptDatabase._after_fork)
         if not is_postgres(url):
             # A child would inherit SQLite's record of an idle connection's file locks, but not the locks.
-            fork.GATE.before_forks.add(self, lambda target: target._engine.pool.dispose())
+            fork.FORK_LOCK.before_forks.add(self, lambda target: target._engine.pool.dispose())
 
     def _after_fork(self) -> None:
         """Abandon the parent's connections and locks."""
-        fork.leave(self._engine.pool)
+        fork.keep_inherited(self._engine.pool)
         self.close(inherited=True)
         if is_postgres(self._url):
-            from redrive.ledger.postgres.connect import leave_to_parent
+            from redrive.ledger.postgres.connect import detach_inherited_connections
 
-            leave_to_parent()
+            detach_inherited_connections()
         else:
             self._write_turn = SqliteWriteLock()
-            begin_anew(self._url)
+            reset_after_fork(self._url)
 
     @contextmanager
-    def writing(
-        self, *, lock_ms: int = LOCK_MS, statement_ms: int = STATEMENT_MS, idle_ms: int = IDLE_MS
+    def write_transaction(
+        self, *, lock_ms: int = LOCK_MS, statement_ms: int = STATEMENT_MS, idle_ms: int = IDLE_TIMEOUT_MS
     ) -> Iterator[Connection]:
         """Open a write transaction, with timeouts that limit how long it blocks others."""
         with self._write_turn, self._engine.connect() as db:
@@ -119,46 +119,46 @@ class SweptDatabase:
                 db.invalidate()  # SQLite keeps the transaction and its lock, and the pool would not roll it back
                 raise
 
-    def altering(self, alter: Callable[[Connection], object]) -> None:
+    def alter_schema(self, alter: Callable[[Connection], object]) -> None:
         """Call ``alter`` in a transaction that changes the definition of live tables.
 
         It retries with a short lock timeout, because other queries on a table queue behind waiting DDL.
         """
-        deadline = time.monotonic() + PATIENT_MS / 1000
+        deadline = time.monotonic() + LONG_LOCK_TIMEOUT_MS / 1000
         while True:
             try:
-                with self.writing(statement_ms=PATIENT_MS) as db:
+                with self.write_transaction(statement_ms=LONG_LOCK_TIMEOUT_MS) as db:
                     alter(db)
                 break
             except sa.exc.DBAPIError as exc:
-                if time.monotonic() > deadline or not in_the_way(exc):
+                if time.monotonic() > deadline or not is_lock_conflict(exc):
                     raise
             time.sleep(LOCK_MS / 1000)
 
     @contextmanager
-    def reading(self, *, statement_ms: int = 0, snapshot: bool = False) -> Iterator[Connection]:
+    def read_transaction(self, *, statement_ms: int = 0, snapshot: bool = False) -> Iterator[Connection]:
         """Open a read transaction that does not block writers.
 
         With ``snapshot``, all statements see the same snapshot, which holds back vacuum on PostgreSQL.
         """
         with self._engine.connect().execution_options(**{_READ_ONLY_OPTION: True}) as db:
-            self._begin_transaction(db, LOCK_MS, statement_ms, LONG_MS, snapshot=snapshot)
+            self._begin_transaction(db, LOCK_MS, statement_ms, LONG_TIMEOUT_MS, snapshot=snapshot)
             yield db
 
     @contextmanager
-    def trying(self) -> Iterator[Connection]:
+    def dry_run_transaction(self) -> Iterator[Connection]:
         """Open a write transaction that is always rolled back."""
         with self._write_turn, self._engine.connect() as db:
-            self._begin_transaction(db, LOCK_MS, 0, LONG_MS)
+            self._begin_transaction(db, LOCK_MS, 0, LONG_TIMEOUT_MS)
             yield db
 
     def rows(self, policy: RetentionPolicy) -> Rows:
         """Return the policy's statements. Raises :class:`ConfigError` if the policy does not fit the live schema."""
         cached = self._rows.get(policy)
         if cached is None or time.monotonic() > cached[0] or cached[1].outdated:
-            with self.reading() as db:
+            with self.read_transaction() as db:
                 check_installed(db, policy)
-                cached = self._rows[policy] = time.monotonic() + KNOWN_S, Rows.of(db, policy)
+                cached = self._rows[policy] = time.monotonic() + SCHEMA_CACHE_TTL_S, Rows.reflect(db, policy)
         return cached[1]
 
     def close(self, *, inherited: bool = False) -> None:
@@ -197,13 +197,13 @@ class SweptDatabases:
         self._environ = environ
         self._targets_by_url: dict[str, SweptDatabase] = {}
         self._open_lock = threading.Lock()
-        fork.in_child(self, type(self)._reset_after_fork)
+        fork.register_after_fork(self, type(self)._reset_after_fork)
 
-    def of(self, policy: RetentionPolicy) -> SweptDatabase:
+    def for_policy(self, policy: RetentionPolicy) -> SweptDatabase:
         """Return the database that contains the policy's table."""
         fork.check()
         url = self._url(policy)
-        with fork.GATE, self._open_lock:
+        with fork.FORK_LOCK, self._open_lock:
             if url not in self._targets_by_url:
                 self._targets_by_url[url] = SweptDatabase(url, self._ledger())
             return self._targets_by_url[url]
@@ -230,14 +230,14 @@ class SweptDatabases:
         self._open_lock = threading.Lock()
 
 
-def resized(size: int, took_s: float, wanted_s: float, least: int, most: int) -> int:
+def adjust_batch_size(size: int, took_s: float, wanted_s: float, least: int, most: int) -> int:
     """Scale ``size`` towards a duration of ``wanted_s`` by a factor of 0.5 to 2, within ``least`` and ``most``."""
     factor = min(max(wanted_s / max(took_s, 0.001), 0.5), 2.0)
     return min(max(int(size * factor), least), most)
 
 
 def _is_ledger_file(url: str, ledger: str) -> bool:
-    return not is_postgres(ledger) and same(url, ledger)
+    return not is_postgres(ledger) and is_same_ledger(url, ledger)
 
 
 def _postgres_engine(url: str) -> Engine:
@@ -277,7 +277,7 @@ def _sqlite_engine(url: str, *, of_ledger: bool) -> Engine:
     return engine
 
 
-def in_the_way(exc: sa.exc.DBAPIError) -> bool:
+def is_lock_conflict(exc: sa.exc.DBAPIError) -> bool:
     """Return whether the error is a lock conflict or timeout, so that a smaller batch may succeed."""
     code = getattr(exc.orig, "sqlite_errorcode", None)
     if code is not None:
@@ -285,7 +285,7 @@ def in_the_way(exc: sa.exc.DBAPIError) -> bool:
     return (_sqlstate(exc) or "")[:2] in ("55", "57", "40")
 
 
-def refusal(exc: sa.exc.DBAPIError) -> str | None:
+def describe_violation(exc: sa.exc.DBAPIError) -> str | None:
     """Describe the violated constraint, or return None for any other kind of error."""
     driver_error: Any = exc.orig
     if isinstance(driver_error, sqlite3.IntegrityError):
@@ -307,6 +307,6 @@ def error_summary(exc: sa.exc.DBAPIError) -> str:
 
 
 def _sqlstate(exc: sa.exc.DBAPIError) -> str | None:
-    from redrive.ledger.postgres.connect import state_of
+    from redrive.ledger.postgres.connect import get_sqlstate
 
-    return state_of(exc)
+    return get_sqlstate(exc)

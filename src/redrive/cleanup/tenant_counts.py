@@ -19,7 +19,7 @@ from redrive.cleanup.joins import Test
 from redrive.cleanup.rows import Asked, Rows
 from redrive.cleanup.scope import ExpiredRowCounts, Scope
 
-GROUP: Final = 500
+GROUP_SIZE: Final = 500
 """Maximum number of tenants in one statement."""
 _TENANTS: Final = "redrive_tenants"
 
@@ -37,7 +37,7 @@ def run_each(
     names = sa.func.unnest(sa.bindparam("1tenants", type_=sa.ARRAY(TEXT)))
     tenants = names.table_valued("redrive_tenant", with_ordinality="redrive_position").render_derived(_TENANTS)
     remaining = iter(scopes)
-    while group := list(islice(remaining, GROUP)):
+    while group := list(islice(remaining, GROUP_SIZE)):
         statement, parameters = build(rows.built[(_TENANTS,)], group[0])
         result = sa.select(sa.func.json_agg(sa.func.to_json(array(statement.subquery().c)))).scalar_subquery()
         query = sa.select(result).select_from(tenants).order_by(tenants.c.redrive_position)

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, and_, func, or_
 from sqlalchemy.types import TypeEngine
 
-from redrive.cleanup.columns import NUMBERS, TEXT, is_typed, moment
+from redrive.cleanup.columns import NUMBERS, TEXT, is_typed, julian_day
 from redrive.cleanup.policy import UNITS
 from redrive.domain.units import DAY, SECOND
 
@@ -28,20 +28,20 @@ _ISO_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(?P<time>[^.]+)?(?P<fraction>\.\d
 _TIME_NAME: Final = re.compile(r".*(at|on|time|date|ts|stamp|ms|us|unix|epoch)", re.IGNORECASE)
 
 
-def before(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[bool]:
+def is_before(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[bool]:
     """Test whether a timestamp is readable and earlier than an instant."""
     if unit is not None or is_typed(column):
         return column < _to_stored_form(column, unit, instant)
     # SQLite: text comparisons use the index, and settle times that are days from the instant in any time zone.
     exact = sa.case(
-        (column < _date_with_offset(instant, -2), moment(column).is_not(None)),
+        (column < _date_with_offset(instant, -2), julian_day(column).is_not(None)),
         else_=_parse_instant_sql(column) < instant,
     )
     return and_(column < _date_with_offset(instant, +2), func.typeof(column) == "text", exact)
 
 
-def since(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[bool]:
-    """Test whether a timestamp is at or after an instant. Only :func:`before` rejects unreadable values."""
+def is_at_or_after(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[bool]:
+    """Test whether a timestamp is at or after an instant. Only :func:`is_before` rejects unreadable values."""
     if unit is not None or is_typed(column):
         return column >= _to_stored_form(column, unit, instant)
     return and_(
@@ -53,7 +53,7 @@ def since(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[i
 def is_missing(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
     """Test whether a timestamp is NULL or a placeholder. An unreadable value is neither."""
     placeholder = sa.false() if is_typed(column) else column.in_((0, "", "-infinity"))
-    return or_(column.is_(None), placeholder, before(column, unit, EARLIEST))
+    return or_(column.is_(None), placeholder, is_before(column, unit, EARLIEST))
 
 
 def _to_stored_form(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[Any]:
@@ -85,7 +85,7 @@ def parse_instant(text: object, julian_day: float | None, date_length: int) -> i
     return seconds * SECOND + (round(fraction * SECOND) if match["time"] else date_length)
 
 
-def now(column: ColumnElement[Any], unit: str | None) -> ColumnElement[Any]:
+def database_now(column: ColumnElement[Any], unit: str | None) -> ColumnElement[Any]:
     """Return the database's current time as a value for the column."""
     if unit is None:
         return func.now()
@@ -95,7 +95,7 @@ def now(column: ColumnElement[Any], unit: str | None) -> ColumnElement[Any]:
 
 def has_passed(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
     """Test whether a value is a real time in the past. A date has passed once it is over in every time zone."""
-    number_passed = sa.false() if unit is None else column.between(EARLIEST // UNITS[unit], now(column, unit))
+    number_passed = sa.false() if unit is None else column.between(EARLIEST // UNITS[unit], database_now(column, unit))
     if not is_typed(column):
         now_us = (func.julianday("now") - _JULIAN_EPOCH) * DAY
         text_passed = and_(
@@ -105,7 +105,7 @@ def has_passed(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bo
         return sa.case((func.typeof(column) == "text", text_passed), else_=number_passed)
     if isinstance(column.type, sa.DateTime | sa.Date):
         latest = func.now() - _DAY_ENDS if isinstance(column.type, sa.Date) else func.now()
-        return and_(since(column, None, EARLIEST), column <= latest)
+        return and_(is_at_or_after(column, None, EARLIEST), column <= latest)
     return number_passed if isinstance(column.type, NUMBERS) else sa.false()
 
 
@@ -126,9 +126,9 @@ def is_false(column: ColumnElement[Any]) -> ColumnElement[bool]:
 def is_unset(column: ColumnElement[Any]) -> ColumnElement[bool]:
     """Test whether a flag or time is NULL, false or a placeholder."""
     if not is_typed(column):
-        return or_(column.is_(None), is_false(column), column == "", before(column, None, EARLIEST))
+        return or_(column.is_(None), is_false(column), column == "", is_before(column, None, EARLIEST))
     is_time = isinstance(column.type, sa.DateTime | sa.Date)
-    return or_(column.is_(None), before(column, None, EARLIEST) if is_time else is_false(column))
+    return or_(column.is_(None), is_before(column, None, EARLIEST) if is_time else is_false(column))
 
 
 def is_flag(name: str, kind: TypeEngine[Any]) -> bool:
@@ -138,6 +138,6 @@ def is_flag(name: str, kind: TypeEngine[Any]) -> bool:
     return _TIME_NAME.fullmatch(name) is None
 
 
-def unless(test: ColumnElement[bool]) -> ColumnElement[bool]:
+def is_not_true(test: ColumnElement[bool]) -> ColumnElement[bool]:
     """Negate a test, so that NULL becomes true."""
     return ~func.coalesce(test, sa.false(), type_=sa.Boolean())

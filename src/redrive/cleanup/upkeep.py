@@ -20,7 +20,7 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.target import SweptDatabase, SweptDatabases, error_summary
 from redrive.errors import RedriveError
 
-WARN_S: Final = 600.0
+WARNING_INTERVAL_S: Final = 600.0
 """Minimum interval between identical warnings."""
 _log = logging.getLogger("redrive.cleanup")
 
@@ -51,7 +51,7 @@ class SweepMaintenance:
         for job in policy.after_delete:
             if job.handler not in self._queue.handlers():
                 self._warn(policy, f"this worker has no handler {job.handler}")
-        with target.reading() as db:
+        with target.read_transaction() as db:
             return are_installed(db)
 
     def _step(
@@ -61,7 +61,7 @@ class SweepMaintenance:
 
     def _try_step(self, policy: RetentionPolicy, step: Callable[[SweptDatabase, RetentionPolicy], bool]) -> bool:
         try:
-            return step(self._targets.of(policy), policy)
+            return step(self._targets.for_policy(policy), policy)
         except sa.exc.DBAPIError as exc:
             self._warn(policy, error_summary(exc))
         except RedriveError as exc:
@@ -69,6 +69,6 @@ class SweepMaintenance:
         return False
 
     def _warn(self, policy: RetentionPolicy, problem: str) -> None:
-        if time.monotonic() - self._warned_at.get((policy.name, problem), -WARN_S) >= WARN_S:
+        if time.monotonic() - self._warned_at.get((policy.name, problem), -WARNING_INTERVAL_S) >= WARNING_INTERVAL_S:
             self._warned_at[policy.name, problem] = time.monotonic()
             _log.warning("expired archives or after_delete jobs of %s may be delayed: %s", policy.name, problem)

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy.dialects.postgresql import CITEXT
 
-from redrive.cleanup.columns import NUMBERS, expression, quoted, table_of
+from redrive.cleanup.columns import NUMBERS, expression, quote_table, table_clause
 from redrive.cleanup.policy import Holds, RetentionPolicy, RowHold, as_tuple
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.row_security import check_row_security
@@ -76,7 +76,7 @@ def _check_sql(catalog: SchemaCatalog, table: str, option: str, sql: str, contex
     )
     # Without parentheses around it, text such as "a) OR (b" is a syntax error.
     bare_expression = expression(context.format(f"{strict_sql}\n"))
-    query = sa.select(bare_expression).select_from(table_of(table, {})).where(expression(sql).is_(None)).limit(0)
+    query = sa.select(bare_expression).select_from(table_clause(table, {})).where(expression(sql).is_(None)).limit(0)
     try:
         with catalog.db.begin_nested():
             catalog.db.execute(query).all()
@@ -96,7 +96,10 @@ def check_tenant(catalog: SchemaCatalog, table: str, column: str) -> None:
     Tenants are locked by name, so two names that the database considers equal may differ only in case.
     """
     check_columns(catalog, table, column, allowed=_TENANT_TYPES)
-    if catalog.is_postgres and column in catalog.db.scalars(statement("loose_columns"), {"name": quoted(table)}).all():
+    if (
+        catalog.is_postgres
+        and column in catalog.db.scalars(statement("loose_columns"), {"name": quote_table(table)}).all()
+    ):
         message = f"{table}.{column} cannot be used: its collation is nondeterministic"
         raise ConfigError(message, param="cleanup", hint="use citext or a deterministic collation")
 

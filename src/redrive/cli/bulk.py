@@ -9,7 +9,7 @@ import typer
 
 from redrive.cli.command import check_reason
 from redrive.cli.filters import LIST_FILTERS, delivery_filter
-from redrive.cli.output import plural, when
+from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_payload
 from redrive.domain.text import as_utf8, tenants_text
@@ -98,7 +98,7 @@ def _print_preview(session: CliSession, preview: BulkReport) -> None:
 def _print_totals(session: CliSession, report: BulkReport, template: str) -> None:
     text = template.format(plural(report.count, "delivery"))
     if report.last_due_at is not None:
-        text += f" at {report.rate}; the last is due {when(report.last_due_at, session.now())}"
+        text += f" at {report.rate}; the last is due {format_time(report.last_due_at, session.now())}"
     session.out.line(text, style="bold")
     for count, explanation in report.skips():
         session.out.note(f"skipped {count:,}: {explanation}")

@@ -26,7 +26,7 @@ from redrive.errors import InvalidInput, NotFound, RedriveError
 if TYPE_CHECKING:
     from redrive.cli.session import CliSession
 
-INTERRUPTED: Final = 130
+EXIT_INTERRUPTED: Final = 130
 _GLOBAL_PANEL: Final = "Global options"
 _SETTINGS_PANEL: Final = "Settings (also in REDRIVE_* variables and redrive.toml)"
 
@@ -45,16 +45,16 @@ def _setting_option(flag: str, text: str, metavar: str, cli_type: Any = str) -> 
 @functools.cache
 def setting_options() -> Mapping[str, Any]:
     """Return the option of each setting that has one, by setting name."""
-    from redrive.config.settings import DECLARED, flag_of
+    from redrive.config.settings import DECLARATIONS, flag_name
 
     return {
         name: _setting_option(
-            flag_of(name),
+            flag_name(name),
             setting.option.help("; repeatable" if setting.type.cli_type == list[str] else ""),
             setting.type.metavar,
             setting.type.cli_type,
         )
-        for name, setting in DECLARED.items()
+        for name, setting in DECLARATIONS.items()
         if setting.type.metavar is not None
     }
 
@@ -84,7 +84,7 @@ _ROOT_SETTINGS: Final[Mapping[str, Any]] = {
     ),
 }
 """The settings that may precede the command name. A test keeps these copies equal to :func:`setting_options`."""
-GLOBAL: Final[Mapping[str, Any]] = {
+GLOBAL_OPTIONS: Final[Mapping[str, Any]] = {
     "config": _global_option(str | None, "--config", text="Configuration file (default: redrive.toml)", metavar="FILE"),
     "profile": _global_option(
         str | None, "--profile", text="Apply the profile.NAME table of the configuration file", metavar="NAME"
@@ -99,12 +99,12 @@ GLOBAL: Final[Mapping[str, Any]] = {
 }
 REMOTE: Final = ("redrive.client.", "redrive.cli.remote")
 """Module prefixes of the API client. Kept for compatibility."""
-UNWRITABLE: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
+WRITE_ERRNOS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 _FLAG_DEFAULTS: Final = {"quiet": False, "verbose": 0, "no_input": False, "all_tenants": False}
-ALWAYS: Final = tuple(_ROOT_SETTINGS)
-VALUED: Final = frozenset(
+COMMON_SETTINGS: Final = tuple(_ROOT_SETTINGS)
+OPTIONS_WITH_VALUE: Final = frozenset(
     flag
-    for kind, option in map(get_args, (*_ROOT_SETTINGS.values(), *GLOBAL.values()))
+    for kind, option in map(get_args, (*_ROOT_SETTINGS.values(), *GLOBAL_OPTIONS.values()))
     for flag in (option.default, *option.param_decls)
     if kind not in (bool, int)
 )
@@ -124,7 +124,7 @@ def _process_value(param: Any, ctx: Any, value: Any) -> Any:
     if param.name == "output" and value in tuple(OutputMode):
         return OutputMode(value)
     is_omitted = value is None and not param.required and not param.multiple and param.nargs == 1
-    is_plain_text = param.name in (*ALWAYS, "config", "profile") and isinstance(value, str) and value.isascii()
+    is_plain_text = param.name in (*COMMON_SETTINGS, "config", "profile") and isinstance(value, str) and value.isascii()
     if not (is_omitted or is_plain_text or getattr(param, "count", False)):
         return type(param).process_value(param, ctx, value)
     return value if param.callback is None else param.callback(ctx, param, value)
@@ -162,10 +162,10 @@ def command(
 ) -> Callable[[Callable[..., int | None]], Callable[..., None]]:
     """Return a decorator that registers ``function(session, ...)`` as a command of ``group``.
 
-    The function returns the exit code, and its docstring is the help text. The command also accepts the :data:`GLOBAL`
-    options and the settings in :data:`ALWAYS` and ``settings``, which the function reads from ``session.settings``.
-    ``options`` maps more option names to annotations; their values are passed in one ``options`` dictionary.
-    ``ledger_wide`` marks a report on all tenants, to which the tenant setting does not apply.
+    The function returns the exit code, and its docstring is the help text. The command also accepts the
+    :data:`GLOBAL_OPTIONS` options and the settings in :data:`COMMON_SETTINGS` and ``settings``, which the function
+    reads from ``session.settings``. ``options`` maps more option names to annotations; their values are passed in one
+    ``options`` dictionary. ``ledger_wide`` marks a report on all tenants, to which the tenant setting does not apply.
     """
     from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
 
@@ -173,7 +173,7 @@ def command(
         function_params = dict(inspect.signature(function, eval_str=True).parameters)
         function_params.pop("session")
         function_params.pop("options", None)
-        flags = {name: setting_options()[name] for name in (*ALWAYS, *settings)}
+        flags = {name: setting_options()[name] for name in (*COMMON_SETTINGS, *settings)}
 
         @functools.wraps(function)
         def run(ctx: typer.Context, **arguments: Any) -> None:
@@ -196,7 +196,7 @@ def command(
 
             raise typer.Exit(_run_command(ctx, session, call))
 
-        _set_signature(run, list(function_params.values()), {**(options or {}), **flags, **GLOBAL})
+        _set_signature(run, list(function_params.values()), {**(options or {}), **flags, **GLOBAL_OPTIONS})
         group.command(name, cls=CliCommand, help=_help_text(function), hidden=hidden)(run)
         return run
 
@@ -212,7 +212,7 @@ def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Ca
     def attach(function: Callable[..., int | None]) -> None:
         function_params = dict(inspect.signature(function, eval_str=True).parameters)
         function_params.pop("session")
-        flags = {name: setting_options()[name] for name in (*ALWAYS, *settings)}
+        flags = {name: setting_options()[name] for name in (*COMMON_SETTINGS, *settings)}
 
         def run(ctx: typer.Context, **arguments: Any) -> None:
             if ctx.invoked_subcommand is None:
@@ -221,11 +221,11 @@ def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Ca
             for name, value in arguments.items():
                 if value in (None, False, 0, []):
                     continue
-                if name not in ALWAYS and name not in GLOBAL:
+                if name not in COMMON_SETTINGS and name not in GLOBAL_OPTIONS:
                     ctx.fail(f"{ctx.invoked_subcommand} does not accept --{name.replace('_', '-')}")
                 ctx.obj = {**(ctx.obj or {}), name: value}
 
-        _set_signature(run, list(function_params.values()), {**flags, **GLOBAL})
+        _set_signature(run, list(function_params.values()), {**flags, **GLOBAL_OPTIONS})
         group.callback(invoke_without_command=True, help=_help_text(function))(run)
 
     return attach
@@ -253,7 +253,7 @@ def root(group: typer.Typer, version: Any, text: str) -> None:
         ctx.obj = {name: value for name, value in arguments.items() if value != _FLAG_DEFAULTS.get(name)}
 
     version_param = inspect.Parameter("version", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=version)
-    _set_signature(callback, [version_param], {**_ROOT_SETTINGS, **GLOBAL})
+    _set_signature(callback, [version_param], {**_ROOT_SETTINGS, **GLOBAL_OPTIONS})
     group.callback(help=text)(callback)
 
 
@@ -278,7 +278,7 @@ def _build_session(ctx: typer.Context, arguments: dict[str, Any], flags: Mapping
     from redrive.cli.session import CliSession
 
     root_options: dict[str, Any] = ctx.obj or {}
-    option_values = {name: arguments.pop(name) for name in (*flags, *GLOBAL)}
+    option_values = {name: arguments.pop(name) for name in (*flags, *GLOBAL_OPTIONS)}
     for name, value in root_options.items():
         if option_values.get(name) in (None, False, 0, []):
             option_values[name] = value
@@ -332,20 +332,20 @@ def _run_command(ctx: typer.Context, session: CliSession, function: Callable[[],
         return exc.exit_status
     except KeyboardInterrupt:
         output.failure({"code": "interrupted", "message": "interrupted", "param": None, "hint": None})
-        return INTERRUPTED
+        return EXIT_INTERRUPTED
     except BrokenPipeError:
         silence_stdout()
         return session.status
     except OSError as exc:
-        if exc.errno not in UNWRITABLE:
-            return unexpected(output, exc)
-        return unwritten(output, exc)
+        if exc.errno not in WRITE_ERRNOS:
+            return report_unexpected_error(output, exc)
+        return report_write_error(output, exc)
     except Exception as exc:
-        return unexpected(output, exc)
+        return report_unexpected_error(output, exc)
     return status
 
 
-def unwritten(out: Output, exc: OSError) -> int:
+def report_write_error(out: Output, exc: OSError) -> int:
     """Report a failure to write the output, such as a full disk, and return the exit code."""
     silence_stdout()
     out.failure(
@@ -365,7 +365,7 @@ def silence_stdout() -> None:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
-def unexpected(out: Output, exc: Exception) -> int:
+def report_unexpected_error(out: Output, exc: Exception) -> int:
     """Report an unexpected exception, with its traceback if ``-v`` was passed, and return the exit code."""
     frame = traceback.extract_tb(exc.__traceback__)[-1] if exc.__traceback__ else None
     location = f" at {os.path.basename(frame.filename)}:{frame.lineno}" if frame else ""  # noqa: PTH119 - display only

@@ -15,7 +15,7 @@ _REQUIRED_PACKAGES: Final = ("starlette", "jinja2", "uvicorn")
 
 
 @contextlib.contextmanager
-def served(session: CliSession) -> Iterator[None]:
+def serve_console(session: CliSession) -> Iterator[None]:
     """Serve the console and the API for the duration of the block, and print the console's URL."""
     address = session.settings.console
     if address is None:

@@ -12,7 +12,7 @@ from redrive.cli.session import CliSession
 from redrive.errors import ForbiddenAddress, InvalidInput
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import is_sensitive
-from redrive.webhooks.sender.tls import unusable
+from redrive.webhooks.sender.tls import find_unusable_file
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.signing import generate_secret
 from redrive.webhooks.url import parse_url
@@ -20,7 +20,7 @@ from redrive.webhooks.url import parse_url
 
 def check_address(session: CliSession, settings: DestinationSettings) -> None:
     """Check the URL against the SSRF policy. The error's hint lists every setting needed to allow it."""
-    if session.far is not None:
+    if session.api_client is not None:
         return  # The server applies its own policy.
     policy = session.app().address_policy
     try:
@@ -63,9 +63,9 @@ def warn_of_token(session: CliSession, url: str) -> None:
 
 def warn_of_files(session: CliSession, settings: DestinationSettings) -> None:
     """Warn about an unusable certificate file. This is not an error, because it may exist only on worker hosts."""
-    if session.far is not None:
+    if session.api_client is not None:
         return  # the server reads them
-    problem = unusable(settings.tls())
+    problem = find_unusable_file(settings.tls())
     if problem is not None:
         setting, code = problem
         advice = "save it as PEM (Base-64)" if code == "not_pem" else "workers need a PEM (Base-64) file at that path"
@@ -90,7 +90,7 @@ def new_secret(session: CliSession, path: str | None) -> Iterator[str | None]:
     if path is None:
         yield None
         return
-    if session.far is not None:
+    if session.api_client is not None:
         raise InvalidInput(
             "--generate-secret writes a local file, which the API server cannot read",
             param="generate_secret",

@@ -10,12 +10,12 @@ from typing import Final
 from rich.text import Text
 
 from redrive.cli.gates import gate_options
-from redrive.cli.output import ago, counted, plural, safe, utc
+from redrive.cli.output import escape_controls, format_ago, format_count, format_utc, plural
 from redrive.domain.outcome import OutcomeKind
 from redrive.insight import capacity
 from redrive.insight.explanation import ExplanationInput as ExplanationInput
 from redrive.insight.explanation import describe, last_result
-from redrive.insight.explanation import reason as reason
+from redrive.insight.explanation import format_attempt_result as format_attempt_result
 from redrive.insight.reasons import StateReason
 from redrive.insight.situation import FailingDestination
 from redrive.ledger.limits.gates import GateView
@@ -26,7 +26,7 @@ from redrive.ledger.records import (
     PauseView,
     StatusView,
     TimelineEntry,
-    span,
+    format_span,
 )
 
 _STYLES: Final = {
@@ -52,7 +52,7 @@ def explain(known: ExplanationInput) -> str:
     return str(describe(replace(known, reasons=known.reasons or reasons)))
 
 
-def last(view: DeliveryView | DeadLetterView) -> str:
+def format_last_result(view: DeliveryView | DeadLetterView) -> str:
     """Format the last attempt's result for a list."""
     return last_result(view)
 
@@ -60,8 +60,8 @@ def last(view: DeliveryView | DeadLetterView) -> str:
 def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
     """Format a pause: ``destination orders is paused by ada since ... until ...: reason``."""
     subject = "everything" if pause.kind == "all" else f"{pause.kind} {names.get(pause.name, pause.name)}"
-    until = "resumed" if pause.until_at is None else f"{utc(pause.until_at)} ({ago(pause.until_at, now)})"
-    since = f"{utc(pause.paused_at)} ({ago(pause.paused_at, now)})"
+    until = "resumed" if pause.until_at is None else f"{format_utc(pause.until_at)} ({format_ago(pause.until_at, now)})"
+    since = f"{format_utc(pause.paused_at)} ({format_ago(pause.paused_at, now)})"
     age = "; expiry is suspended" if pause.age == "stop" else ""
     return f"{subject} is paused by {pause.actor} since {since} until {until}: {pause.reason}{age}"
 
@@ -73,7 +73,7 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     """
     names = names or {}
     due, dead = view.due, view.dead_letters_open
-    oldest = f", the oldest for {span(_whole_seconds(view.oldest_due_us))}" if view.oldest_due_us else ""
+    oldest = f", the oldest for {format_span(_whole_seconds(view.oldest_due_us))}" if view.oldest_due_us else ""
     dead_letters_text = f"{dead} open dead {'letter' if dead.count == 1 and not dead.more else 'letters'}"
     dead_suffix = f"; {dead_letters_text}" if dead.count else ""
     dead_next_step = "see why: redrive dead count" if dead.count else "nothing to do"
@@ -103,7 +103,7 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
         stuck = ", ".join(f"{name} ({plural(count, 'attempt')})" for name, count in view.stuck_handlers.items())
         return f"partly stopped: stuck past the timeout: {stuck}{dead_suffix} | restart the worker if this persists"
     for load in view.overloads[:1]:
-        return f"{capacity.overload(load)}{dead_suffix} | {capacity.helps(load)}"
+        return f"{capacity.describe_overload(load)}{dead_suffix} | {capacity.format_remedies(load)}"
     if view.held.count:
         held_by_operator = view.held_singly
         held_by_destination = Count(view.held.count - held_by_operator.count, view.held.more or held_by_operator.more)
@@ -135,9 +135,13 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
 def explain_failing(failing: Sequence[FailingDestination], view: StatusView, names: Mapping[str, str]) -> str:
     """Summarize failing destinations, given worst first, as ``cause | next step``."""
     worst = failing[0]
-    since = "" if worst.since_at is None else f" since {utc(worst.since_at)} ({ago(worst.since_at, view.now_at)})"
+    since = (
+        ""
+        if worst.since_at is None
+        else f" since {format_utc(worst.since_at)} ({format_ago(worst.since_at, view.now_at)})"
+    )
     more_text = f", and {len(failing) - 1:,} more" if len(failing) > 1 else ""
-    details = f"; {counted(view.dead_letters_open, 'open dead letter')}" if view.dead_letters_open.count else ""
+    details = f"; {format_count(view.dead_letters_open, 'open dead letter')}" if view.dead_letters_open.count else ""
     next_command = "redrive dead count"
     if view.dispositions["waiting"].count:
         next_command = _why_destination_command(worst.destination, names)
@@ -161,7 +165,7 @@ def _why_destination_command(destination: str, names: Mapping[str, str]) -> str:
 
 
 def _waiting_text(count: Count) -> str:
-    return f"{counted(count, 'delivery')} {'is' if count == Count(1) else 'are'} waiting"
+    return f"{format_count(count, 'delivery')} {'is' if count == Count(1) else 'are'} waiting"
 
 
 def _whole_seconds(us: int | None) -> int:
@@ -174,4 +178,8 @@ def entry_line(entry: TimelineEntry, now: int) -> tuple[str, str, Text]:
     """Format a timeline entry as (timestamp, relative time, description)."""
     kind = entry.kind if entry.kind != "attempt" else str(entry.facts.get("outcome", ""))
     policy = f", policy {entry.facts['policy_version']}" if "policy_version" in entry.facts else ""
-    return utc(entry.at, digits=3), ago(entry.at, now), Text(safe(entry.text) + policy, style=_STYLES.get(kind, ""))
+    return (
+        format_utc(entry.at, digits=3),
+        format_ago(entry.at, now),
+        Text(escape_controls(entry.text) + policy, style=_STYLES.get(kind, "")),
+    )

@@ -17,10 +17,10 @@ from redrive.ledger.queries.criteria import (
     PARAMETERS,
     DeadLetterFilter,
     DeliveryFilter,
-    plain,
+    to_filter_value,
 )
 
-ALL_PAGE: Final = 500
+ALL_PAGE_SIZE: Final = 500
 """Page size used with ``--all``."""
 
 
@@ -89,28 +89,30 @@ def print_pages(session: CliSession, pages: Iterator[Any], show: Any, nothing: C
         session.out.note(f"for more results, pass --after {cursor}, or --all")
 
 
-def pages(search: Callable[[str | None, int], Any], after: str | None, limit: int, every: bool) -> Iterator[Any]:
+def iter_pages(search: Callable[[str | None, int], Any], after: str | None, limit: int, every: bool) -> Iterator[Any]:
     """Yield one page, or all pages lazily if ``every`` is true."""
     if not every:
         yield search(after, limit)
         return
     while True:
-        page = search(after, ALL_PAGE)
+        page = search(after, ALL_PAGE_SIZE)
         yield page
         after = page.next
         if after is None:
             return
 
 
-def shown(pages: Iterator[Any], names: Mapping[str, str], following: dict[str, Any]) -> Iterator[dict[str, Any]]:
+def iter_json_items(
+    pages: Iterator[Any], names: Mapping[str, str], following: dict[str, Any]
+) -> Iterator[dict[str, Any]]:
     """Yield the items as JSON objects, and store the next page's cursor in ``following``."""
     for page in pages:
         for item in page.items:
-            yield named(item.as_dict(), names)
+            yield with_destination_name(item.as_dict(), names)
         following["next"] = page.next
 
 
-def named(shown: dict[str, Any], names: Mapping[str, str]) -> dict[str, Any]:
+def with_destination_name(shown: dict[str, Any], names: Mapping[str, str]) -> dict[str, Any]:
     """Add ``destination_name`` to a record's JSON."""
     return {**shown, "destination_name": names.get(shown["destination"])}
 
@@ -120,7 +122,7 @@ def destination_id(session: CliSession, name: str | None, tenant: str | None, ha
     return name and session.operations.naming.destination_key(name, tenant=tenant, handler=handler)
 
 
-def nothing(session: CliSession, what: str, filters: DeadLetterFilter | DeliveryFilter) -> str:
+def empty_result_message(session: CliSession, what: str, filters: DeadLetterFilter | DeliveryFilter) -> str:
     """Return the message for an empty result, with a suggestion if a filter contains an unknown name."""
     error = session.operations.naming.unknown(filters)
     if error is None:
@@ -130,7 +132,10 @@ def nothing(session: CliSession, what: str, filters: DeadLetterFilter | Delivery
 
 def common_filter(session: CliSession, options: Mapping[str, Any]) -> dict[str, Any]:
     """Parse the filters that deliveries and dead letters share."""
-    now, values = session.now(), {parameter.field: plain(options[parameter.field]) for parameter in PARAMETERS}
+    now, values = (
+        session.now(),
+        {parameter.field: to_filter_value(options[parameter.field]) for parameter in PARAMETERS},
+    )
     times = {
         parameter.field: read_past(values[parameter.field], now, parameter.name)
         for parameter in PARAMETERS

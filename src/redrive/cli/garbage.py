@@ -8,12 +8,12 @@ from __future__ import annotations
 import atexit
 import gc
 
-from redrive.runtime.gc_tuning import YOUNG
+from redrive.runtime.gc_tuning import YOUNG_GC_THRESHOLD
 
 
 def reduce_collections() -> None:
     """Collect as rarely as a worker does, and skip the collections at exit."""
-    gc.set_threshold(YOUNG)
+    gc.set_threshold(YOUNG_GC_THRESHOLD)
     atexit.register(gc.freeze)
 
 

@@ -23,7 +23,7 @@ def _scope_option(annotation: Any, flag: str, text: str, *aliases: str, **option
     return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=_PANEL, **option_kwargs)]
 
 
-GATE: Final[Mapping[str, Any]] = {
+GATE_OPTIONS: Final[Mapping[str, Any]] = {
     "everything": _scope_option(bool, "--all", "Apply to all deliveries"),
     "handler": _scope_option(
         str | None, "--handler", "Apply to this handler", metavar="NAME", autocompletion=complete_handler
@@ -52,7 +52,7 @@ GATE: Final[Mapping[str, Any]] = {
 HINT: Final = "pass one of --all, --handler, --destination, --tenant or --credential"
 
 
-def gate_of(session: CliSession, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
+def gate_from_options(session: CliSession, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
     """Return the limit scope that the options select, and whether its name is known.
 
     An unknown name is rejected without ``--as-is``, because a pause or limit on a typo would silently do nothing.
@@ -82,7 +82,7 @@ def gate_of(session: CliSession, options: Mapping[str, Any], *, ahead: bool = Fa
     return resolved_gate, is_known
 
 
-def at_gate(session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
+def apply_to_gate(session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
     """Call ``act`` on the selected limit scope, and return the scope and the result.
 
     If ``act`` raises :class:`NotFound` for a webhook destination, try the job destination of the same name, which may
@@ -112,7 +112,7 @@ def _warn_if_shared(session: CliSession, gate: Gate) -> None:
 def _gate_from_options(options: Mapping[str, Any]) -> Gate:
     """Build the limit scope from the options, without resolving a destination's name."""
     destination, tenant, as_is = options["destination"], options["tenant"], options["as_is"]
-    selected_options = [name for name in GATE if name != "as_is" and options[name] not in (None, False)]
+    selected_options = [name for name in GATE_OPTIONS if name != "as_is" and options[name] not in (None, False)]
     if destination is not None and tenant is not None:
         if as_is:
             raise InvalidInput(

@@ -19,15 +19,15 @@ import typer
 
 from redrive import __version__
 from redrive.cli.command import (
-    INTERRUPTED,
-    UNWRITABLE,
-    VALUED,
+    EXIT_INTERRUPTED,
+    OPTIONS_WITH_VALUE,
+    WRITE_ERRNOS,
     CliCommand,
     CliGroup,
+    report_unexpected_error,
+    report_write_error,
     root,
     silence_stdout,
-    unexpected,
-    unwritten,
 )
 from redrive.cli.command_index import SECTIONS
 from redrive.cli.output import Output, OutputMode
@@ -82,11 +82,17 @@ class RootGroup(CliGroup):
             silence_stdout()
             status = 0
         except (KeyboardInterrupt, typer.Abort):
-            status = INTERRUPTED
+            status = EXIT_INTERRUPTED
         except OSError as exc:
-            status = unwritten(output, exc) if exc.errno in UNWRITABLE else unexpected(output, exc)
+            status = (
+                report_write_error(output, exc) if exc.errno in WRITE_ERRNOS else report_unexpected_error(output, exc)
+            )
         except Exception as exc:
-            status = _report_usage_error(output, exc) if hasattr(exc, "format_message") else unexpected(output, exc)
+            status = (
+                _report_usage_error(output, exc)
+                if hasattr(exc, "format_message")
+                else report_unexpected_error(output, exc)
+            )
         sys.exit(status)
 
 
@@ -177,7 +183,7 @@ def first_word(argv: Sequence[str]) -> str | None:
     """Return the command name: the first argument that is neither an option nor an option's value."""
     args = iter(argv)
     for arg in args:
-        if arg in VALUED:
+        if arg in OPTIONS_WITH_VALUE:
             next(args, None)
         elif not arg.startswith("-"):
             return arg

@@ -176,7 +176,7 @@ OPTIONS: Final[Mapping[str, Any]] = {
         "BYTES",
     ),
 }
-ADD: Final = {name: option for name, option in OPTIONS.items() if name != "url"}
+ADD_OPTIONS: Final = {name: option for name, option in OPTIONS.items() if name != "url"}
 
 _POLICY_FIELDS: Final = (
     "max_age",
@@ -190,7 +190,7 @@ _POLICY_FIELDS: Final = (
     "on_unknown",
     "count_throttled",
 )
-POLICY: Final = {name: OPTIONS[name] for name in _POLICY_FIELDS}
+POLICY_OPTIONS: Final = {name: OPTIONS[name] for name in _POLICY_FIELDS}
 _TIMEOUTS: Final = ("dns", "connect", "tls", "first_byte", "total")
 _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "event_types": tuple,
@@ -200,7 +200,7 @@ _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
 }
 
 
-def described(
+def settings_from_options(
     base: DestinationSettings, options: Mapping[str, Any], clear: list[str] | None = None
 ) -> DestinationSettings:
     """Return ``base`` with the settings in ``clear`` reset to their defaults and the given options applied."""
@@ -218,7 +218,7 @@ def described(
 
 
 def with_options(base: Policy, options: Mapping[str, Any]) -> Policy:
-    """Return ``base`` with the given :data:`POLICY` options applied."""
+    """Return ``base`` with the given :data:`POLICY_OPTIONS` options applied."""
     overrides = {name: value for name, value in options.items() if value is not None}
     try:
         return replace(base, **overrides)

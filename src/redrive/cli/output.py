@@ -18,8 +18,8 @@ from rich.text import Text
 
 from redrive.domain.text import plural as plural
 from redrive.errors import RedriveError
-from redrive.ledger.times import ago as ago
-from redrive.ledger.times import utc as utc
+from redrive.ledger.times import format_ago as format_ago
+from redrive.ledger.times import format_utc as format_utc
 from redrive.process.running_job import running_job
 
 if TYPE_CHECKING:
@@ -78,17 +78,17 @@ class NotConfirmed(RedriveError):
     exit_status = 3
 
 
-def safe(text: object) -> str:
+def escape_controls(text: object) -> str:
     """Escape control characters and bidirectional overrides, so that untrusted text is safe on a terminal."""
     return _UNPRINTABLE.sub(lambda match: match[0].encode("unicode_escape").decode("ascii"), str(text))
 
 
-def when(us: int, now: int) -> str:
+def format_time(us: int, now: int) -> str:
     """Format a time as both relative and absolute: ``3 min ago (2026-08-21 02:00:00Z)``."""
-    return f"{ago(us, now)} ({utc(us)})"
+    return f"{format_ago(us, now)} ({format_utc(us)})"
 
 
-def counted(count: Count, noun: str) -> str:
+def format_count(count: Count, noun: str) -> str:
     """Format a possibly capped count with its noun: ``100,000+ deliveries``."""
     plural_noun = plural(2, noun).partition(" ")[2]
     return plural(1, noun) if count.count == 1 and not count.more else f"{count} {plural_noun}"
@@ -101,11 +101,11 @@ class TextFormatter(logging.Formatter):
         """Format the message as one escaped line that names the running job."""
         if (job := running_job()) is not None and job.delivery_id not in record.message:
             record = logging.makeLogRecord({**vars(record), "message": f"{job.delivery_id}: {record.message}"})
-        return safe(super().formatMessage(record))
+        return escape_controls(super().formatMessage(record))
 
     def formatException(self, ei: Any) -> str:  # noqa: N802
         """Escape and indent the traceback, so that none of its lines looks like a log record."""
-        return "\n".join(f"  {safe(line)}" for line in super().formatException(ei).split("\n"))
+        return "\n".join(f"  {escape_controls(line)}" for line in super().formatException(ei).split("\n"))
 
 
 class Output:
@@ -160,10 +160,10 @@ class Output:
             heading = TERMINAL_HEADINGS.get(name, name)
             rich_table.add_column(heading, justify="right" if name in right else "left", overflow="fold")
         for row in rows:
-            rich_table.add_row(*(cell if isinstance(cell, Text) else Text(safe(cell)) for cell in row))
+            rich_table.add_row(*(cell if isinstance(cell, Text) else Text(escape_controls(cell)) for cell in row))
         self.out.print(rich_table)
 
-    def facts(self, pairs: Iterable[tuple[str, Cell]]) -> None:
+    def print_fields(self, pairs: Iterable[tuple[str, Cell]]) -> None:
         """Print label and value pairs in two columns."""
         if not self.out.is_terminal:
             self._write_plain_table([[name, _flatten_cell(value)] for name, value in pairs])
@@ -172,7 +172,7 @@ class Output:
         rich_table.add_column(style="bold", no_wrap=True)
         rich_table.add_column(overflow="fold")
         for name, value in pairs:
-            rich_table.add_row(name, value if isinstance(value, Text) else Text(safe(value)))
+            rich_table.add_row(name, value if isinstance(value, Text) else Text(escape_controls(value)))
         self.out.print(rich_table)
 
     def line(self, text: Cell, style: str = "") -> None:
@@ -180,18 +180,18 @@ class Output:
         if not self.out.is_terminal:
             self._write(_flatten_cell(text) + "\n")
             return
-        self.out.print(text if isinstance(text, Text) else Text(safe(text), style=style), soft_wrap=False)
+        self.out.print(text if isinstance(text, Text) else Text(escape_controls(text), style=style), soft_wrap=False)
 
     def raw(self, text: str) -> None:
         """Print text without escaping or wrapping, ending it with a newline."""
         self._write(text if text.endswith("\n") or not text else text + "\n")
 
-    def mark(self, word: str, shown: str | None = None) -> Text:
+    def format_state(self, word: str, shown: str | None = None) -> Text:
         """Return the name of a state with its icon and colour."""
         icon, style = _STYLES.get(word, ("·", ""))
         if not (self.out.encoding or "").lower().startswith("utf"):
             icon = "*"
-        text = safe(shown if shown is not None else word)
+        text = escape_controls(shown if shown is not None else word)
         return Text(f"{icon} {text}" if self.out.is_terminal else text, style=style)
 
     def _write_plain_table(self, rows: list[list[str]]) -> None:
@@ -211,19 +211,19 @@ class Output:
     def note(self, text: str) -> None:
         """Print an informational message to stderr, except with ``-q`` or JSON output."""
         if self.verbosity >= 0 and self.is_table:
-            self.tell(text)
+            self.print_stderr(text)
 
-    def tell(self, text: str) -> None:
+    def print_stderr(self, text: str) -> None:
         """Print a message to stderr in every mode."""
         if self._log_as_json(logging.INFO, text):
             return
-        self.err.print(Text(safe(text)), soft_wrap=not self.err.is_terminal)
+        self.err.print(Text(escape_controls(text)), soft_wrap=not self.err.is_terminal)
 
     def warn(self, text: str) -> None:
         """Print a warning to stderr, except with JSON output, which reserves stderr for one error document."""
         if self.is_table and not self._log_as_json(logging.WARNING, text):
             self.err.print(
-                Text("warning: ", style="bold yellow").append(safe(text), style="not bold"),
+                Text("warning: ", style="bold yellow").append(escape_controls(text), style="not bold"),
                 soft_wrap=not self.err.is_terminal,
             )
 
@@ -239,12 +239,14 @@ class Output:
         if self._log_as_json(logging.ERROR, "; ".join(filter(None, (shown["message"], shown.get("hint"))))):
             return
         self.err.print(
-            Text("error: ", style="bold red").append(safe(shown["message"]), style="not bold"),
+            Text("error: ", style="bold red").append(escape_controls(shown["message"]), style="not bold"),
             soft_wrap=not self.err.is_terminal,
         )
         if shown.get("hint"):
             self.err.print(
-                Text("hint: ", style="bold").append("\n".join(map(safe, shown["hint"].split("\n"))), style="not bold"),
+                Text("hint: ", style="bold").append(
+                    "\n".join(map(escape_controls, shown["hint"].split("\n"))), style="not bold"
+                ),
                 soft_wrap=not self.err.is_terminal,
             )
 
@@ -258,7 +260,7 @@ class Output:
                 param="yes",
                 hint="pass --yes to confirm; nothing was changed",
             )
-        self.err.print(Text(f"{safe(question)} [y/N] ", style="bold"), end="")
+        self.err.print(Text(f"{escape_controls(question)} [y/N] ", style="bold"), end="")
         sys.stderr.flush()
         answer = sys.stdin.readline().strip().lower()
         if answer not in ("y", "yes"):
@@ -282,7 +284,7 @@ class Output:
         """Create a handler that writes to stderr in the current log format."""
         return self._make_handler("%(asctime)s.%(msecs)03dZ %(levelname)s %(name)s: %(message)s", "%Y-%m-%dT%H:%M:%S")
 
-    def log_as(self, form: str) -> None:
+    def set_log_format(self, form: str) -> None:
         """Set the format of logs and other stderr messages: ``text``, or ``json`` for one object per line."""
         if form == "json":
             from redrive.logs import JsonFormatter
@@ -305,7 +307,7 @@ class Output:
         return self._json_formatter is not None
 
     @contextlib.contextmanager
-    def attempts_told(self) -> Iterator[None]:
+    def log_failed_attempts(self) -> Iterator[None]:
         """Log unsuccessful attempts inside the block even without ``-v``, except with ``-q`` or JSON output."""
         if self.verbosity != 0 or not self.is_table:
             yield
@@ -363,10 +365,10 @@ class ProgressReporter:
 def _flatten_cell(cell: Cell) -> str:
     """Convert a cell to one escaped line."""
     text = cell.plain if isinstance(cell, Text) else str(cell)
-    return safe(text.replace("\n", " ")) if "\n" in text else safe(text)
+    return escape_controls(text.replace("\n", " ")) if "\n" in text else escape_controls(text)
 
 
-def paged(pages: Iterator[Sequence[Any]]) -> Iterator[Any]:
+def iter_page_items(pages: Iterator[Sequence[Any]]) -> Iterator[Any]:
     """Yield the items of each page in order."""
     for page in pages:
         yield from page

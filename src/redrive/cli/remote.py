@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from redrive.client import Client
-from redrive.client.records import record
+from redrive.client.records import decode_record
 from redrive.domain.actor import Actor
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
@@ -37,4 +37,4 @@ class RemoteApp(Client):
     def retention(self) -> RetentionRules | None:
         """How long the server's application keeps finished deliveries."""
         rules = self._http.get("/retention")["rules"]
-        return None if rules is None else record(RetentionRules, rules)
+        return None if rules is None else decode_record(RetentionRules, rules)

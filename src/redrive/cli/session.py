@@ -168,7 +168,7 @@ class CliSession:
         return self.settings.ledger.startswith(("http://", "https://"))
 
     @property
-    def far(self) -> RemoteApp | None:
+    def api_client(self) -> RemoteApp | None:
         """The API client if the ledger URL points to an API server, otherwise None."""
         if self._remote is None and self._is_remote:
             from redrive.cli.remote import RemoteApp
@@ -178,7 +178,7 @@ class CliSession:
 
     def backend(self, *, handlers: bool = False) -> Redrive | RemoteApp:
         """Return the application or the API client, confined to the selected tenant."""
-        backend: Redrive | RemoteApp = self.far or self.app(handlers=handlers)
+        backend: Redrive | RemoteApp = self.api_client or self.app(handlers=handlers)
         return backend if self.selected_tenant is None else bind(backend, self.actor)
 
     @property
@@ -261,7 +261,7 @@ def _reconcile(settings: Settings, app: Redrive) -> Settings:
     name = f"app {settings.app}"
     opening.check_url(app.url)
     for setting, app_value, is_same, display in (
-        ("ledger", app.url, opening.same, opening.where),
+        ("ledger", app.url, opening.is_same_ledger, opening.redact_url),
         ("environment", app.environment, str.__eq__, str),
     ):
         configured = getattr(settings, setting)

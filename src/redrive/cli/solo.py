@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from redrive.domain.breaker import BreakerRules
 from redrive.errors import ConfigError, RedriveError
-from redrive.runtime.isolation import be_a_child
+from redrive.runtime.isolation import mark_as_child
 from redrive.runtime.runner import run
 from redrive.runtime.supervisor import stop_with_parent
 from redrive.worker.settings import WorkerSettings
@@ -36,7 +36,7 @@ def main(fd: int) -> int:
         return 0
     settings = WorkerSettings(**{**hello["worker"], "breaker": BreakerRules(**hello["worker"]["breaker"])})
     stop_with_parent(fd, lambda: settings.drain_s)
-    be_a_child(json.dumps(hello).encode() + b"\n")
+    mark_as_child(json.dumps(hello).encode() + b"\n")
     try:
         app = _load_application(hello)
         app.worker_settings = settings

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from redrive.client.operations import times
-from redrive.client.records import record
+from redrive.client.operations import time_range_params
+from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService
 from redrive.ledger.queries.filters import AuditFilter
 from redrive.ledger.queries.search import Page
@@ -24,14 +24,18 @@ class RemoteAudit(RemoteService):
         audit_filter = filters or AuditFilter()
         text_filters = {name: getattr(audit_filter, name) for name in ("actor", "action", "target", "text", "source")}
         page = self._http.acting_as(actor).get(
-            "/audit", after=after, limit=limit, **text_filters, **times(audit_filter.since, audit_filter.until)
+            "/audit",
+            after=after,
+            limit=limit,
+            **text_filters,
+            **time_range_params(audit_filter.since, audit_filter.until),
         )
         return Page([_decode_change(item) for item in page["items"]], page["next"])
 
 
 def _decode_change(document: dict[str, Any]) -> AuditChange:
     values = {name: _to_stored_text(document[name]) for name in ("before", "after")}
-    return AuditChange(record(AuditEntry, {**document, **values}), document["did"], document["change"])
+    return AuditChange(decode_record(AuditEntry, {**document, **values}), document["did"], document["change"])
 
 
 def _to_stored_text(value: Any) -> str | None:

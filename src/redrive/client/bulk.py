@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from redrive.client.operations import delivery_query
-from redrive.client.records import record
+from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService
 from redrive.domain.gates import Rate
 from redrive.ledger.queries.criteria import DeliveryFilter
-from redrive.ledger.times import iso
+from redrive.ledger.times import format_iso
 from redrive.recovery.bulk_report import BulkReport
 from redrive.recovery.bulk_selection import Deliveries, validate
 
@@ -31,7 +31,7 @@ class RemoteBulk(RemoteService):
         seen: BulkReport | None = None,
     ) -> BulkReport:
         """Move the next attempt of deliveries in backoff forward, at a bounded rate."""
-        selected_at = None if seen is None else iso(seen.selected_at)
+        selected_at = None if seen is None else format_iso(seen.selected_at)
         return self._post("retry", deliveries, actor, reason=reason, rate=rate and str(rate), selected_at=selected_at)
 
     def preview_cancel(self, deliveries: Deliveries, *, actor: str = "") -> BulkReport:
@@ -42,12 +42,12 @@ class RemoteBulk(RemoteService):
         self, deliveries: Deliveries, *, reason: str, actor: str = "", seen: BulkReport | None = None
     ) -> BulkReport:
         """Cancel deliveries permanently."""
-        preview = {} if seen is None else {"selected_at": iso(seen.selected_at), "count": seen.count}
+        preview = {} if seen is None else {"selected_at": format_iso(seen.selected_at), "count": seen.count}
         return self._post("cancel", deliveries, actor, reason=reason, **preview)
 
     def _post(self, path: str, deliveries: Deliveries, actor: str, **fields: Any) -> BulkReport:
         selection = validate(deliveries)
         fields |= delivery_query(selection) if isinstance(selection, DeliveryFilter) else {"deliveries": selection}
-        return record(
+        return decode_record(
             BulkReport, self._http.acting_as(actor).post(f"/bulk/{path}", fields, repeat=path.endswith("/preview"))
         )

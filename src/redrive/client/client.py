@@ -250,9 +250,9 @@ class Client:
 
     def diagnose(self) -> Diagnosis:
         """Check recent deliveries for retry loops and report their causes, like ``redrive doctor``."""
-        from redrive.client.insight import examined
+        from redrive.client.insight import fetch_diagnosis
 
-        return examined(self._http)
+        return fetch_diagnosis(self._http)
 
     @property
     def audit(self) -> RemoteAudit:

@@ -8,7 +8,7 @@ from dataclasses import fields
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from redrive.client.http import route
+from redrive.client.http import format_path
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.etags import schema_etag
@@ -158,7 +158,7 @@ class RemoteDestinations(RemoteService):
 
 
 def _path(name: str) -> str:
-    return route("/destinations/{destination}", destination=name)
+    return format_path("/destinations/{destination}", destination=name)
 
 
 def _tenant_param(tenant: str) -> str | None:

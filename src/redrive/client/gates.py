@@ -7,17 +7,17 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Any
 
-from redrive.client.http import route
-from redrive.client.operations import gate_of
-from redrive.client.records import record
+from redrive.client.http import format_path
+from redrive.client.operations import gate_params
+from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.gates import Gate, Limit, Rate, WhenFull
 from redrive.domain.timing import Timing
 from redrive.errors import NotFound
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.tables.schedule_timing import read_timing
-from redrive.ledger.times import iso
-from redrive.scheduling.schedules import MOST, OccurrenceView, Schedules
+from redrive.ledger.times import format_iso
+from redrive.scheduling.schedules import MAX_DUE_TIMES, OccurrenceView, Schedules
 
 
 class RemoteLimits(RemoteService):
@@ -25,7 +25,7 @@ class RemoteLimits(RemoteService):
 
     def list(self, *, actor: str = "") -> list[GateView]:
         """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
-        return [record(GateView, item) for item in self._http.acting_as(actor).pages("/limits")]
+        return [decode_record(GateView, item) for item in self._http.acting_as(actor).pages("/limits")]
 
     def set(
         self, gate: Gate, *, reason: str | None = None, actor: str = "", seen: Limit | None = None, **changes: Any
@@ -33,18 +33,18 @@ class RemoteLimits(RemoteService):
         """Update the given limits of a scope and keep the others. A value of None removes that limit."""
         new_limits = {name: _encode_limit(value) for name, value in changes.items() if value is not None}
         removed_limits = [name for name, value in changes.items() if value is None]
-        body = {"gate": gate_of(gate), "reason": reason, "without": removed_limits, **new_limits}
-        return record(GateView, self._http.acting_as(actor).if_match(_etag(seen)).post("/limits", body))
+        body = {"gate": gate_params(gate), "reason": reason, "without": removed_limits, **new_limits}
+        return decode_record(GateView, self._http.acting_as(actor).if_match(_etag(seen)).post("/limits", body))
 
     def clear(self, gate: Gate, *, reason: str | None = None, actor: str = "", seen: Limit | None = None) -> None:
         """Remove the limits set by an operator and restore the configured ones, if any."""
         self._http.acting_as(actor).if_match(_etag(seen)).post(
-            "/limits/clear", {"gate": gate_of(gate), "reason": reason}
+            "/limits/clear", {"gate": gate_params(gate), "reason": reason}
         )
 
     def unblock(self, gate: Gate, *, reason: str, actor: str = "") -> None:
         """Lift a block caused by a destination's responses, and close its circuit breaker."""
-        self._http.acting_as(actor).post("/limits/unblock", {"gate": gate_of(gate), "reason": reason})
+        self._http.acting_as(actor).post("/limits/unblock", {"gate": gate_params(gate), "reason": reason})
 
 
 def _etag(limit: Limit | None) -> str | None:
@@ -74,12 +74,15 @@ class RemoteSchedules(RemoteService):
 
     def next(self, name: str, count: int = 10, *, actor: str = "") -> Sequence[int]:
         """Return the next ``count`` due times, in Unix microseconds."""
-        return list(islice(self.timing(name, actor=actor).after(time.time_ns() // 1000), min(count, MOST)))
+        return list(islice(self.timing(name, actor=actor).after(time.time_ns() // 1000), min(count, MAX_DUE_TIMES)))
 
     def history(
         self, name: str, *, decision: str | None = None, limit: int = 100, before: int | None = None, actor: str = ""
     ) -> Sequence[OccurrenceView]:
         """List a schedule's due times and their outcomes, newest first."""
-        path, after = route("/schedules/{schedule}/runs", schedule=name), None if before is None else iso(before)
-        page = self._http.acting_as(actor).get(path, decision=decision, limit=min(limit, MOST), after=after)
-        return [record(OccurrenceView, item) for item in page["items"]]
+        path, after = (
+            format_path("/schedules/{schedule}/runs", schedule=name),
+            None if before is None else format_iso(before),
+        )
+        page = self._http.acting_as(actor).get(path, decision=decision, limit=min(limit, MAX_DUE_TIMES), after=after)
+        return [decode_record(OccurrenceView, item) for item in page["items"]]

@@ -16,12 +16,12 @@ from urllib3.exceptions import HTTPError
 
 from redrive import errors
 from redrive.client.pool import ClientConnectionPool
-from redrive.domain.actor import Actor, Role, is_confined
+from redrive.domain.actor import Actor, Role, has_limited_scope
 from redrive.domain.identity import from_text, is_id
 from redrive.domain.payload import canonical_json
 from redrive.errors import ConfigError, LedgerUnavailable, NotFound, RedriveError, TooMuchWaiting
 
-BELOW: Final = "/api/v1"
+API_PREFIX: Final = "/api/v1"
 _ID_PREFIXES: Final = {"delivery": "dlv", "redrive": "rdr"}
 _TRANSIENT_STATUSES: Final = frozenset({408, 429, 502, 503, 504, *range(520, 525)})
 """Statuses that a proxy returns while the API is restarting or overloaded."""
@@ -59,14 +59,14 @@ class Http:
             raise ConfigError("the API token contains a non-ASCII or control character", param="token")
         self.where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
         self._pool = ClientConnectionPool(self.where, timeout_s)
-        self._base_path = parts.path.rstrip("/") + BELOW
+        self._base_path = parts.path.rstrip("/") + API_PREFIX
         self._headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
         self._retry_timeout_s = patience_s
         self._restriction: dict[str, Any] | None = None
 
     def acting_as(self, actor: str | None) -> Http:
         """Return a transport whose requests have only the access that both the token and ``actor`` have."""
-        if not isinstance(actor, Actor) or (actor.role is Role.ADMIN and not is_confined(actor)):
+        if not isinstance(actor, Actor) or (actor.role is Role.ADMIN and not has_limited_scope(actor)):
             return self
         restricted = copy.copy(self)
         restricted._restriction = {
@@ -136,7 +136,7 @@ class Http:
             time.sleep(max(delay, 0.1))
 
 
-def route(template: str, **values: str) -> str:
+def format_path(template: str, **values: str) -> str:
     """Fill the placeholders of a path. Rejects a malformed ID, and any value that could select another route."""
     for name, value in values.items():
         if name in _ID_PREFIXES:
@@ -203,7 +203,7 @@ def _proxy_error(origin: str, response: BaseHTTPResponse) -> RedriveError:
         return LedgerUnavailable(
             message, hint="check that the API is running behind the proxy; the request may have taken effect"
         )
-    hint = f"check that the URL is the API server's, without {BELOW}"
+    hint = f"check that the URL is the API server's, without {API_PREFIX}"
     if location := response.get_redirect_location():
         hint = f"the redirect to {location.partition('?')[0][:200]!r} was not followed; {hint}"
     return ConfigError(message, param="url", hint=hint)

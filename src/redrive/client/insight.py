@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from redrive.client.http import Http
-from redrive.client.records import record
+from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.doctor.diagnosis import Diagnosis, ProblemGroup
 from redrive.doctor.entry import LogEntry, LogStep
@@ -65,12 +65,12 @@ class RemoteHistory(RemoteService):
 
     def _fetch_timeline(self, subject: str, actor: str) -> Sequence[TimelineEntry]:
         return [
-            record(TimelineEntry, item)
+            decode_record(TimelineEntry, item)
             for item in self._http.acting_as(actor).get("/history", subject=subject)["items"]
         ]
 
 
-def examined(http: Http) -> Diagnosis:
+def fetch_diagnosis(http: Http) -> Diagnosis:
     """Fetch the server's ``redrive doctor`` report on endless retry loops.
 
     For each retry budget, the report has the start time and the attempt count, but not the individual attempts.

@@ -9,8 +9,8 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any
 
-from redrive.client.http import route
-from redrive.client.records import record
+from redrive.client.http import format_path
+from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.delivery import Disposition
 from redrive.domain.gates import Gate, GateKind
@@ -18,7 +18,7 @@ from redrive.domain.identity import Key
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import ActivePauses
-from redrive.ledger.queries.criteria import NO_DESTINATION, NOWHERE, PARAMETERS
+from redrive.ledger.queries.criteria import NO_DESTINATION, NO_DESTINATION_LABEL, PARAMETERS
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import (
@@ -29,7 +29,7 @@ from redrive.ledger.records import (
     ErrorGroup,
     PauseView,
     StatusView,
-    iso,
+    format_iso,
 )
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.load import Load
@@ -37,13 +37,13 @@ from redrive.ledger.tables.retention import RetentionView
 from redrive.operations.naming import ResolvedScopes
 from redrive.operations.operator_api import Operations
 
-PAGE = 50
+PAGE_SIZE = 50
 _POLL_S = 0.2
 
 
-def times(since: int | None, until: int | None) -> dict[str, str | None]:
+def time_range_params(since: int | None, until: int | None) -> dict[str, str | None]:
     """Convert a time range in Unix microseconds to request parameters."""
-    return {name: None if at is None else iso(at) for name, at in (("since", since), ("until", until))}
+    return {name: None if at is None else format_iso(at) for name, at in (("since", since), ("until", until))}
 
 
 def _filter_query(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, Any]:
@@ -78,13 +78,13 @@ def _matches_nothing(filters: DeadLetterFilter) -> bool:
 
 
 def _decode_status(document: dict[str, Any]) -> StatusView:
-    status = record(StatusView, document)
-    overloads = tuple(record(Load, load) for load in status.overloads)
-    return replace(status, overloads=overloads, closed=tuple(record(GateView, view) for view in status.closed))
+    status = decode_record(StatusView, document)
+    overloads = tuple(decode_record(Load, load) for load in status.overloads)
+    return replace(status, overloads=overloads, closed=tuple(decode_record(GateView, view) for view in status.closed))
 
 
 def _decode_due(document: dict[str, Any]) -> DueView:
-    return record(DueView, {"startable": document["due"], **document})  # Older servers do not report startable.
+    return decode_record(DueView, {"startable": document["due"], **document})  # Older servers do not report startable.
 
 
 class RemoteOperations(RemoteService):
@@ -102,7 +102,12 @@ class RemoteOperations(RemoteService):
     workers = remote(Operations.workers)
 
     def search(
-        self, filters: DeliveryFilter | None = None, *, after: str | None = None, limit: int = PAGE, actor: str = ""
+        self,
+        filters: DeliveryFilter | None = None,
+        *,
+        after: str | None = None,
+        limit: int = PAGE_SIZE,
+        actor: str = "",
     ) -> Page[DeliveryView]:
         """Return a page of deliveries, newest first. Pass ``Page.next`` as ``after`` for the next page."""
         delivery_filter = filters or DeliveryFilter()
@@ -111,15 +116,20 @@ class RemoteOperations(RemoteService):
         page = self._http.acting_as(actor).get(
             "/deliveries", after=after, limit=limit, **delivery_query(delivery_filter)
         )
-        return Page([record(DeliveryView, item) for item in page["items"]], page["next"])
+        return Page([decode_record(DeliveryView, item) for item in page["items"]], page["next"])
 
     def payload(self, delivery_id: str, *, actor: str | None = None) -> tuple[str, bytes]:
         """Return a delivery's payload as (content type, bytes). The read is recorded in the audit log."""
-        document = self._http.acting_as(actor).get(route("/deliveries/{delivery}/payload", delivery=delivery_id))
+        document = self._http.acting_as(actor).get(format_path("/deliveries/{delivery}/payload", delivery=delivery_id))
         return document["content_type"], base64.b64decode(document["payload_base64"])
 
     def dead_letters(
-        self, filters: DeadLetterFilter | None = None, *, after: str | None = None, limit: int = PAGE, actor: str = ""
+        self,
+        filters: DeadLetterFilter | None = None,
+        *,
+        after: str | None = None,
+        limit: int = PAGE_SIZE,
+        actor: str = "",
     ) -> Page[DeadLetterView]:
         """Return a page of dead letters, newest first."""
         dead_filter = filters or DeadLetterFilter()
@@ -129,7 +139,7 @@ class RemoteOperations(RemoteService):
         page = self._http.acting_as(actor).get(
             "/dead-letters", after=after, limit=limit, state=state, **dead_query(dead_filter)
         )
-        return Page([record(DeadLetterView, item) for item in page["items"]], page["next"])
+        return Page([decode_record(DeadLetterView, item) for item in page["items"]], page["next"])
 
     def dead_letter_counts(
         self, filters: DeadLetterFilter | None = None, *, actor: str = ""
@@ -138,18 +148,18 @@ class RemoteOperations(RemoteService):
         if filters is not None and _matches_nothing(filters):
             return []
         page = self._http.acting_as(actor).get("/dead-letters/counts", **dead_query(filters or DeadLetterFilter()))
-        return [record(DeadLetterCount, item) for item in page["items"]]
+        return [decode_record(DeadLetterCount, item) for item in page["items"]]
 
     def dead_letter_errors(self, filters: DeadLetterFilter | None = None, *, actor: str = "") -> Sequence[ErrorGroup]:
         """Group open dead letters by handler, exception class and location."""
         if filters is not None and _matches_nothing(filters):
             return []
         page = self._http.acting_as(actor).get("/dead-letters/errors", **dead_query(filters or DeadLetterFilter()))
-        return [record(ErrorGroup, item) for item in page["items"]]
+        return [decode_record(ErrorGroup, item) for item in page["items"]]
 
     def retention(self, *, actor: str = "") -> RetentionView:
         """Return the progress of ledger retention."""
-        return record(RetentionView, self._http.acting_as(actor).get("/retention")["progress"])
+        return decode_record(RetentionView, self._http.acting_as(actor).get("/retention")["progress"])
 
     def destination_names(self, *, actor: str = "") -> dict[str, str]:
         """Map destination IDs to names."""
@@ -201,7 +211,7 @@ class RemoteNaming(RemoteService):
     def resolve(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "") -> ResolvedScopes:
         """Resolve a destination name within ``tenant``. Any other scope is returned unchanged."""
         if gate.kind is GateKind.DESTINATION and tenant is not None:
-            path = route("/destinations/{destination}", destination=gate.name)
+            path = format_path("/destinations/{destination}", destination=gate.name)
             gate = Gate(gate.kind, self._http.acting_as(actor).get(path, tenant=tenant)["destination_id"])
         return ResolvedScopes((gate,), (True,), None, False)
 
@@ -209,7 +219,7 @@ class RemoteNaming(RemoteService):
         self, name: str, *, tenant: str | None = None, handler: str | None = None, actor: str = ""
     ) -> str:
         """Convert a destination that a user entered to a filter value. The server resolves names in filters itself."""
-        return NO_DESTINATION if name == NOWHERE else name
+        return NO_DESTINATION if name == NO_DESTINATION_LABEL else name
 
 
 class RemotePausing(RemoteService):
@@ -221,7 +231,9 @@ class RemotePausing(RemoteService):
         Pauses of a credential scope are included, but the result cannot tell which deliveries they apply to.
         """
         return ActivePauses(
-            tuple(record(PauseView, item) for item in self._http.acting_as(actor).pages("/pauses", tenant=tenant))
+            tuple(
+                decode_record(PauseView, item) for item in self._http.acting_as(actor).pages("/pauses", tenant=tenant)
+            )
         )
 
     def pause(
@@ -236,15 +248,15 @@ class RemotePausing(RemoteService):
     ) -> PauseView:
         """Pause a scope, so that no worker starts an attempt in it after this call returns."""
         options = {"lasts": None if for_us is None else f"{for_us}us", "age": "stop" if stop_age else "run"}
-        body = {"gate": gate_of(gate), "reason": reason, "replace": replace, **options}
-        return record(PauseView, self._http.acting_as(actor).post("/pauses", body))
+        body = {"gate": gate_params(gate), "reason": reason, "replace": replace, **options}
+        return decode_record(PauseView, self._http.acting_as(actor).post("/pauses", body))
 
     def resume(
         self, gate: Gate, *, reason: str, actor: str = "", progress: Callable[[int], None] | None = None
     ) -> PauseView:
         """End a scope's pause."""
-        return record(
-            PauseView, self._http.acting_as(actor).post("/pauses/resume", {"gate": gate_of(gate), "reason": reason})
+        return decode_record(
+            PauseView, self._http.acting_as(actor).post("/pauses/resume", {"gate": gate_params(gate), "reason": reason})
         )
 
     def in_doubt(self, gate: Gate, *, actor: str = "", paused: bool = False) -> Count | None:
@@ -253,13 +265,13 @@ class RemotePausing(RemoteService):
         With ``paused``, raise :class:`~redrive.errors.NotFound` unless the scope is paused.
         """
         document = self._http.acting_as(actor).post(
-            "/pauses/in-doubt", {"gate": gate_of(gate), "paused": paused}, repeat=True
+            "/pauses/in-doubt", {"gate": gate_params(gate), "paused": paused}, repeat=True
         )
         return None if document["count"] is None else Count(document["count"], document["more"])
 
     def hold(self, delivery_id: str, *, reason: str, actor: str = "", wait_s: float = 0.0) -> None:
         """Hold a waiting delivery. If an attempt is running, wait up to ``wait_s`` seconds for it to end."""
-        path, deadline = route("/deliveries/{delivery}", delivery=delivery_id), time.monotonic() + wait_s
+        path, deadline = format_path("/deliveries/{delivery}", delivery=delivery_id), time.monotonic() + wait_s
         while (
             time.monotonic() < deadline
             and self._http.acting_as(actor).get(path)["disposition"] == Disposition.LEASED.label
@@ -269,10 +281,10 @@ class RemotePausing(RemoteService):
 
     def release(self, delivery_id: str, *, reason: str, actor: str = "") -> bool:
         """Remove a delivery's hold. Return False if it stays held because its destination is disabled."""
-        path = route("/deliveries/{delivery}/release", delivery=delivery_id)
+        path = format_path("/deliveries/{delivery}/release", delivery=delivery_id)
         return self._http.acting_as(actor).post(path, {"reason": reason})["hold"] is None
 
 
-def gate_of(gate: Gate) -> dict[str, str]:
+def gate_params(gate: Gate) -> dict[str, str]:
     """Convert a scope to request format."""
     return {"kind": gate.kind.label, **({"name": gate.name} if gate.name else {})}

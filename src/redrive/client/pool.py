@@ -24,7 +24,7 @@ class _Connection(HTTPConnection):
     def connect(self) -> None:
         super().connect()
         if self.sock is not None:
-            fork.in_child(self.sock, fork.detach)
+            fork.register_after_fork(self.sock, fork.detach)
 
     def getresponse(self) -> HTTPResponse:  # type: ignore[override]
         response = super().getresponse()
@@ -47,7 +47,7 @@ class ClientConnectionPool:
         self._origin = origin
         self._timeout_s = timeout_s
         self._pool = self._create_pool()
-        fork.in_child(self, ClientConnectionPool._after_fork)
+        fork.register_after_fork(self, ClientConnectionPool._after_fork)
 
     def request(self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]) -> BaseHTTPResponse:
         """Send one request and read its response, without retries or redirects."""
@@ -69,5 +69,5 @@ class ClientConnectionPool:
         return pool
 
     def _after_fork(self) -> None:
-        fork.leave(self._pool)  # closing it needs a lock that another thread may have held during the fork
+        fork.keep_inherited(self._pool)  # closing it needs a lock that another thread may have held during the fork
         self._pool = self._create_pool()

@@ -16,7 +16,7 @@ from redrive.domain.values import utc_us
 T = TypeVar("T")
 
 
-def record(kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
+def decode_record(kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
     """Decode one record. Required fields that the API omits are set to 0."""
     values = {}
     for name, hint, is_required in _field_specs(kind):
@@ -55,7 +55,7 @@ def _decode_value(hint: Any, name: str, raw: Any) -> Any:
     if hint is Rate:
         return Rate.parse(raw)
     if isinstance(hint, type) and is_dataclass(hint):
-        return record(hint, raw)
+        return decode_record(hint, raw)
     if isinstance(hint, type) and issubclass(hint, enum.StrEnum):
         return hint(raw)
     if hint is int and isinstance(raw, str):

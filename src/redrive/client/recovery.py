@@ -9,16 +9,16 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from typing import Any, Final
 
-from redrive.client.http import route
+from redrive.client.http import format_path
 from redrive.client.operations import dead_query
-from redrive.client.records import record
+from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.etags import threshold_etag
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.times import iso
+from redrive.ledger.times import format_iso
 from redrive.recovery.dead_letters import DiscardPreview
 from redrive.recovery.plans import Pacing, Plans, ReplayItem
 from redrive.recovery.preview import PlanPreview, Selection
@@ -38,7 +38,7 @@ def _path(selection: Selection | Resend) -> str:
 
 def _selection_params(selection: Selection | Resend) -> dict[str, Any]:
     if isinstance(selection, Resend):
-        times = {name: iso(at) for name in ("since", "until") if (at := getattr(selection, name)) is not None}
+        times = {name: format_iso(at) for name in ("since", "until") if (at := getattr(selection, name)) is not None}
         overrides = {name: getattr(selection, name) or None for name in OVERRIDES}  # unknown to older servers
         return {**asdict(selection), **times, **overrides, "deliveries": list(selection.deliveries) or None}
     return {
@@ -60,7 +60,7 @@ class RemotePlans(RemoteService):
         """Preview which dead letters a replay would include and exclude, without changing anything."""
         body = {**_selection_params(selection), "unpaused": unpaused or None}
         document = self._http.acting_as(actor).post(f"{_path(selection)}/preview", body, repeat=True)
-        return record(PlanPreview, {**document, "letters": [(0, 0, False)] * document["selected"]})
+        return decode_record(PlanPreview, {**document, "letters": [(0, 0, False)] * document["selected"]})
 
     def create(
         self,
@@ -93,7 +93,7 @@ class RemotePlans(RemoteService):
         }
         if isinstance(selection, Resend):
             del options["attended"]
-        return record(
+        return decode_record(
             RedriveView,
             self._http.acting_as(actor).post(
                 _path(selection), {**_selection_params(selection), **pacing_fields, **options}
@@ -103,7 +103,7 @@ class RemotePlans(RemoteService):
     def rules(self, *, actor: str = "") -> RecoveryRules:
         """Return the server's effective replay rules."""
         document = self._http.acting_as(actor).get("/redrives/rules")
-        rules = record(
+        rules = decode_record(
             RecoveryRules, {"good_for" if name == "good_for_us" else name: document[name] for name in document}
         )
         return replace(rules, proof_for=frozenset(rules.proof_for))
@@ -124,16 +124,16 @@ class RemotePlans(RemoteService):
         if before == 0:
             raise InvalidInput("the API does not return replay numbers", param="before", hint="pass after=replay.id")
         page = self._http.acting_as(actor).get("/redrives", before=before, after=after, limit=limit)
-        return [record(RedriveView, item) for item in page["items"]]
+        return [decode_record(RedriveView, item) for item in page["items"]]
 
     def items(
         self, redrive_id: str, *, actor: str = "", after: str | None = None, limit: int = 50
     ) -> tuple[Sequence[ReplayItem], str | None]:
         """Return a page of a replay's deliveries, oldest first, and the next page's cursor."""
         page = self._http.acting_as(actor).get(
-            route("/redrives/{redrive}/items", redrive=redrive_id), after=after, limit=limit
+            format_path("/redrives/{redrive}/items", redrive=redrive_id), after=after, limit=limit
         )
-        return [record(ReplayItem, item) for item in page["items"]], page["next"]
+        return [decode_record(ReplayItem, item) for item in page["items"]], page["next"]
 
     def approve(self, redrive_id: str, *, reason: str, actor: str = "", digest: str | None = None) -> RedriveView:
         """Approve another user's plan."""
@@ -168,13 +168,13 @@ class RemoteReleases(RemoteService):
         """Poll a replay until it finishes or halts, ``stop`` is set, or it stalls for ``wait_s`` seconds."""
         deadline, last_progress = time.monotonic() + wait_s, None
         while True:
-            view = record(
-                RedriveView, self._http.acting_as(actor).get(route("/redrives/{redrive}", redrive=redrive_id))
+            view = decode_record(
+                RedriveView, self._http.acting_as(actor).get(format_path("/redrives/{redrive}", redrive=redrive_id))
             )
             seen(view)
             if view.progress != last_progress:
                 last_progress, deadline = view.progress, time.monotonic() + wait_s
-            is_finished = not view.progress.under_way and view.state is not ReplayState.RELEASING
+            is_finished = not view.progress.in_flight and view.state is not ReplayState.RELEASING
             if is_finished or time.monotonic() >= deadline or stop.wait(_POLL_S):
                 return view
 
@@ -187,14 +187,14 @@ class RemoteDeadLetters(RemoteService):
         response = self._http.acting_as(actor).post(
             "/dead-letters/discard/preview", _filter_params(selection), repeat=True
         )
-        return record(DiscardPreview, response)
+        return decode_record(DiscardPreview, response)
 
     def approve_discard(
         self, selection: Selection, *, reason: str, actor: str = "", seen: DiscardPreview | None = None
     ) -> DiscardPreview:
         """Allow a different user to discard exactly these dead letters."""
         body = {**_filter_params(selection), "reason": reason, "digest": None if seen is None else seen.digest}
-        return record(DiscardPreview, self._http.acting_as(actor).post("/dead-letters/discard/approve", body))
+        return decode_record(DiscardPreview, self._http.acting_as(actor).post("/dead-letters/discard/approve", body))
 
     def correct(
         self, delivery_id: str, payload: Any, *, reason: str, actor: str = "", doubts_settled: bool = False
@@ -207,7 +207,7 @@ class RemoteDeadLetters(RemoteService):
         request_body = {**payload_field, "reason": reason, "doubts_settled": doubts_settled}
         return str(
             self._http.acting_as(actor).post(
-                route("/deliveries/{delivery}/correct", delivery=delivery_id), request_body
+                format_path("/deliveries/{delivery}/correct", delivery=delivery_id), request_body
             )["delivery"]
         )
 

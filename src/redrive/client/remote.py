@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any, Concatenate, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
 
 from redrive.access.declaration import declaration_of, request_fields
-from redrive.client.http import Http, route
+from redrive.client.http import Http, format_path
 from redrive.client.records import decode
 from redrive.domain.gates import Rate
 
@@ -47,7 +47,9 @@ def remote(
             for name, parameter in parameters.items()
             if arguments.get(parameter.name, parameter.default) is not parameter.default
         }
-        path = route(endpoint.path, **{name: values.pop(name) for name in parameters if f"{{{name}}}" in endpoint.path})
+        path = format_path(
+            endpoint.path, **{name: values.pop(name) for name in parameters if f"{{{name}}}" in endpoint.path}
+        )
         http = self._http.acting_as(arguments.get("actor"))
         if endpoint.page_key is not None:
             response: Any = {"items": http.pages(path, **values)}

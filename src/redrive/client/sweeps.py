@@ -7,8 +7,8 @@ from datetime import datetime
 
 from redrive.cleanup.report import SweepView, TenantView
 from redrive.cleanup.sweeps import Sweeps, TenantBacklog
-from redrive.client.http import route
-from redrive.client.records import record
+from redrive.client.http import format_path
+from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 
 
@@ -33,22 +33,22 @@ class RemoteSweeps(RemoteService):
     ) -> Iterator[TenantBacklog]:
         """Count each tenant's expired and held rows, without deleting anything."""
         rows = self._http.acting_as(actor).pages("/sweeps/preview", after, policy=policy, at=_iso(at))
-        return (record(TenantBacklog, row) for row in rows)
+        return (decode_record(TenantBacklog, row) for row in rows)
 
     def latest(
         self, policy: str | None = None, limit: int = 100, *, after: str | None = None, actor: str = ""
     ) -> Sequence[SweepView]:
         """List sweeps, newest first."""
         return [
-            record(SweepView, row)
+            decode_record(SweepView, row)
             for row in self._http.acting_as(actor).get("/sweeps", policy=policy, limit=limit, after=after)["items"]
         ]
 
     def tenants(self, sweep: str, after: str | None = None, *, actor: str = "") -> Iterator[TenantView]:
         """Yield a sweep's result for each tenant."""
         return (
-            record(TenantView, row)
-            for row in self._http.acting_as(actor).pages(route("/sweeps/{sweep}/tenants", sweep=sweep), after)
+            decode_record(TenantView, row)
+            for row in self._http.acting_as(actor).pages(format_path("/sweeps/{sweep}/tenants", sweep=sweep), after)
         )
 
 

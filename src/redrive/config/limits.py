@@ -22,8 +22,8 @@ from redrive.domain.options import (
 from redrive.domain.spelling import did_you_mean
 from redrive.domain.values import check_label, duration_us
 from redrive.errors import InvalidInput
-from redrive.ledger.limits.gates import check
-from redrive.ledger.records import span
+from redrive.ledger.limits.gates import validate_limit
+from redrive.ledger.records import format_span
 
 _KINDS: Final = {kind.label: kind for kind in GateKind}
 _WHEN_FULL: Final = {action.label: action for action in WhenFull}
@@ -106,7 +106,7 @@ def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
     return limits
 
 
-def configured(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, Limit]:
+def validate_limits(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, Limit]:
     """Validate limits given as ``{Gate: Limit}`` or as a configuration table. Raises :class:`InvalidInput`."""
     if not isinstance(limits, Mapping):
         raise InvalidInput(
@@ -117,7 +117,7 @@ def configured(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, L
     validated_limits: dict[Gate, Limit] = {}
     for gate, limit in limits.items():
         if isinstance(gate, Gate) and isinstance(limit, Limit):
-            check(gate, limit)
+            validate_limit(gate, limit)
             validated_limits[gate] = limit
         elif isinstance(gate, Gate):
             raise InvalidInput(f"the limits of {gate} must be a Limit", param="limits")
@@ -129,7 +129,7 @@ def configured(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, L
 def _parse_limit(location: str, gate: Gate, values: Mapping[str, Any]) -> Limit:
     with errors_at(location, param="limits"):
         limit = _read_limit(values)
-        check(gate, limit)
+        validate_limit(gate, limit)
     return limit
 
 
@@ -138,7 +138,7 @@ def _read_limit(table: Mapping[str, Any]) -> Limit:
     return Limit(**{name: value for name, value in values.items() if value is not None})
 
 
-def build(
+def build_limit(
     rate: Any = None,
     burst: Any = None,
     concurrency: Any = None,
@@ -157,23 +157,23 @@ def parse_breaker(table: Mapping[str, Any]) -> BreakerRules:
     return BreakerRules(**read_table(table, BREAKER_OPTIONS, "breaker", param="breaker", listing="valid names"))
 
 
-def told(value: Any) -> str:
+def format_table(value: Any) -> str:
     """Format a table setting as one line for display."""
     if isinstance(value, BreakerRules):
         if not value.enabled:
             return "off"
-        disabled = "never" if value.disable_us is None else span(value.disable_us)
+        disabled = "never" if value.disable_us is None else format_span(value.disable_us)
         return (
-            f"{value.share:.0%} of at least {value.volume} attempts in {span(value.window_us)}, "
-            f"open {span(value.open_us)} to {span(value.open_most_us)}, "
-            f"disabled after {disabled}, then tried every {span(value.probe_us)}"
+            f"{value.share:.0%} of at least {value.volume} attempts in {format_span(value.window_us)}, "
+            f"open {format_span(value.open_us)} to {format_span(value.open_most_us)}, "
+            f"disabled after {disabled}, then tried every {format_span(value.probe_us)}"
         )
     if not isinstance(value, Mapping):
         return str(value)
-    return "; ".join(f"{gate}: {one(limit)}" for gate, limit in value.items()) or "none"
+    return "; ".join(f"{gate}: {format_limit(limit)}" for gate, limit in value.items()) or "none"
 
 
-def one(limit: Limit) -> str:
+def format_limit(limit: Limit) -> str:
     """Format a limit for display, such as ``10/s, burst 1, at most 5 at once``."""
     parts = []
     if limit.rate is not None:

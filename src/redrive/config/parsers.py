@@ -9,7 +9,7 @@ from ipaddress import ip_network
 from typing import Any, Final, NamedTuple
 
 from redrive._compat import lazy_names
-from redrive.config.limits import told
+from redrive.config.limits import format_table
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.ledger.opening import check_url
@@ -218,7 +218,7 @@ def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None)
 
     def display(value: Any) -> str | None:
         if value is None or summary is None:
-            return None if value is None else told(value)
+            return None if value is None else format_table(value)
         return "; ".join(f"{entry.name}: {getattr(entry, summary)}" for entry in value.values())
 
     return ValueType(read, None, display=display, is_table=True)

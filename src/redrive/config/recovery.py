@@ -27,7 +27,7 @@ def with_file_rules(rules: RecoveryRules, ledger: str, environment: str) -> Reco
     if not settings.is_set("recovery"):
         return rules
     remote = settings.ledger.startswith(("http://", "https://"))
-    other_ledger = settings.is_set("ledger") and (remote or not opening.same(settings.ledger, ledger))
+    other_ledger = settings.is_set("ledger") and (remote or not opening.is_same_ledger(settings.ledger, ledger))
     other_environment = settings.is_set("environment") and settings.environment != environment
     if rules == RecoveryRules() and not other_ledger and not other_environment:
         return settings.recovery

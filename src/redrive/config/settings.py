@@ -264,7 +264,7 @@ class Settings:
 
     def items(self) -> Iterator[tuple[str, Any, str]]:
         """Yield (name, display value, origin) for each setting, in documentation order."""
-        for name, declared in DECLARED.items():
+        for name, declared in DECLARATIONS.items():
             yield name, declared.type.display(getattr(self, name)), self.origin(name)
 
     def with_value(self, name: str, value: Any, origin: str) -> Settings:
@@ -300,11 +300,11 @@ class Settings:
         )
 
 
-DECLARED: Final = {item.name: Setting(item.name, **item.metadata) for item in fields(Settings) if item.metadata}
+DECLARATIONS: Final = {item.name: Setting(item.name, **item.metadata) for item in fields(Settings) if item.metadata}
 """The declaration of each setting, by name."""
-NAMES: Final = tuple(DECLARED)
-READERS: Final = {name: declared.parse for name, declared in DECLARED.items()}
-_WORKER_ATTRIBUTES: Final = {name: declared.worker for name, declared in DECLARED.items() if declared.worker}
+NAMES: Final = tuple(DECLARATIONS)
+READERS: Final = {name: declared.parse for name, declared in DECLARATIONS.items()}
+_WORKER_ATTRIBUTES: Final = {name: declared.worker for name, declared in DECLARATIONS.items() if declared.worker}
 
 
 class _Layer(NamedTuple):
@@ -333,7 +333,7 @@ def load(
     config_file = config or _read_variable(env, "REDRIVE_CONFIG") or None
     profile_name = profile or _read_variable(env, "REDRIVE_PROFILE") or None
     layers = [
-        _Layer({k: v for k, v in (flags or {}).items() if v is not None}, lambda n: f"flag {flag_of(n)}", True),
+        _Layer({k: v for k, v in (flags or {}).items() if v is not None}, lambda n: f"flag {flag_name(n)}", True),
         _environment_layer(env),
         *_file_layers(directory, config_file, profile_name),
     ]
@@ -350,12 +350,12 @@ def load(
     return Settings(**values, origins=MappingProxyType(origins))
 
 
-def flag_of(name: str) -> str:
+def flag_name(name: str) -> str:
     """Return a setting's command-line option."""
     return "--" + name.replace("_", "-")
 
 
-def env_of(name: str) -> str:
+def env_var_name(name: str) -> str:
     """Return a setting's environment variable name."""
     return _PREFIX + name.upper()
 
@@ -372,10 +372,10 @@ def _environment_layer(env: Mapping[str, str]) -> _Layer:
         if name not in NAMES:
             if _KUBERNETES_VARIABLE.search(variable):
                 continue
-            _raise_unknown_setting(f"environment variable {variable}", name, env_of)
+            _raise_unknown_setting(f"environment variable {variable}", name, env_var_name)
         if value := _read_variable(env, variable):
             values[name] = value
-    return _Layer(values, lambda name: f"env {env_of(name)}", True)
+    return _Layer(values, lambda name: f"env {env_var_name(name)}", True)
 
 
 def _read_variable(env: Mapping[str, str], name: str) -> str:
@@ -423,7 +423,7 @@ def _file_layer(file_name: str, table: str, values: Mapping[str, Any]) -> _Layer
     for name, value in values.items():
         if name not in NAMES:
             _raise_unknown_setting(f"{location}: {name!r}", name, str)
-        if isinstance(value, dict) and not DECLARED[name].type.is_table:
+        if isinstance(value, dict) and not DECLARATIONS[name].type.is_table:
             raise ConfigError(f"{location}: {name} must be a value, not a table", param=name)
     return _Layer(values, lambda name: location, False)
 
@@ -449,7 +449,7 @@ def _raise_unknown_setting(subject: str, name: str, format_name: Callable[[str],
         )
     valid_names = ", ".join(NAMES)
     hint = f"the settings are: {valid_names}"
-    if format_name is env_of:
+    if format_name is env_var_name:
         hint += ". A variable that holds a secret may have any name with SECRET in it"
     raise ConfigError(f"{subject} is not a setting", param=normalized_name, hint=hint)
 

@@ -17,8 +17,8 @@ from starlette.responses import Response
 from starlette.types import Message, Send
 
 from redrive.auth.denials import DenialRecorder
-from redrive.auth.resolver import ResolveActor, from_own_page, resolved
-from redrive.auth.tokens import SESSION
+from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
+from redrive.auth.tokens import SESSION_TTL_US
 from redrive.domain.actor import Actor, Role
 from redrive.errors import Forbidden, InvalidInput, LedgerError, PayloadTooLarge, TooMuchWaiting, Unauthenticated
 from redrive.ledger import opening
@@ -26,8 +26,8 @@ from redrive.ledger import opening
 if TYPE_CHECKING:
     from redrive.app import Redrive
 
-MOST_POSTED: Final = 65_536
-TOKEN: Final = "token"  # noqa: S105 - a name
+MAX_FORM_BYTES: Final = 65_536
+TOKEN_FIELD: Final = "token"  # noqa: S105 - a name
 """Name of the sign-in form's token field."""
 _MAX_FIELDS: Final = 100
 _MAX_FAILURES_PER_MINUTE: Final = 10
@@ -40,7 +40,7 @@ _HEADERS: Final = {
 }
 
 
-def guarded(send: Send) -> Send:
+def with_security_headers(send: Send) -> Send:
     """Wrap ``send`` to add the security headers that a response does not set itself."""
 
     async def send_with_headers(message: Message) -> None:
@@ -65,52 +65,52 @@ class Access:
         self._denials = DenialRecorder(app, 1, together=True)
 
     @property
-    def guests(self) -> bool:
+    def uses_host_auth(self) -> bool:
         """Whether the host application authenticates users."""
         return self._resolve_actor is not None
 
     @property
     def cookie(self) -> str:
         """The session cookie's name. It is unique per ledger, because browsers share cookies across ports."""
-        name = f"{opening.where(self._app.url)} {self._app.environment}"
+        name = f"{opening.redact_url(self._app.url)} {self._app.environment}"
         return f"redrive_session_{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
     async def actor(self, request: Request) -> Actor | None:
         """Return the authenticated user, or None."""
         if self._resolve_actor is not None:
-            return await resolved(self._resolve_actor, request)
+            return await resolve_actor(self._resolve_actor, request)
         secret = request.cookies.get(self.cookie)
         if secret is None:
             return None
         try:
-            return await run_in_threadpool(self.holder, secret)
+            return await run_in_threadpool(self.session_actor, secret)
         except Unauthenticated:
             return None
 
-    def holder(self, session: str) -> Actor:
+    def session_actor(self, session: str) -> Actor:
         """Return the user that owns a session. Raises :class:`Unauthenticated` for an invalid session."""
         return self._app.tokens.authenticate(session, source="console")
 
     async def check_page(self, request: Request, doing: str) -> None:
         """Reject a cross-site POST with :class:`Forbidden` and record it in the audit log."""
-        if from_own_page(request.headers, self.origin):
+        if is_same_origin(request.headers, self.origin):
             return
         request_origin = request.headers.get("origin", "")
         reason = "request from another site" + (
             f" ({request_origin[:200]})" if request_origin and request_origin.isprintable() else ""
         )
-        await self.put_on_record(await self.actor(request), doing, reason)
+        await self.audit_denial(await self.actor(request), doing, reason)
         raise Forbidden(
             "requests from another site are not allowed", param="origin", hint="submit the form in the console"
         )
 
-    async def put_on_record(self, actor: Actor | None, doing: str, why: str) -> None:
+    async def audit_denial(self, actor: Actor | None, doing: str, why: str) -> None:
         """Record a denied request in the audit log, at most once a minute so that outsiders cannot flood the log.
 
         ``actor`` is None if the request is unauthenticated.
         """
         with contextlib.suppress(LedgerError):
-            await run_in_threadpool(self._denials.tell, actor or Actor("nobody", Role.VIEWER, "console"), doing, why)
+            await run_in_threadpool(self._denials.record, actor or Actor("nobody", Role.VIEWER, "console"), doing, why)
 
     def sign_in(self, request: Request, secret: str) -> str:
         """Exchange a token or sign-in link for a session secret.
@@ -135,7 +135,7 @@ class Access:
             self._failures[address] += 1
             raise
 
-    def remember(self, request: Request, response: Response, name: str, value: str, lasts_s: int) -> None:
+    def set_cookie(self, request: Request, response: Response, name: str, value: str, lasts_s: int) -> None:
         """Set a cookie scoped to the console's path. An empty value deletes the cookie."""
         response.set_cookie(
             name,
@@ -149,7 +149,7 @@ class Access:
 
     def open_session(self, request: Request, response: Response, secret: str) -> None:
         """Set the session cookie for the session's maximum lifetime."""
-        self.remember(request, response, self.cookie, secret, SESSION // 1_000_000)
+        self.set_cookie(request, response, self.cookie, secret, SESSION_TTL_US // 1_000_000)
 
 
 async def read_form(request: Request) -> Mapping[str, str]:
@@ -159,8 +159,8 @@ async def read_form(request: Request) -> Mapping[str, str]:
     body = b""
     async for chunk in request.stream():
         body += chunk
-        if len(body) > MOST_POSTED:
-            raise PayloadTooLarge(f"the form exceeds the limit of {MOST_POSTED:,} bytes", param="form")
+        if len(body) > MAX_FORM_BYTES:
+            raise PayloadTooLarge(f"the form exceeds the limit of {MAX_FORM_BYTES:,} bytes", param="form")
     try:
         return dict(
             parse_qsl(body.decode("ascii"), keep_blank_values=True, errors="strict", max_num_fields=_MAX_FIELDS)

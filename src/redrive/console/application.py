@@ -16,7 +16,7 @@ from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor
 from redrive.config.recovery import with_file_rules
 from redrive.console import error_page
-from redrive.console.access import TOKEN, Access, guarded, read_form
+from redrive.console.access import TOKEN_FIELD, Access, read_form, with_security_headers
 from redrive.console.background_queries import BackgroundQueries
 from redrive.console.metrics import MetricsEndpoint
 from redrive.console.pages import (
@@ -40,8 +40,8 @@ from redrive.console.pages import (
     sweeps,
     workers,
 )
-from redrive.console.request_context import SEEN, THEME, THEMES, RequestContext, UserContext, assets
-from redrive.domain.actor import Actor, Role, permit
+from redrive.console.request_context import SEEN_FIELD_PREFIX, THEME_COOKIE, THEMES, RequestContext, UserContext, assets
+from redrive.domain.actor import Actor, Role, require_permission
 from redrive.errors import Forbidden, LedgerError, NotFound, RedriveError, Unauthenticated
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ class Action(NamedTuple):
 
 PAGES: Final[Mapping[str, Page]] = {
     "/": home.show,
-    "/audit": audit.listed,
+    "/audit": audit.list_entries,
     "/audit.csv": audit.download,
     "/bulk": bulk.choose,
     "/bulk/retry": bulk.preview_retry,
@@ -71,23 +71,23 @@ PAGES: Final[Mapping[str, Page]] = {
     "/deliveries/{id}.json": delivery.download,
     "/deliveries/{id}": delivery.show,
     "/deliveries/{id}/correct": correction.show,
-    "/destinations": destinations.listed,
+    "/destinations": destinations.list_destinations,
     "/destinations/{id:path}/settings": settings.show,
     "/destinations/{id:path}/remove": removal.show,
     "/destinations/{id:path}": destinations.show,
-    "/errors": errors.listed,
+    "/errors": errors.list_error_groups,
     "/help": legend.show,
-    "/pauses": pauses.listed,
-    "/redrives": redrives.listed,
-    "/redrives/new": plan.new,
-    "/redrives/making/{number}": plan.making,
+    "/pauses": pauses.list_pauses,
+    "/redrives": redrives.list_replays,
+    "/redrives/new": plan.preview_plan,
+    "/redrives/making/{number}": plan.show_progress,
     "/redrives/{id}.csv": redrive.download,
     "/redrives/{id}": redrive.show,
     "/resends/new": resend.new,
-    "/sweeps": sweeps.listed,
+    "/sweeps": sweeps.list_sweeps,
     "/sweeps/{id}": sweeps.show,
-    "/queues": queues.listed,
-    "/workers": workers.listed,
+    "/queues": queues.list_queues,
+    "/workers": workers.list_workers,
 }
 ACTIONS: Final[Mapping[str, Action]] = {
     "/bulk/retry": Action(bulk.retry, bulk.preview_retry, "retry deliveries"),
@@ -97,7 +97,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/deliveries/{id}/correct": Action(correction.submit, correction.show, "correct a payload"),
     "/deliveries/hold": Action(deliveries.hold, deliveries.search, "hold deliveries"),
     "/deliveries/release": Action(deliveries.release, deliveries.search, "release deliveries"),
-    "/deliveries/{id}/settle": Action(delivery.settle, delivery.show, "discard a dead letter"),
+    "/deliveries/{id}/settle": Action(delivery.resolve_dead_letter, delivery.show, "discard a dead letter"),
     "/deliveries/{id}/payload": Action(delivery.payload, delivery.show, "view a payload"),
     "/deliveries/{id}/result": Action(delivery.result, delivery.show, "view a result"),
     "/deliveries/{id}/hold": Action(delivery.hold, delivery.show, "hold a delivery"),
@@ -111,9 +111,9 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/destinations/{id:path}/limits": Action(settings.limit, settings.show, "change the limits of a destination"),
     "/destinations/{id:path}/secret": Action(settings.rotate, settings.show, "rotate a secret"),
     "/destinations/{id:path}/remove": Action(removal.remove, removal.show, "remove a destination"),
-    "/pauses": Action(pauses.resume, pauses.listed, "end a pause"),
-    "/redrives": Action(plan.create, plan.new, "plan a replay"),
-    "/redrives/halt": Action(redrives.halt_all, redrives.listed, "halt all replays"),
+    "/pauses": Action(pauses.resume, pauses.list_pauses, "end a pause"),
+    "/redrives": Action(plan.create, plan.preview_plan, "plan a replay"),
+    "/redrives/halt": Action(redrives.halt_all, redrives.list_replays, "halt all replays"),
     "/redrives/{id}/decide": Action(redrive.decide, redrive.show, "approve or reject a replay"),
     "/redrives/{id}/start": Action(redrive.start, redrive.show, "start a replay"),
     "/redrives/{id}/halt": Action(redrive.halt, redrive.show, "halt a replay"),
@@ -126,20 +126,43 @@ ACTIONS: Final[Mapping[str, Action]] = {
 
 
 _PAGE_PATHS: Final[Mapping[Page, str]] = {page: path for path, page in PAGES.items()}
-OF_EVENTS: Final[frozenset[Page]] = frozenset(
+EVENT_SCOPED_VIEWS: Final[frozenset[Page]] = frozenset(
     {
-        *(deliveries.search, deliveries.hold, deliveries.release, redrive.download, legend.show, pauses.listed),
-        *(delivery.show, delivery.download, delivery.settle, delivery.hold, delivery.release, delivery.cancel),
-        *(delivery.payload, delivery.result, errors.listed),
+        *(deliveries.search, deliveries.hold, deliveries.release, redrive.download, legend.show, pauses.list_pauses),
+        *(
+            delivery.show,
+            delivery.download,
+            delivery.resolve_dead_letter,
+            delivery.hold,
+            delivery.release,
+            delivery.cancel,
+        ),
+        *(delivery.payload, delivery.result, errors.list_error_groups),
         *(bulk.choose, bulk.preview_retry, bulk.retry, bulk.preview_cancel, bulk.cancel),
         *(bulk.preview_discard, bulk.discard, bulk.approve_discard, correction.show, correction.submit),
-        *(redrives.listed, plan.new, plan.create, redrive.show, redrive.decide, redrive.start, redrive.halt),
-        *(redrive.resume, redrive.set_rate, redrive.end, redrives.halt_all, plan.making, resend.new, resend.create),
+        *(
+            redrives.list_replays,
+            plan.preview_plan,
+            plan.create,
+            redrive.show,
+            redrive.decide,
+            redrive.start,
+            redrive.halt,
+        ),
+        *(
+            redrive.resume,
+            redrive.set_rate,
+            redrive.end,
+            redrives.halt_all,
+            plan.show_progress,
+            resend.new,
+            resend.create,
+        ),
     }
 )
 """Views available to users restricted by event type. The other views aggregate all event types."""
 _PREVIEWS: Final[frozenset[Page]] = frozenset(
-    {bulk.choose, bulk.preview_retry, bulk.preview_cancel, bulk.preview_discard, plan.new, resend.new}
+    {bulk.choose, bulk.preview_retry, bulk.preview_cancel, bulk.preview_discard, plan.preview_plan, resend.new}
 )
 
 
@@ -187,7 +210,7 @@ class Console:
         self._router = Router(routes, redirect_slashes=False)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        await self._router(scope, receive, guarded(send) if scope["type"] == "http" else send)
+        await self._router(scope, receive, with_security_headers(send) if scope["type"] == "http" else send)
 
     # --- pages ---------------------------------------------------------------------------------------
 
@@ -210,25 +233,27 @@ class Console:
             if action is not None:
                 await self._access.check_page(request, description)
             actor = await self._access.actor(request)
-            if actor is None and self._access.guests:
-                await self._access.put_on_record(None, description, "not signed in")
+            if actor is None and self._access.uses_host_auth:
+                await self._access.audit_denial(None, description, "not signed in")
                 raise Forbidden("you are not signed in", hint="sign in first")
             form = dict(await read_form(request)) if action is not None else {}
         except RedriveError as exc:
             return await run_in_threadpool(_error_response, context, exc)
-        secret, context.form = form.pop(TOKEN, ""), form
+        secret, context.form = form.pop(TOKEN_FIELD, ""), form
         if actor is not None:
             return await self._handle_authenticated(context, actor, page, action)
         if action is not None:
             return await self._offer_resubmit(context, action, secret.strip())
-        return RedirectResponse(context.href("/sign-in", next=context.here if context.here != "/" else None), 303)
+        return RedirectResponse(
+            context.href("/sign-in", next=context.current_path if context.current_path != "/" else None), 303
+        )
 
     async def _handle_authenticated(
         self, context: RequestContext, actor: Actor, page: Page, action: Action | None
     ) -> Response:
         access = self._access
         visit = UserContext(
-            context, actor, self._refusals, self._background_queries, guest=access.guests, origin=access.origin
+            context, actor, self._refusals, self._background_queries, guest=access.uses_host_auth, origin=access.origin
         )
         return await run_in_threadpool(_run_view, visit, page, action)
 
@@ -241,14 +266,16 @@ class Console:
         if secret:
             try:
                 session = await run_in_threadpool(self._access.sign_in, context.request, secret)
-                actor = await run_in_threadpool(self._access.holder, session)
+                actor = await run_in_threadpool(self._access.session_actor, session)
             except RedriveError as exc:
                 context.error = exc
             else:
                 response = await self._handle_authenticated(context, actor, action.act, action)
                 self._access.open_session(context.request, response, session)
                 return response
-        return await run_in_threadpool(context.render, "not-done.html", status=401, doing=action.doing, seen=SEEN)
+        return await run_in_threadpool(
+            context.render, "not-done.html", status=401, doing=action.doing, seen=SEEN_FIELD_PREFIX
+        )
 
     async def _serve_asset(self, request: Request) -> Response:
         asset = assets().get(request.path_params["name"])
@@ -261,7 +288,7 @@ class Console:
 
     async def _sign_in_page(self, request: Request) -> Response:
         context = RequestContext(self._app, request, {})
-        return await run_in_threadpool(context.render, "sign-in.html", next=context.given("next"))
+        return await run_in_threadpool(context.render, "sign-in.html", next=context.param("next"))
 
     async def _sign_in(self, request: Request) -> Response:
         context = RequestContext(self._app, request, {})
@@ -271,8 +298,8 @@ class Console:
             secret = await run_in_threadpool(self._access.sign_in, request, form.get("token", "").strip())
         except RedriveError as exc:
             context.error = exc
-            return await run_in_threadpool(context.render, "sign-in.html", next=context.given("next"))
-        response = RedirectResponse(context.back(form.get("next")), 303)
+            return await run_in_threadpool(context.render, "sign-in.html", next=context.param("next"))
+        response = RedirectResponse(context.safe_redirect_path(form.get("next")), 303)
         self._access.open_session(request, response, secret)
         return response
 
@@ -299,7 +326,7 @@ class Console:
                 await run_in_threadpool(self._app.tokens.sign_out, secret)
         except RedriveError as exc:
             return await run_in_threadpool(_error_response, context, exc)
-        self._access.remember(request, response, self._access.cookie, "", 0)
+        self._access.set_cookie(request, response, self._access.cookie, "", 0)
         return response
 
     async def _cycle_theme(self, request: Request) -> Response:
@@ -311,9 +338,9 @@ class Console:
         except RedriveError as exc:
             return await run_in_threadpool(_error_response, context, exc)
         next_themes = dict(zip(("", *THEMES), (*THEMES, ""), strict=True))
-        response = RedirectResponse(context.back(form.get("back")), 303)
-        theme = next_themes.get(request.cookies.get(THEME, ""), "")
-        self._access.remember(request, response, THEME, theme, _YEAR_S)
+        response = RedirectResponse(context.safe_redirect_path(form.get("back")), 303)
+        theme = next_themes.get(request.cookies.get(THEME_COOKIE, ""), "")
+        self._access.set_cookie(request, response, THEME_COOKIE, theme, _YEAR_S)
         return response
 
 
@@ -327,12 +354,12 @@ def _run_view(visit: UserContext, page: Page, action: Action | None) -> Response
     try:
         try:
             if action is not None:
-                permit(visit.actor, Role.OPERATOR, action.doing)
-            if (action is not None or page in _PREVIEWS) and (tenant := visit.given("tenant")):
+                require_permission(visit.actor, Role.OPERATOR, action.doing)
+            if (action is not None or page in _PREVIEWS) and (tenant := visit.param("tenant")):
                 visit.actor.check_tenant(tenant)  # a list may fall back to the user's own tenant, but a change may not
-            if visit.event_types is not None and page not in OF_EVENTS:
+            if visit.event_types is not None and page not in EVENT_SCOPED_VIEWS:
                 if page is home.show:
-                    return visit.go("/deliveries")
+                    return visit.redirect("/deliveries")
                 if page is not _page_not_found:
                     raise Forbidden(
                         f"this page covers all event types, but you can see only {', '.join(visit.event_types)}"
@@ -355,7 +382,7 @@ def _run_view(visit: UserContext, page: Page, action: Action | None) -> Response
         visit.error = None
         return _error_response(visit, exc)
     except Exception as exc:
-        return error_page.defect(visit, exc, posted=action is not None)
+        return error_page.render_internal_error(visit, exc, posted=action is not None)
 
 
 def _action_description(action: Action | None) -> str:
@@ -365,7 +392,7 @@ def _action_description(action: Action | None) -> str:
 def _audit_denial(visit: UserContext, exc: Forbidden, action: Action | None) -> int | None:
     """Record a permission denial in the audit log and return its entry number."""
     target = visit.request.path_params.get("id")
-    return visit.refusals.tell(visit.actor, f"{_action_description(action)} {target or ''}".strip()[:200], exc.message)
+    return visit.denials.record(visit.actor, f"{_action_description(action)} {target or ''}".strip()[:200], exc.message)
 
 
 def _permission_denied_page(visit: UserContext, exc: Forbidden, action: Action | None, entry: int | None) -> Response:
@@ -375,7 +402,7 @@ def _permission_denied_page(visit: UserContext, exc: Forbidden, action: Action |
         "Permission denied",
         doing=_action_description(action),
         why=exc,
-        back=visit.came_from if action is None else visit.back(visit.here),
+        back=visit.referrer if action is None else visit.safe_redirect_path(visit.current_path),
         entry=entry if visit.actor.is_unrestricted else None,
     )
     response.status_code = exc.http_status
@@ -385,7 +412,7 @@ def _permission_denied_page(visit: UserContext, exc: Forbidden, action: Action |
 def _error_response(context: RequestContext, exc: RedriveError) -> Response:
     if isinstance(exc, Unauthenticated):
         return RedirectResponse(context.href("/sign-in"), 303)
-    return error_page.refused(context, exc)
+    return error_page.render_error(context, exc)
 
 
 def _page_not_found(visit: UserContext) -> Response:

@@ -12,9 +12,9 @@ from typing import Any, Final
 from redrive.errors import LedgerError
 from redrive.process.threads import DaemonExecutor
 
-QUICK: Final = 3_000
+MAX_INLINE_DELIVERIES: Final = 3_000
 """Maximum number of deliveries inspected or planned during a request. Larger selections run in the background."""
-GOOD_S: Final = 600.0
+RESULT_TTL_S: Final = 600.0
 """Seconds for which a background result is reused."""
 _ROWS_PER_SECOND: Final = 8_000
 """Approximate number of deliveries inspected per second."""
@@ -29,7 +29,7 @@ dominate its response time.
 """
 
 
-def takes_us(many: int) -> int:
+def estimate_duration_us(many: int) -> int:
     """Estimate the time to inspect ``many`` deliveries, in microseconds."""
     return (many // _ROWS_PER_SECOND + 1) * 1_000_000
 

@@ -71,7 +71,7 @@ class StepChart(NamedTuple):
         return self.mark is not None and self.mark > _LABEL_FLIP_PERCENT
 
 
-def steps(curve: Curve, cap: int | None) -> StepChart:
+def build_step_chart(curve: Curve, cap: int | None) -> StepChart:
     """Build the recovery chart, with an optional marker at the attempt ``cap``."""
     attempts = range(1, len(curve.recovered))
     width = 100 / len(attempts)
@@ -81,7 +81,7 @@ def steps(curve: Curve, cap: int | None) -> StepChart:
     return StepChart(" ".join(points), ticks, None if cap is None else centres[cap])
 
 
-def bars(slices: Sequence[TimeBucket], now: int, mark_at: int | None = None, planned: int = 0) -> BarChart:
+def build_bar_chart(slices: Sequence[TimeBucket], now: int, mark_at: int | None = None, planned: int = 0) -> BarChart:
     """Build a bar chart, with an optional marker at ``mark_at`` and a line at ``planned`` attempts per bar."""
     max_count = max([planned, *(bucket.succeeded + bucket.failed + bucket.in_doubt for bucket in slices)])
     paths: list[list[str]] = [[], [], []]
@@ -109,7 +109,7 @@ def _axis_label(at: int, now: int, *, precise: bool) -> str:
     return text[:5] if len(text) == 8 else text[5:]
 
 
-def pace(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate) -> BarChart:
+def build_rate_chart(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate) -> BarChart:
     """Chart the deliveries replayed per 10 seconds against the planned rate."""
     start = max(since, now - _MAX_BARS * _BAR_US)
     bar_count = max(_MIN_BARS, -(-(now - start) // _BAR_US))
@@ -121,10 +121,10 @@ def pace(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate)
         TimeBucket(start + index * _BAR_US, successes, failures, 0, None, None)
         for index, (successes, failures) in enumerate(counts)
     ]
-    return bars(slices, start + bar_count * _BAR_US, planned=round(rate.per_second * _BAR_US / 1_000_000))
+    return build_bar_chart(slices, start + bar_count * _BAR_US, planned=round(rate.per_second * _BAR_US / 1_000_000))
 
 
-def lines(slices: Sequence[TimeBucket]) -> LineChart | None:
+def build_duration_chart(slices: Sequence[TimeBucket]) -> LineChart | None:
     """Build the duration chart, or return None if there were no attempts."""
     max_us = max((bucket.most_us for bucket in slices if bucket.most_us is not None), default=None)
     if not max_us:
@@ -144,14 +144,14 @@ def lines(slices: Sequence[TimeBucket]) -> LineChart | None:
     return LineChart(len(slices), max_us, points("median_us"), points("most_us"))
 
 
-def portions(progress: ReplayProgress) -> list[tuple[str, float, float]]:
+def progress_segments(progress: ReplayProgress) -> list[tuple[str, float, float]]:
     """Return the segments of a replay's progress bar as (CSS class, start, width), in percent."""
     counts = {
         "f-ok": progress.delivered,
-        "f-run": progress.under_way,
+        "f-run": progress.in_flight,
         "f-bad": progress.failed,
         "f-skip": progress.skipped,
-        "f-rest": progress.to_go,
+        "f-rest": progress.remaining,
     }
     segments, start = [], 0.0
     for css_class, count in counts.items():

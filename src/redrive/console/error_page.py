@@ -17,7 +17,7 @@ _log = logging.getLogger("redrive.console")
 _TITLE = "Error"
 
 
-def refused(asked: RequestContext, failure: RedriveError) -> Response:
+def render_error(asked: RequestContext, failure: RedriveError) -> Response:
     """Render the page for an expected error, such as a missing object or a ledger outage."""
     if isinstance(failure, LedgerError):
         request_id = secrets.token_hex(6)
@@ -31,7 +31,7 @@ def refused(asked: RequestContext, failure: RedriveError) -> Response:
     return asked.render("error.html", status=failure.http_status, framed=False, failure=failure, ledger=False)
 
 
-def defect(visit: UserContext, exc: Exception, *, posted: bool) -> Response:
+def render_internal_error(visit: UserContext, exc: Exception, *, posted: bool) -> Response:
     """Log an unexpected exception and render a 500 page with the log entry's request ID."""
     request_id = secrets.token_hex(6)
     _log.exception("request %s: unexpected %s", request_id, type(exc).__name__)
@@ -44,7 +44,7 @@ def _render_without_ledger(context: RequestContext, status: int, **extra_variabl
     variables = {"ledger": True, "framed": isinstance(context, UserContext), "operator": True, **extra_variables}
     if isinstance(context, UserContext):
         variables |= {"nav": "", "title": _TITLE, "state": "", "pauses": (), "going_out": (), "now": _now(context)}
-        variables |= {"actor": context.actor, "guest": context.guest, "operator": context.may(Role.OPERATOR)}
+        variables |= {"actor": context.actor, "guest": context.guest, "operator": context.has_role(Role.OPERATOR)}
     return context.render("error.html", status=status, **variables)
 
 

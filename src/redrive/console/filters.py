@@ -13,13 +13,13 @@ from redrive.domain.instants import read_past
 from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import NO_DESTINATION, PARAMETERS, refuse_empty
-from redrive.ledger.queries.criteria import NOWHERE as NOWHERE
+from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL as NO_DESTINATION_LABEL
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.times import iso
+from redrive.ledger.times import format_iso
 
 WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
-DOUBTS: Final[Mapping[str, str]] = {"1": "possible effect", "0": "known"}
+AMBIGUITY_CHOICES: Final[Mapping[str, str]] = {"1": "possible effect", "0": "known"}
 CATEGORIES: Final = tuple(category.value for category in Category)
 _QUERY_NAMES: Final = {"event_type": "event", "ambiguous": "doubt"}
 _PARAMETERS: Final = {_QUERY_NAMES.get(parameter.name, parameter.name): parameter for parameter in PARAMETERS}
@@ -36,19 +36,19 @@ _URL_EXPRESSIBLE_FIELDS: Final = {
 Filters = TypeVar("Filters", DeadLetterFilter, DeliveryFilter)
 
 
-def past(asked: RequestContext, name: str, now: int) -> int | None:
+def parse_past_time(asked: RequestContext, name: str, now: int) -> int | None:
     """Parse a parameter such as ``3h`` (ago) or an ISO 8601 time into UTC microseconds."""
-    return read_past(asked.given(name), now, name)
+    return read_past(asked.param(name), now, name)
 
 
-def between(asked: RequestContext) -> dict[str, str] | None:
+def time_range_params(asked: RequestContext) -> dict[str, str] | None:
     """Convert a form's custom time range to ``since`` and ``until`` parameters. Return None if it is empty."""
-    bounds = {"since": asked.given("from"), "until": asked.given("to")}
+    bounds = {"since": asked.param("from"), "until": asked.param("to")}
     set_bounds = {name: text for name, text in bounds.items() if text is not None}
     return {name: text if text.endswith("Z") else f"{text}Z" for name, text in set_bounds.items()} or None
 
 
-def check_posted(visit: UserContext) -> None:
+def check_bulk_filters(visit: UserContext) -> None:
     """Raise :class:`InvalidInput` for an empty filter value in a bulk action, where it would select everything."""
     values = {**visit.request.query_params, **visit.form}
     refuse_empty({name: values.get(name) for name in (*_PARAMETERS, "delivery")})
@@ -56,7 +56,7 @@ def check_posted(visit: UserContext) -> None:
 
 def _parse_parameter(visit: UserContext, name: str) -> Any:
     """Parse one filter parameter. Return None if it is not set."""
-    parameter, text = _PARAMETERS[name], visit.given(name)
+    parameter, text = _PARAMETERS[name], visit.param(name)
     if text is None:
         return None
     if name == "redrive":
@@ -69,28 +69,28 @@ def _parse_parameter(visit: UserContext, name: str) -> Any:
         if not (text.isdecimal() and len(text) < 19 and int(text) <= parameter.maximum):
             raise InvalidInput(f"{name} must be a whole number from 0 to {parameter.maximum:,}", param=name)
         return int(text)
-    return NO_DESTINATION if (name, text) == ("destination", NOWHERE) else text
+    return NO_DESTINATION if (name, text) == ("destination", NO_DESTINATION_LABEL) else text
 
 
-def destination(visit: UserContext) -> str | None:
+def destination_filter(visit: UserContext) -> str | None:
     """Return the destination filter, if set."""
     value: str | None = _parse_parameter(visit, "destination")
     return value
 
 
-def redrive(visit: UserContext) -> str | None:
+def replay_filter(visit: UserContext) -> str | None:
     """Return the replay ID filter, if set, after checking access to the replay."""
     value: str | None = _parse_parameter(visit, "redrive")
     return value
 
 
-def doubt(visit: UserContext) -> bool | None:
+def ambiguity_filter(visit: UserContext) -> bool | None:
     """Return the ambiguous outcome filter, if set."""
     value: bool | None = _parse_parameter(visit, "doubt")
     return value
 
 
-def common(visit: UserContext) -> dict[str, Any]:
+def common_filters(visit: UserContext) -> dict[str, Any]:
     """Return the filter arguments shared by deliveries and dead letters, limited to what the user may see."""
     values = {parameter.field: _parse_parameter(visit, name) for name, parameter in _PARAMETERS.items()}
     return {**values, "tenant": visit.tenant, "event_types": visit.event_types}
@@ -98,12 +98,12 @@ def common(visit: UserContext) -> dict[str, Any]:
 
 def dead_filter(visit: UserContext) -> DeadLetterFilter:
     """Build a filter for open dead letters from the request."""
-    return DeadLetterFilter(**common(visit))
+    return DeadLetterFilter(**common_filters(visit))
 
 
 def delivery_ids(visit: UserContext) -> tuple[str, ...] | None:
     """Return the IDs in the comma-separated ``delivery`` parameter, if set, after checking access to each."""
-    text = visit.given("delivery")
+    text = visit.param("delivery")
     if text is None:
         return None
     return tuple(visit.app.operations.show(delivery_id, actor=visit.actor).id for delivery_id in text.split(","))
@@ -128,7 +128,7 @@ def absolute_times(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, str]
     times = {
         name: getattr(filters, parameter.field) for name, parameter in _PARAMETERS.items() if parameter.kind is datetime
     }
-    return {name: iso(at) for name, at in times.items() if at is not None}
+    return {name: format_iso(at) for name, at in times.items() if at is not None}
 
 
 def cli_options(query: Mapping[str, str]) -> list[str]:
@@ -137,9 +137,9 @@ def cli_options(query: Mapping[str, str]) -> list[str]:
     return [parameter.option(text != "0" if parameter.kind is bool else text) for parameter, text in pairs]
 
 
-def query(visit: UserContext) -> dict[str, str]:
+def filter_params(visit: UserContext) -> dict[str, str]:
     """Return the request's filter parameters, for use in links."""
-    return {name: text for name in _PARAMETERS if (text := visit.given(name)) is not None}
+    return {name: text for name in _PARAMETERS if (text := visit.param(name)) is not None}
 
 
 def as_query(visit: UserContext, redrive: RedriveView) -> dict[str, str] | None:
@@ -160,6 +160,6 @@ def as_query(visit: UserContext, redrive: RedriveView) -> dict[str, str] | None:
     return {name: str(int(value) if isinstance(value, bool) else value) for name, value in values.items()}
 
 
-def without(filters: Filters, name: str) -> Filters:
+def remove_filter(filters: Filters, name: str) -> Filters:
     """Return a copy of the filter without the condition for the query parameter ``name``."""
     return replace(filters, **{_PARAMETERS[name].field: None})

@@ -15,10 +15,10 @@ from redrive.domain.release import ReplayState
 from redrive.domain.text import plural as plural
 from redrive.domain.text import tenants_text
 from redrive.domain.units import DAY
-from redrive.insight.explanation import said as said
+from redrive.insight.explanation import describe_failure as describe_failure
 from redrive.insight.situation import HealthLevel
 from redrive.ledger.records import Count
-from redrive.ledger.times import distance, iso, span
+from redrive.ledger.times import format_iso, format_span, format_whole_seconds
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d)(:\d\d)(?:\.\d+)?Z")
@@ -48,7 +48,7 @@ DISPOSITIONS: Final[Mapping[str, Badge]] = {
     "dead": Badge("dead", "bad", "dead"),
     "cancelled": Badge("off", "off", "cancelled"),
 }
-DOES: Final[Mapping[HealthLevel, Badge]] = {
+HEALTH_BADGES: Final[Mapping[HealthLevel, Badge]] = {
     HealthLevel.WORKS: Badge("ok", "off", "healthy"),
     HealthLevel.BLOCKED: Badge("wait", "warn", "rate limited"),
     HealthLevel.PAUSED: Badge("pause", "warn", "paused"),
@@ -56,9 +56,11 @@ DOES: Final[Mapping[HealthLevel, Badge]] = {
     HealthLevel.BREAKER: Badge("breaker", "warn", "circuit open"),
     HealthLevel.FAILS: Badge("dead", "bad", "failing"),
 }
-REFUSES: Final = Badge("dead", "bad", "rejecting all")
-REFUSALS: Final = frozenset({Category.CREDENTIAL_REFUSED, Category.HTTP_4XX, Category.HTTP_3XX, Category.REJECTED})
-REDRIVES: Final[Mapping[ReplayState, Badge]] = {
+REJECTING_BADGE: Final = Badge("dead", "bad", "rejecting all")
+REJECTION_CATEGORIES: Final = frozenset(
+    {Category.CREDENTIAL_REFUSED, Category.HTTP_4XX, Category.HTTP_3XX, Category.REJECTED}
+)
+REPLAY_BADGES: Final[Mapping[ReplayState, Badge]] = {
     ReplayState.PLANNED: Badge("plan", "", "planned"),
     ReplayState.REJECTED: Badge("off", "off", "rejected"),
     ReplayState.RELEASING: Badge("go", "run", "running"),
@@ -67,8 +69,8 @@ REDRIVES: Final[Mapping[ReplayState, Badge]] = {
     ReplayState.ENDED: Badge("off", "off", "ended"),
     ReplayState.EXPIRED: Badge("off", "off", "expired"),
 }
-AWAITS: Final = Badge("todo", "warn", "awaiting approval")
-LEFT_OUT: Final[Mapping[str, tuple[str, str]]] = {
+AWAITING_APPROVAL_BADGE: Final = Badge("todo", "warn", "awaiting approval")
+EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
     ExclusionReason.DESTINATION_REMOVED: ("Destination was removed", "Backfill another destination if needed"),
     ExclusionReason.NOT_DELIVERED: ("Not delivered", "Retry or replay the delivery instead"),
     ExclusionReason.UNSUBSCRIBED: (
@@ -110,7 +112,7 @@ LEFT_OUT: Final[Mapping[str, tuple[str, str]]] = {
         "Update [queues], then import again",
     ),
 }
-SKIPPED: Final[Mapping[str, str]] = {
+SKIP_LABELS: Final[Mapping[str, str]] = {
     "took_effect": "already took effect",
     "brought_back": "already sent by another replay",
     "elsewhere": "belongs to an earlier or halted replay",
@@ -124,13 +126,13 @@ SKIPPED: Final[Mapping[str, str]] = {
 
 def clock(us: int, now: int, digits: int = 0) -> str:
     """Format a time as ``03:16:04`` with ``digits`` decimals, or as ``2026-08-19 09:12`` if not today."""
-    text = iso(us)
+    text = format_iso(us)
     if us // DAY != now // DAY:
         return text[:16].replace("T", " ")
     return text[11:19] + (f".{text[20 : 20 + digits]}" if digits else "")
 
 
-def stamp(us: int, now: int) -> str:
+def format_timestamp(us: int, now: int) -> str:
     """Format a timeline time to the millisecond, or as ``30 Jul 22:41`` if not today."""
     if us // DAY == now // DAY:
         return clock(us, now, 3)
@@ -138,62 +140,66 @@ def stamp(us: int, now: int) -> str:
     return f"{moment.day} {moment:%b %H:%M}"
 
 
-def dated(text: str, now: int) -> str:
+def shorten_timestamps(text: str, now: int) -> str:
     """Shorten the timestamps in a message, omitting today's date."""
-    today = iso(now)[:10]
+    today = format_iso(now)[:10]
     return _INSTANT.sub(lambda match: match[2] + match[3] if match[1] == today else f"{match[1]} {match[2]}", text)
 
 
-def minute(us: int, now: int) -> str:
+def format_minute(us: int, now: int) -> str:
     """Format a time as ``01:52 UTC``."""
     text = clock(us, now)
     return f"{text[:5]} UTC" if len(text) == 8 else f"{text} UTC"
 
 
-def ago(us: int, now: int) -> str:
+def format_relative_time(us: int, now: int) -> str:
     """Format a time as ``21 min ago``, ``in 51 s`` or ``just now``."""
     distance_us = abs(us - now)
     if distance_us < 1_000_000:
         return "now" if us > now else "just now"
-    return f"in {distance(distance_us)}" if us > now else f"{distance(distance_us)} ago"
+    return f"in {format_whole_seconds(distance_us)}" if us > now else f"{format_whole_seconds(distance_us)} ago"
 
 
-def tries_again(us: int, now: int) -> str:
+def format_next_attempt(us: int, now: int) -> str:
     """Describe when a blocked destination gets its next trial delivery."""
-    return f"A trial delivery will be sent {ago(us, now)}" if us > now else "The next delivery will be sent as a trial"
+    return (
+        f"A trial delivery will be sent {format_relative_time(us, now)}"
+        if us > now
+        else "The next delivery will be sent as a trial"
+    )
 
 
-def machine(us: int) -> str:
+def format_iso_time(us: int) -> str:
     """Format a time as ISO 8601 with milliseconds."""
-    return f"{iso(us)[:23]}Z"
+    return f"{format_iso(us)[:23]}Z"
 
 
-def number(value: int | Count) -> str:
+def format_number(value: int | Count) -> str:
     """Format a count as ``1,236``, or ``100,000+`` for a lower bound."""
     return str(value) if isinstance(value, Count) else f"{value:,}"
 
 
-def lasting(us: int) -> str:
+def format_duration(us: int) -> str:
     """Format a duration, dropping fractions of a second from 10 seconds up."""
-    return span(us if us < 10_000_000 else us - us % 1_000_000)
+    return format_span(us if us < 10_000_000 else us - us % 1_000_000)
 
 
-def quoted(text: object) -> str:
+def shell_quote(text: object) -> str:
     """Quote a shell argument."""
     return shlex.quote(str(text))
 
 
-def sentence(text: str) -> str:
+def capitalize_first(text: str) -> str:
     """Capitalize the first letter."""
     return text[:1].upper() + text[1:]
 
 
 FILTERS: Final = {
-    "machine": machine,
-    "n": number,
-    "span": lasting,
-    "quoted": quoted,
-    "sentence": sentence,
+    "machine": format_iso_time,
+    "n": format_number,
+    "span": format_duration,
+    "quoted": shell_quote,
+    "sentence": capitalize_first,
     "attr_or": lambda counts, name: counts.get(name, 0),
     "pair": lambda value: (value, value),
     "without": lambda query, name: {key: value for key, value in query.items() if key != name},
@@ -201,11 +207,11 @@ FILTERS: Final = {
 """Jinja filters. Formatters that need the current time are macros in ``parts.html``."""
 FUNCTIONS: Final = {
     "clock": clock,
-    "stamp": stamp,
-    "minute": minute,
-    "ago": ago,
-    "dated": dated,
+    "stamp": format_timestamp,
+    "minute": format_minute,
+    "ago": format_relative_time,
+    "dated": shorten_timestamps,
     "plural": plural,
-    "said": said,
+    "said": describe_failure,
     "tenants_text": tenants_text,
 }

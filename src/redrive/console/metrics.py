@@ -10,7 +10,7 @@ from starlette.responses import PlainTextResponse, Response
 
 from redrive.auth.denials import DenialRecorder
 from redrive.console.access import Access
-from redrive.domain.actor import Actor, Role, permit
+from redrive.domain.actor import Actor, Role, require_permission
 from redrive.errors import Forbidden, RedriveError, Unauthenticated
 from redrive.insight.exporter import ScrapeQueue
 from redrive.insight.metrics import CONTENT_TYPE
@@ -51,9 +51,9 @@ class MetricsEndpoint:
 
     def _scrape(self, actor: Actor) -> Response:
         try:
-            permit(actor, Role.VIEWER, "read metrics", None)
+            require_permission(actor, Role.VIEWER, "read metrics", None)
         except Forbidden as exc:
-            self._refusals.tell(actor, "read metrics", exc.message)
+            self._refusals.record(actor, "read metrics", exc.message)
             raise
         status, text = self._scrapes.answer()
         return Response(text, status, media_type=CONTENT_TYPE)

@@ -32,9 +32,9 @@ _ALL_MEANS_UNSET: Final = frozenset(
     | {"since", "until", "last", "action", "source"}
 )
 """Parameters for which ``all`` cannot be a real value. A key, tenant or handler can be named ``all``."""
-THEME: Final = "redrive_theme"
+THEME_COOKIE: Final = "redrive_theme"
 THEMES: Final = ("light", "dark")
-SEEN: Final = "seen-"
+SEEN_FIELD_PREFIX: Final = "seen-"
 """Prefix of the hidden form fields that record the values that the page displayed."""
 _MAX_LISTED_DESTINATIONS: Final = 300
 """Maximum number of destinations in a filter dropdown. The rest can be found by name."""
@@ -49,7 +49,7 @@ def assets() -> dict[str, tuple[str, bytes]]:
 
 
 @cache
-def edition() -> str:
+def assets_version() -> str:
     """Return a hash of the assets for cache busting, so that browsers can cache them indefinitely."""
     return sha256(b"".join(content for _, content in assets().values())).hexdigest()[:12]
 
@@ -89,68 +89,74 @@ class RequestContext:
         return str(self.request.scope.get("root_path", "")).rstrip("/")
 
     @property
-    def carried(self) -> dict[str, str]:
+    def link_params(self) -> dict[str, str]:
         """Query parameters added to every link on the page."""
         return {}
 
     def href(self, path: str, **query: object) -> str:
         """Build a console URL, omitting parameters that are None."""
-        params = self.carried | {name: str(value) for name, value in query.items() if value is not None}
+        params = self.link_params | {name: str(value) for name, value in query.items() if value is not None}
         return self.base + quote(path) + (f"?{urlencode(params)}" if params else "")
 
     @property
-    def asked(self) -> str:
+    def requested_path(self) -> str:
         """The requested path and query string, relative to the mount path."""
         return self._with_query(self.request.scope["path"].removeprefix(self.base) or "/")
 
     @property
-    def here(self) -> str:
+    def current_path(self) -> str:
         """The relative path of the displayed page. After a rejected POST, this is the page that has the form."""
-        return self.asked if self.stands is None else self._with_query(self.stands)
+        return self.requested_path if self.stands is None else self._with_query(self.stands)
 
     def _with_query(self, path: str) -> str:
         query = self.request.scope.get("query_string", b"").decode("latin-1")
         return quote(path) + (f"?{query}" if query else "")
 
-    def back(self, path: str | None) -> str:
+    def safe_redirect_path(self, path: str | None) -> str:
         """Return a safe redirect target: ``path`` if it is a local path, otherwise the overview page."""
         is_local = path is not None and path.startswith("/") and not path.startswith("//") and "\\" not in path
         return self.base + (path if is_local and path is not None and path.isprintable() else "/")
 
     @property
-    def came_from(self) -> str | None:
+    def referrer(self) -> str | None:
         """The referring console page, if the Referer header names one."""
         referrer = urlsplit(self.request.headers.get("referer", ""))
         if referrer.netloc != self.request.headers.get("host") or not referrer.path.startswith(f"{self.base}/"):
             return None
-        return self.back(referrer.path.removeprefix(self.base) + (f"?{referrer.query}" if referrer.query else ""))
+        return self.safe_redirect_path(
+            referrer.path.removeprefix(self.base) + (f"?{referrer.query}" if referrer.query else "")
+        )
 
-    def given(self, name: str) -> str | None:
+    def param(self, name: str) -> str | None:
         """Return a form field or else a query parameter. Return None if it is missing or sets no filter."""
         text = self.form.get(name, self.request.query_params.get(name, "")).strip()
         return None if not text or (text == "all" and name in _ALL_MEANS_UNSET) else text
 
     @property
-    def seen(self) -> dict[str, str]:
+    def displayed_values(self) -> dict[str, str]:
         """The values that the page showed when the user opened the form, posted back in hidden fields."""
-        return {name.removeprefix(SEEN): text for name, text in self.form.items() if name.startswith(SEEN)}
+        return {
+            name.removeprefix(SEEN_FIELD_PREFIX): text
+            for name, text in self.form.items()
+            if name.startswith(SEEN_FIELD_PREFIX)
+        }
 
     def render(self, template: str, *, status: int = 200, **facts: Any) -> HTMLResponse:
         """Render a template with the common context."""
-        theme = self.request.cookies.get(THEME)
+        theme = self.request.cookies.get(THEME_COOKIE)
         common_variables = {
             "url": self.href,
             "form": self.form,
             "posted": self.stands is not None,
             "error": self.error,
-            "edition": edition(),
+            "edition": assets_version(),
             "version": __version__,
             "environment": self.app.environment,
             "theme": theme if theme in THEMES else None,
-            "here": self.here,
-            "asked": self.asked,
+            "here": self.current_path,
+            "asked": self.requested_path,
             "base": self.base,
-            "carried": self.carried,
+            "carried": self.link_params,
         }
         text = templates().get_template(template).render({**common_variables, **facts})
         return HTMLResponse(text, self.error.http_status if self.error is not None else status)
@@ -171,9 +177,9 @@ class UserContext(RequestContext):
     ) -> None:
         super().__init__(asked.app, asked.request, asked.form, asked.stands)
         self.actor = actor
-        self.refusals = refusals
+        self.denials = refusals
         """Records permission denials in the audit log."""
-        self.late = late
+        self.background_queries = late
         """Runs slow queries in the background."""
         self.guest = guest
         """Whether the host application authenticated the user. If so, the console has no sign-out button."""
@@ -191,28 +197,28 @@ class UserContext(RequestContext):
 
         A tenant-restricted user always views one permitted tenant, so other tenants' data is never read or counted.
         """
-        requested_tenant, allowed_tenants = self.given("tenant"), tenants_of(self.actor)
+        requested_tenant, allowed_tenants = self.param("tenant"), tenants_of(self.actor)
         if allowed_tenants is None:
             return requested_tenant
         return requested_tenant if requested_tenant in allowed_tenants else min(allowed_tenants)
 
-    def about(self, tenant: str) -> None:
+    def select_tenant(self, tenant: str) -> None:
         """Make ``tenant`` the current tenant for this page and its links, if the user is restricted to some tenants."""
         if self.actor.tenants is not None:
             self.tenant = tenant
 
     @property
-    def carried(self) -> dict[str, str]:
+    def link_params(self) -> dict[str, str]:
         """The selected tenant, added to links for users restricted to several tenants."""
         return {"tenant": str(self.tenant)} if len(self.actor.tenants or ()) > 1 else {}
 
     @property
-    def choices(self) -> list[tuple[str, str]]:
+    def tenant_choices(self) -> list[tuple[str, str]]:
         """Tenant switcher entries as (tenant, URL). Detail pages link to the overview, and lists to themselves."""
-        path = "/" if self.request.path_params else urlsplit(self.here).path
+        path = "/" if self.request.path_params else urlsplit(self.current_path).path
         return (
             [(tenant, self.href(path, tenant=tenant)) for tenant in sorted(self.actor.tenants or ())]
-            if self.carried
+            if self.link_params
             else []
         )
 
@@ -226,11 +232,11 @@ class UserContext(RequestContext):
         """The registered destinations visible to the user, as a mapping from ID to (tenant, name)."""
         return self.app.operations.naming.destinations(self.actor)
 
-    def paused(self, destination: str) -> set[str]:
+    def pause_ids(self, destination: str) -> set[str]:
         """Return the IDs of a destination's pauses. Pass them to :meth:`page` as ``told`` to omit their banners."""
         return {str(pause.number) for pause in self.pauses if (pause.kind, pause.name) == ("destination", destination)}
 
-    def repeats(self, destination: str, since: int) -> int:
+    def count_duplicates(self, destination: str, since: int) -> int:
         """Count the requests that a destination reported as duplicates of ones that it had already received.
 
         A positive count indicates that it deduplicates requests sent from ``since`` on.
@@ -239,16 +245,18 @@ class UserContext(RequestContext):
         """
         if destination not in self.destinations or self.event_types is not None:
             return 0
-        return BoundedQueries(self.app.ledger, self.actor).repeats(destination, since)
+        return BoundedQueries(self.app.ledger, self.actor).count_duplicates(destination, since)
 
-    def repeats_at(self, destination: str) -> int:
+    def count_duplicate_reports(self, destination: str) -> int:
         """Count a destination's reports of duplicate requests, to judge whether its backlog is safe to resend.
 
-        Calls :meth:`repeats` with the time of the oldest waiting delivery that may already have taken effect.
+        Calls :meth:`count_duplicates` with the time of the oldest waiting delivery that may already have taken effect.
         """
-        return self.repeats(destination, BoundedQueries(self.app.ledger, self.actor).oldest_ambiguous_at(destination))
+        return self.count_duplicates(
+            destination, BoundedQueries(self.app.ledger, self.actor).oldest_ambiguous_at(destination)
+        )
 
-    def doubted(self, kind: str, name: str) -> Count | None:
+    def count_ambiguous(self, kind: str, name: str) -> Count | None:
         """Count the waiting deliveries of a destination, tenant or other scope that may already have taken effect.
 
         Return None if the count is unknown or the user may not see it.
@@ -257,7 +265,7 @@ class UserContext(RequestContext):
             return None
         return self.app.operations.pausing.in_doubt(Gate(GateKind[kind.upper()], name), actor=self.actor)
 
-    def called(self, destination: str) -> str:
+    def destination_label(self, destination: str) -> str:
         """Return a destination's display name: ``orders``, or ``orders of tenant acme`` if the name is ambiguous."""
         if destination not in self.destinations:
             return destination or "jobs"
@@ -265,22 +273,22 @@ class UserContext(RequestContext):
         is_ambiguous = sum(name == other_name for _, other_name in self.destinations.values()) > 1
         return f"{name} of tenant {tenant}" if is_ambiguous else name
 
-    def whose(self, destination: str) -> list[str]:
+    def tenant_option(self, destination: str) -> list[str]:
         """Return the ``--tenant`` option that identifies a webhook destination, whatever the tenant setting is."""
         if destination not in self.destinations:
             return []
-        return [f"--tenant {formatting.quoted(self.destinations[destination][0])}"]
+        return [f"--tenant {formatting.shell_quote(self.destinations[destination][0])}"]
 
-    def public(self, path: str) -> str:
+    def absolute_url(self, path: str) -> str:
         """Return the absolute URL of a console page, for sharing."""
         request_url = self.request.url
         return f"{self.origin or f'{request_url.scheme}://{request_url.netloc}'}{self.base}{path}"
 
-    def may(self, role: Role) -> bool:
+    def has_role(self, role: Role) -> bool:
         """Return whether the user has at least this role."""
         return self.actor.role >= role
 
-    def go(self, path: str, **query: object) -> RedirectResponse:
+    def redirect(self, path: str, **query: object) -> RedirectResponse:
         """Redirect to a console page with status 303."""
         return RedirectResponse(self.href(path, **query), 303)
 
@@ -305,16 +313,16 @@ class UserContext(RequestContext):
             now=self.now,
             actor=self.actor,
             guest=self.guest,
-            operator=self.may(Role.OPERATOR),
-            called=self.called,
-            doubted=self.doubted,
-            repeats_at=self.repeats_at,
+            operator=self.has_role(Role.OPERATOR),
+            called=self.destination_label,
+            doubted=self.count_ambiguous,
+            repeats_at=self.count_duplicate_reports,
             names=[
-                (destination_id, self.called(destination_id))
+                (destination_id, self.destination_label(destination_id))
                 for destination_id in list(self.destinations)[:_MAX_LISTED_DESTINATIONS]
             ],
-            targets=self.targets,
-            choices=self.choices,
+            targets=self.describe_destinations,
+            choices=self.tenant_choices,
             looks_at=self.tenant,
             pauses=pauses,
             going_out=running_replays,
@@ -323,14 +331,14 @@ class UserContext(RequestContext):
             **facts,
         )
 
-    def targets(self, view: RedriveView) -> str:
+    def describe_destinations(self, view: RedriveView) -> str:
         """Describe a replay's destinations: ``accounting``, ``3 destinations``."""
-        return self.several(group["destination"] for group in view.shown.get("groups", ()) if group["again"])
+        return self.name_or_count(group["destination"] for group in view.shown.get("groups", ()) if group["again"])
 
-    def several(self, destinations: Iterable[str]) -> str:
+    def name_or_count(self, destinations: Iterable[str]) -> str:
         """Return the name of a single destination, or a count of several."""
         unique_ids = set(destinations)
-        return self.called(unique_ids.pop()) if len(unique_ids) == 1 else f"{len(unique_ids)} destinations"
+        return self.destination_label(unique_ids.pop()) if len(unique_ids) == 1 else f"{len(unique_ids)} destinations"
 
     @cached_property
     def pauses(self) -> list[PauseView]:

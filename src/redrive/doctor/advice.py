@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from redrive.doctor.diagnosis import ProblemGroup
 from redrive.doctor.history import LoggedDelivery
-from redrive.doctor.rules import DoctorFinding, Rule, limit_of
+from redrive.doctor.rules import DoctorFinding, Rule, attempt_limit
 from redrive.ledger.queries.criteria import PARAMETERS
 
 
@@ -30,7 +30,7 @@ def _test_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
 
 
 def _more_attempts_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
-    option = f"--max-attempts {2 * limit_of(delivery)}"
+    option = f"--max-attempts {2 * attempt_limit(delivery)}"
     return f"redrive destination change {target.registered} {option} --reason ..." if target.registered else ""
 
 
@@ -55,7 +55,7 @@ _COMMANDS: Final[Mapping[Rule, Callable[[AdviceTarget, LoggedDelivery], str]]] =
 }
 
 
-def advised(suspect: ProblemGroup, to: AdviceTarget) -> ProblemGroup:
+def with_advice(suspect: ProblemGroup, to: AdviceTarget) -> ProblemGroup:
     """Return a copy of ``suspect`` in which each finding has a suggested CLI command, if its rule defines one."""
 
     def with_command(finding: DoctorFinding) -> DoctorFinding:

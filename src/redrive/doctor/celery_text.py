@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Any, Final
 
-from redrive.doctor.cells import instant
+from redrive.doctor.cells import parse_time
 from redrive.doctor.entry import check_count
 from redrive.domain.units import SECOND
 
@@ -30,7 +30,7 @@ _FIELD: Final = re.compile(r", (eta|expires|parent_id|retries)=(?!None\b)([^,]*)
 _LOG_VERBS: Final = {"retry": "retried", "raised": "failed"}
 
 
-def events(text: str, notes: list[str]) -> Iterator[Event] | None:
+def parse_events(text: str, notes: list[str]) -> Iterator[Event] | None:
     """Return the task events in ``text``, or None if it has neither format. Caveats are appended to ``notes``."""
     if _DUMP.search(text, 0, _HEAD_CHARS):
         return _parse_dump(text, notes)
@@ -97,12 +97,12 @@ def _infer_parents(text: str) -> dict[str, str]:
     for location, match in _matching_lines(_LOG, text):
         name, task_id, verb = match.group("name", "uuid", "verb")
         if verb == "received":
-            pending[name][task_id] = instant(match["timestamp"], location) or 0
+            pending[name][task_id] = parse_time(match["timestamp"], location) or 0
         elif verb == "succeeded":
             pending[name].pop(task_id, None)
         elif verb == "raised":
             failures[name] += 1
-            at = instant(match["timestamp"], location) or 0
+            at = parse_time(match["timestamp"], location) or 0
             age = at - pending[name].pop(task_id, at)
             if len(pending[name]) == 1:
                 ((successor, received_at),) = pending[name].items()

@@ -42,7 +42,7 @@ _NULL_DATES: Final = frozenset((datetime(1900, 1, 1), datetime(1970, 1, 1)))  # 
 """Null dates of SQL Server and of programs that store 0. .NET and Go use the year 1, and 9999 means never."""
 
 
-def parsed(value: Any) -> Any:
+def parse_json(value: Any) -> Any:
     """Parse a cell that holds a JSON object or array. Return other values unchanged."""
     if isinstance(value, str) and value.lstrip()[:1] in ("{", "["):
         try:
@@ -52,7 +52,7 @@ def parsed(value: Any) -> Any:
     return value
 
 
-def step(value: object, place: str) -> LogStep:
+def parse_step(value: object, place: str) -> LogStep:
     """Parse a status word or HTTP status into a job's lifecycle step. Raises :class:`InvalidInput` if it is unknown."""
     word = re.sub(r"[\W_]+", "", str(value)).lower()
     if re.fullmatch(r"[1-5]\d\d", word):
@@ -65,7 +65,7 @@ def step(value: object, place: str) -> LogStep:
     return _STEPS[word]
 
 
-def number(value: Any) -> int | None:
+def parse_number(value: Any) -> int | None:
     """Parse a number and truncate it to an integer. Return None if the value is not a number."""
     text = _strip_separators(str(value).strip())
     return int(float(text.replace(",", "."))) if _NUMBER.fullmatch(text) and len(text) < 16 else None
@@ -85,9 +85,9 @@ def name(value: Any, place: str) -> str:
     return text
 
 
-def digest(value: Any) -> str:
+def hash_payload(value: Any) -> str:
     """Hash a payload, ignoring JSON formatting. Return '' for an empty payload."""
-    value = parsed(value)
+    value = parse_json(value)
     if isinstance(value, str):
         value = value.strip()
     if value in (None, "", "()", "{}", "[]", [], {}, 0, False):
@@ -96,7 +96,7 @@ def digest(value: Any) -> str:
     return hashlib.blake2b(text.encode("utf-8", "replace"), digest_size=12).hexdigest()
 
 
-def instant(value: Any, place: str, *, day_first: bool | None = None) -> int | None:
+def parse_time(value: Any, place: str, *, day_first: bool | None = None) -> int | None:
     """Parse Unix time in any unit, ISO 8601 or a spreadsheet date into microseconds. Return None if empty.
 
     The default time zone is UTC. Raises :class:`InvalidInput` for an invalid or ambiguous time.
@@ -107,8 +107,8 @@ def instant(value: Any, place: str, *, day_first: bool | None = None) -> int | N
     return time_us or None
 
 
-def deadline(value: Any, place: str, *, day_first: bool | None = None) -> int | None:
-    """Parse a deadline like :func:`instant`, but return None for words and implausible dates.
+def parse_deadline(value: Any, place: str, *, day_first: bool | None = None) -> int | None:
+    """Parse a deadline like :func:`parse_time`, but return None for words and implausible dates.
 
     Programs write ``infinity``, 2999-12-31 or -1 for "never", and 1753-01-01 for null.
     """
@@ -116,10 +116,10 @@ def deadline(value: Any, place: str, *, day_first: bool | None = None) -> int | 
     return time_us if _EARLIEST <= time_us < _LATEST else None
 
 
-def is_instant(text: str) -> bool:
+def is_time(text: str) -> bool:
     """Return whether the text is a time, even an ambiguous one."""
     try:
-        return _LOCAL_TIME.fullmatch(text.strip()) is not None or instant(text, "") is not None
+        return _LOCAL_TIME.fullmatch(text.strip()) is not None or parse_time(text, "") is not None
     except InvalidInput:
         return False
 

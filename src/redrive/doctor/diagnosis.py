@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from redrive.doctor.entry import MAX_ENTRIES, LogEntry
-from redrive.doctor.history import LoggedDelivery, deliveries
-from redrive.doctor.rules import DoctorFinding, Rule, findings_of, findings_of_destinations, shows_successes
+from redrive.doctor.history import LoggedDelivery, group_deliveries
+from redrive.doctor.rules import DoctorFinding, Rule, check_delivery, check_destinations, shows_successes
 from redrive.errors import InvalidInput
-from redrive.ledger.times import iso
+from redrive.ledger.times import format_iso
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,8 +46,8 @@ class Diagnosis:
         """Return a JSON-serializable dictionary."""
         return {
             "entries": self.entries,
-            "first_at": iso(self.first_at),
-            "last_at": iso(self.last_at),
+            "first_at": format_iso(self.first_at),
+            "last_at": format_iso(self.last_at),
             "deliveries": self.deliveries,
             "attempts": self.attempts,
             "suspects": [
@@ -65,11 +65,11 @@ class Diagnosis:
                         {
                             "job": budget.job,
                             "opened": budget.opened,
-                            "opened_at": iso(budget.at),
+                            "opened_at": format_iso(budget.at),
                             "producer": budget.first("producer") or None,
                             "release": budget.first("release") or None,
                             "attempts": budget.attempts,
-                            "delivered_at": None if budget.delivered_at is None else iso(budget.delivered_at),
+                            "delivered_at": None if budget.delivered_at is None else format_iso(budget.delivered_at),
                         }
                         for budget in suspect.delivery.budgets
                     ],
@@ -84,19 +84,19 @@ def examine(entries: Sequence[LogEntry]) -> Diagnosis:
     """Diagnose log entries given in any order. Raises :class:`InvalidInput` if there are none or too many."""
     if not 0 < len(entries) <= MAX_ENTRIES:
         raise InvalidInput(f"the log has {len(entries):,} entries; expected 1 to {MAX_ENTRIES:,}", param="from")
-    all_deliveries, has_event_types = deliveries(entries)
+    all_deliveries, has_event_types = group_deliveries(entries)
     groups: dict[tuple[str, tuple[Rule, ...]], list[tuple[LoggedDelivery, tuple[DoctorFinding, ...]]]] = defaultdict(
         list
     )
     for delivery in all_deliveries:
-        if findings := findings_of(delivery):
+        if findings := check_delivery(delivery):
             groups[delivery.destination, tuple(finding.rule for finding in findings)].append((delivery, findings))
     suspects = []
     for group in groups.values():
         worst, findings = max(group, key=lambda pair: pair[0].attempts)
         attempts = sum(delivery.attempts for delivery, _ in group)
         suspects.append(ProblemGroup(findings, worst, len(group), attempts, of_destination=False))
-    for affected_deliveries, finding in findings_of_destinations(all_deliveries):
+    for affected_deliveries, finding in check_destinations(all_deliveries):
         worst = max(affected_deliveries, key=lambda delivery: delivery.attempts)
         attempts = sum(delivery.attempts for delivery in affected_deliveries)
         suspects.append(ProblemGroup((finding,), worst, len(affected_deliveries), attempts, of_destination=True))

@@ -11,7 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from redrive.doctor.rules import APART_US, MANY, TWINS_US, DoctorFinding, Rule, some
+from redrive.doctor.rules import APART_US, MIN_DELIVERIES, TWINS_US, DoctorFinding, Rule, join_truncated
 
 _MIN_PAIRS: Final = 3
 
@@ -35,7 +35,7 @@ class DuplicateEnqueue(NamedTuple):
     finding: DoctorFinding
 
 
-def doubled(
+def find_duplicates(
     accepted: Iterable[AcceptedDelivery], repeats: Mapping[int, tuple[int, str]], schedules: Collection[str]
 ) -> Iterator[DuplicateEnqueue]:
     """Find work enqueued twice. ``repeats`` maps a delivery to the time and producer of its first duplicate."""
@@ -46,11 +46,11 @@ def doubled(
         second_producers = [
             repeats[job.seq][1] for job in jobs if job.seq in repeats and repeats[job.seq][0] - job.at <= TWINS_US
         ]
-        if len(second_producers) >= MANY and _is_large_share(len(second_producers), jobs):
+        if len(second_producers) >= MIN_DELIVERIES and _is_large_share(len(second_producers), jobs):
             names = [name for name, _ in Counter(map(_strip_pid, second_producers)).most_common()]
             evidence = (
                 f"{len(second_producers):,} of {len(jobs):,} were enqueued twice at once, "
-                f"the second time by {some(names)}"
+                f"the second time by {join_truncated(names)}"
             )
             yield DuplicateEnqueue(destination, len(second_producers), DoctorFinding(Rule.TWO_PRODUCERS, evidence))
         pairs = sorted(_duplicate_pairs(jobs))
@@ -85,7 +85,9 @@ def _duplicate_finding(
     if len(names) > 1:
         evidence = f"{len(pairs):,} of its runs were started twice at once, by schedules {' and '.join(names)}"
         return DoctorFinding(Rule.TWO_PRODUCERS, evidence, f"redrive schedule pause {names[-1]} --reason ...")
-    evidence = f"{len(pairs):,} times the same payload was enqueued twice at once, under two keys: {some(keys)}"
+    evidence = (
+        f"{len(pairs):,} times the same payload was enqueued twice at once, under two keys: {join_truncated(keys)}"
+    )
     return DoctorFinding(Rule.TWO_PRODUCERS, evidence)
 
 

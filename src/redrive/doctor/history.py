@@ -15,10 +15,10 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from redrive.doctor.entry import LogEntry, LogStep
-from redrive.doctor.keys import is_specific, stem
+from redrive.doctor.keys import is_specific, stem_key
 from redrive.domain.units import SECOND
 
-SUCCESSIONS: Final = 3
+MIN_SUCCESSIONS: Final = 3
 """Jobs without an event ID count as one delivery if this many started after their predecessor failed."""
 _LATE_US: Final = 60 * SECOND
 """Tolerated clock skew. Within it, a lower attempt number after a higher one is a late entry, not a reset."""
@@ -115,7 +115,7 @@ class _LoggedJob:
         return any(budget.failed_at is not None and budget.failed_at <= at for budget in self.budgets)
 
 
-def deliveries(entries: Iterable[LogEntry]) -> tuple[list[LoggedDelivery], bool]:
+def group_deliveries(entries: Iterable[LogEntry]) -> tuple[list[LoggedDelivery], bool]:
     """Return the deliveries in a log, and whether the event column was ignored because it holds event types."""
     jobs = sorted(_build_jobs(entries), key=lambda job: job.at)
     has_event_types = _events_are_types(jobs)
@@ -144,7 +144,7 @@ def _merge_groups(groups: Iterable[list[_LoggedJob]]) -> Iterator[list[_LoggedJo
     families: dict[tuple[str, ...], list[list[_LoggedJob]]] = defaultdict(list)
     for group in groups:
         job = group[0]
-        id_stem, variable_parts = stem(job.event or job.id, job.at)
+        id_stem, variable_parts = stem_key(job.event or job.id, job.at)
         if not (variable_parts and is_specific(id_stem)):
             id_stem = "" if variable_parts and job.payload else job.event
         if id_stem or job.payload:
@@ -211,7 +211,7 @@ def _is_retry_chain(jobs: Sequence[_LoggedJob], overlapping: bool) -> bool:
         )
         for previous_job, job in itertools.pairwise(jobs)
     )
-    return successions >= SUCCESSIONS and 2 * successions >= len(jobs) - 1
+    return successions >= MIN_SUCCESSIONS and 2 * successions >= len(jobs) - 1
 
 
 def _build_delivery(jobs: Sequence[_LoggedJob]) -> LoggedDelivery:

@@ -23,7 +23,7 @@ _RANDOM: Final = re.compile(
 _PART_LABELS: Final = {"T": "a time", "R": "a random part"}
 
 
-def stem(key: str, at: int) -> tuple[str, str]:
+def stem_key(key: str, at: int) -> tuple[str, str]:
     """Replace a key's timestamps and random parts with ``*``. Also return the kinds found, as ``T`` and ``R``.
 
     ``at`` is the key's creation time. A number counts as a timestamp only if it is close to ``at``.
@@ -49,7 +49,7 @@ def is_specific(text: str) -> bool:
     return any(char.isdigit() for char in text)
 
 
-def difference(keys: Iterable[tuple[str, int]]) -> str:
+def describe_difference(keys: Iterable[tuple[str, int]]) -> str:
     """Describe how most of the keys differ, or return '' if unclear. Each key comes with its creation time."""
-    ((_, kinds), count), *other_stems = Counter(stem(key, at) for key, at in keys).most_common()
+    ((_, kinds), count), *other_stems = Counter(stem_key(key, at) for key, at in keys).most_common()
     return " and ".join(_PART_LABELS[kind] for kind in reversed(kinds)) if count > 1 + len(other_stems) else ""

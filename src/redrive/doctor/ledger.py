@@ -7,12 +7,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from redrive.doctor.advice import AdviceTarget, advised, chosen_again
+from redrive.doctor.advice import AdviceTarget, chosen_again, with_advice
 from redrive.doctor.diagnosis import Diagnosis, ProblemGroup, examine
-from redrive.doctor.duplicates import AcceptedDelivery, doubled
+from redrive.doctor.duplicates import AcceptedDelivery, find_duplicates
 from redrive.doctor.entry import LogEntry, LogStep
 from redrive.doctor.history import LoggedDelivery
-from redrive.doctor.loops import JobLink, loops
+from redrive.doctor.loops import JobLink, find_loops
 from redrive.doctor.rules import DoctorFinding, Rule, clock
 from redrive.domain.envelope import payload_hash
 from redrive.domain.gates import Gate, GateKind
@@ -24,14 +24,14 @@ from redrive.domain.release import ReplayState
 from redrive.domain.units import DAY, HOUR
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.gate_names import ScopeFormatter
-from redrive.ledger.statements import ledger_now, sql, steady
-from redrive.ledger.stats.load import ROUTES, WORKERS
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Row, Tx
 
 _DEFAULT_TENANT: Final = "default"  # the tenant used when none is given
-NEWEST: Final = 10_000
+MAX_EXAMINED: Final = 10_000
 """Number of most recent deliveries to examine."""
 _MAX_ATTEMPTS: Final = 100_000
 _MAX_WAITING: Final = 10_000
@@ -45,9 +45,9 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
     estimate = ledger.estimate()
 
     def query(tx: Tx) -> Diagnosis:
-        steady(tx, sort=False)
+        prefer_index_scans(tx, sort=False)
         now = ledger_now(tx, estimate)
-        rows = tx.rows(sql("doctor_deliveries"), (NEWEST,))
+        rows = tx.rows(sql("doctor_deliveries"), (MAX_EXAMINED,))
         if not rows:
             return Diagnosis(0, now, now, 0, 0, tuple(_find_stuck_plans(tx, now)), ())
         origins = tx.rows(sql("doctor_origins"), (rows[-1][0],))
@@ -57,7 +57,7 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
         }  # their keys and payloads are meant to recur
         targets: dict[str, AdviceTarget] = {}
         diagnosis = examine(list(_entries(tx, rows, targets, reusable_seqs)))
-        suspects = [advised(suspect, targets[suspect.delivery.destination]) for suspect in diagnosis.suspects]
+        suspects = [with_advice(suspect, targets[suspect.delivery.destination]) for suspect in diagnosis.suspects]
         all_suspects = (
             *_find_unserved(tx, now),
             *_find_stuck_plans(tx, now),
@@ -111,7 +111,7 @@ def _entries(
     for (seq, generation), (max_attempts, _, at) in generations.items():
         replay_fields = {"replay_of": entry_fields[seq]["job"]} if generation else {}
         yield LogEntry(at, step=LogStep.ENQUEUED, max_attempts=max_attempts, **entry_fields[seq], **replay_fields)
-    expired_generations = {tuple(row) for row in tx.rows(sql("doctor_aged"), (first_seq, NEWEST))}
+    expired_generations = {tuple(row) for row in tx.rows(sql("doctor_aged"), (first_seq, MAX_EXAMINED))}
     for seq, generation, number, at, outcome, category, flags in tx.rows(
         sql("doctor_attempts"), (first_seq, _MAX_ATTEMPTS)
     ):
@@ -136,7 +136,7 @@ def _find_loops(rows: Sequence[Row], parents: dict[int, bytes]) -> Iterator[Prob
         for seq, job, handler, _, _, _, payload, *_ in rows
         if handler not in SWEEPS
     ]
-    for handler, count, finding in loops(links):
+    for handler, count, finding in find_loops(links):
         yield ProblemGroup((finding,), LoggedDelivery("", f"handler {handler}", ()), count, 0, of_destination=True)
 
 
@@ -151,16 +151,16 @@ def _find_duplicates(tx: Tx, rows: Sequence[Row], reusable_seqs: set[int]) -> It
     duplicates: dict[int, tuple[int, str]] = {}
     for seq, at, producer in tx.rows(sql("doctor_repeats"), (rows[-1][0], _MAX_ATTEMPTS)):
         duplicates[seq] = min((at, producer), duplicates.get(seq, (at, producer)))
-    schedules = [name for (name,) in tx.rows(sql("doctor_schedules"), (NEWEST,))]
-    for destination, count, finding in doubled(accepted, duplicates, schedules):
+    schedules = [name for (name,) in tx.rows(sql("doctor_schedules"), (MAX_EXAMINED,))]
+    for destination, count, finding in find_duplicates(accepted, duplicates, schedules):
         yield ProblemGroup((finding,), LoggedDelivery("", destination, ()), count, 0, of_destination=True)
 
 
 def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
     """Find work that no running worker can handle."""
-    live_workers = tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
+    live_workers = tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
     served_routes = {(handler, version) for routes, _ in live_workers for handler, version in json.loads(routes)}
-    for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
+    for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         handler, version = tx.rows(sql("route_name"), (route,))[0]
         if (handler, version) in served_routes:
             continue
@@ -176,8 +176,8 @@ def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
 
 def _find_stuck_plans(tx: Tx, now: int) -> Iterator[ProblemGroup]:
     """Find stalled replay plans that still have dead letters to replay."""
-    for view in redrives.listed(tx, limit=_MAX_PLANS):
-        reason = _stuck_reason(view, now) if view.progress.to_go else None
+    for view in redrives.list_replays(tx, limit=_MAX_PLANS):
+        reason = _stuck_reason(view, now) if view.progress.remaining else None
         dead_count = tx.rows(sql("doctor_left"), (view.number,))[0][0] if reason else 0
         if reason is not None and dead_count:
             finding = DoctorFinding(Rule.STUCK_PLAN, *reason)

@@ -24,7 +24,7 @@ class JobLink(NamedTuple):
     payload_hash: bytes
 
 
-def loops(links: Sequence[JobLink]) -> Iterator[tuple[str, int, DoctorFinding]]:
+def find_loops(links: Sequence[JobLink]) -> Iterator[tuple[str, int, DoctorFinding]]:
     """Yield each looping handler with the number of its jobs in its longest chain, and the finding."""
     longest_chains: dict[str, tuple[int, int, bytes]] = {}
     for link, job_count, same_count in _repetitions(links):

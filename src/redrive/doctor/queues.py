@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from redrive.doctor.cells import deadline, digest, instant, name, number, parsed, step
+from redrive.doctor.cells import hash_payload, name, parse_deadline, parse_json, parse_number, parse_step, parse_time
 from redrive.doctor.entry import MAX_ENTRIES, LogEntry, LogStep, check_count
-from redrive.doctor.rows import LogRow, decoded, plain, read
+from redrive.doctor.rows import LogRow, decode_file, normalize_name, read
 from redrive.errors import InvalidInput
 
 COLUMNS: Final[Mapping[str, str]] = {
@@ -31,7 +31,7 @@ COLUMNS: Final[Mapping[str, str]] = {
     "error": "reason",
 }
 """The documented columns and their aliases."""
-_NAMES: Final = {column: (plain(column), *aliases.split()) for column, aliases in COLUMNS.items()}
+_NAMES: Final = {column: (normalize_name(column), *aliases.split()) for column, aliases in COLUMNS.items()}
 _SAMPLE_ROWS: Final = 1_000
 """Number of rows sampled to detect the log format."""
 _MIN_ROW_BYTES: Final = 10
@@ -62,13 +62,13 @@ class LogReader:
 
     def entries(self, data: bytes) -> list[LogEntry]:
         """Parse a file into entries. Raises :class:`InvalidInput`, naming the line, for invalid input."""
-        renames = {plain(name): plain(column) for column, name in self.columns.items()}
+        renames = {normalize_name(name): normalize_name(column) for column, name in self.columns.items()}
         if unknown := [column for column in self.columns if column not in COLUMNS]:
             raise InvalidInput(
                 f"{unknown[0]} is not a known column", param="column", hint=f"use one of: {', '.join(COLUMNS)}"
             )
         known_columns = _KNOWN_COLUMNS | set(renames)
-        text = decoded(data)
+        text = decode_file(data)
         rows = read(text, known_columns, self.notes)
         if renames:
             rows = (
@@ -122,21 +122,21 @@ class _EntryBuilder:
         self._row, self._day_first = row, day_first
         self._common = {"job": job, **common}
         self.job = job
-        self.made: list[LogEntry] = []
+        self.entries: list[LogEntry] = []
 
     def at(self, *names: str) -> int | None:
         """Parse the time in the first non-empty column of ``names``."""
-        return instant(self._row.get(*names), self._row.place, day_first=self._day_first)
+        return parse_time(self._row.get(*names), self._row.place, day_first=self._day_first)
 
     def add(self, at: int | None, step: LogStep, attempt: int | None = None, **extra_fields: Any) -> None:
         """Add an entry, unless ``at`` is None."""
         if at is not None:
-            self.made.append(LogEntry(at, step=step, attempt=attempt or None, **{**self._common, **extra_fields}))
+            self.entries.append(LogEntry(at, step=step, attempt=attempt or None, **{**self._common, **extra_fields}))
 
 
 def _parse_deadline(row: LogRow, day_first: bool | None, *names: str) -> int | None:
     """Parse a due time or expiry time. None means never."""
-    return deadline(row.get(*names), row.place, day_first=day_first)
+    return parse_deadline(row.get(*names), row.place, day_first=day_first)
 
 
 def _parse_columns(row: LogRow, day_first: bool | None) -> list[LogEntry]:
@@ -156,15 +156,15 @@ def _parse_columns(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     text_columns = ("event", "destination", "producer", "release", "replay_of", "error")
     builder.add(
         at,
-        LogStep.STARTED if status is None else step(status, row.place),
-        number(row.get(*_NAMES["attempt"])),
+        LogStep.STARTED if status is None else parse_step(status, row.place),
+        parse_number(row.get(*_NAMES["attempt"])),
         **{column: row.text(*_NAMES[column]) for column in text_columns},
-        payload=digest(row.get(*_NAMES["payload"])),
-        max_attempts=number(row.get(*_NAMES["max_attempts"])),
+        payload=hash_payload(row.get(*_NAMES["payload"])),
+        max_attempts=parse_number(row.get(*_NAMES["max_attempts"])),
         retry_at=_parse_deadline(row, day_first, *_NAMES["retry_at"]),
         expires_at=_parse_deadline(row, day_first, *_NAMES["expires_at"]),
     )
-    return builder.made
+    return builder.entries
 
 
 def _parse_bullmq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
@@ -175,15 +175,15 @@ def _parse_bullmq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
         return []
     queue = row.text("queuequalifiedname", "queuename", "queue")
     options = row.inner("opts")
-    attempts_made = number(row.get("attemptsmade", "atm"))
+    attempts_made = parse_number(row.get("attemptsmade", "atm"))
     builder = _EntryBuilder(
         row,
         day_first,
         f"{queue}:{job}" if queue else job,
         destination=row.text("name") or queue,
-        payload=digest(row.get("data")),
+        payload=hash_payload(row.get("data")),
         producer=row.text("repeatjobkey", "rjk"),
-        max_attempts=number(options.get("attempts")),
+        max_attempts=parse_number(options.get("attempts")),
         error=row.text("failedreason")[:80],
     )
     if event:
@@ -192,17 +192,17 @@ def _parse_bullmq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     ended_at = builder.at("finishedon")
     if ended_at is None:
         builder.add(builder.at("processedon"), LogStep.FAILED if attempts_made else LogStep.STARTED, attempts_made)
-        return builder.made
+        return builder.entries
     # A job that eventually succeeded may keep an earlier failure reason, so count the stack traces (one per failure).
-    traces = parsed(row.get("stacktrace"))
+    traces = parse_json(row.get("stacktrace"))
     failed = bool(row.get("failedreason")) and row.get("returnvalue") in (None, "null")
-    trace_limit = number(options.get("stacktracelimit"))  # BullMQ keeps at most this many traces
+    trace_limit = parse_number(options.get("stacktracelimit"))  # BullMQ keeps at most this many traces
     max_traces = attempts_made if trace_limit is None or attempts_made is None else min(trace_limit, attempts_made)
     failed = failed and not (isinstance(traces, list) and max_traces is not None and len(traces) < max_traces)
     builder.add(
         ended_at, LogStep.FAILED if failed else LogStep.DELIVERED, attempts_made, **({} if failed else {"error": ""})
     )
-    return builder.made
+    return builder.entries
 
 
 _BULLMQ_EVENTS: Final = {
@@ -217,13 +217,13 @@ _BULLMQ_EVENTS: Final = {
 def _parse_bullmq_event(row: LogRow, builder: _EntryBuilder, event: str, attempts_made: int | None) -> list[LogEntry]:
     at = builder.at("timestamp", "time", "ts")
     if at is None and (stamp := row.text("id").partition("-")[0]):  # a stream entry's ID starts with its time
-        at = instant(stamp, row.place)
+        at = parse_time(stamp, row.place)
     if event in _BULLMQ_EVENTS:
         # A finished job that is waiting again was retried manually.
         is_manual_retry = event == "waiting" and row.text("prev") in ("failed", "completed")
         replay_fields = {"replay_of": builder.job} if is_manual_retry else {}
         builder.add(at, _BULLMQ_EVENTS[event], attempts_made, **replay_fields)
-    return builder.made
+    return builder.entries
 
 
 def _parse_celery(row: LogRow, day_first: bool | None) -> list[LogEntry]:
@@ -232,14 +232,16 @@ def _parse_celery(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     if not job:
         return []
     parent = row.text("parentid", "parent")
-    retries = number(row.get("retries"))
+    retries = parse_number(row.get("retries"))
     attempt = None if retries is None else retries + 1
     builder = _EntryBuilder(
         row,
         day_first,
         job,
         destination=row.text("name", "taskname"),
-        payload=digest("".join(part for part in (_argument_text(row, "args"), _argument_text(row, "kwargs")) if part)),
+        payload=hash_payload(
+            "".join(part for part in (_argument_text(row, "args"), _argument_text(row, "kwargs")) if part)
+        ),
         producer=row.text("periodictaskname"),
         replay_of="" if parent == job else parent,  # a retry is its own parent
         retry_at=_parse_deadline(row, day_first, "eta"),
@@ -258,15 +260,15 @@ def _parse_celery(row: LogRow, day_first: bool | None) -> list[LogEntry]:
             builder.add(at, LogStep.FAILED, attempt)
         elif kind == "task-succeeded":
             builder.add(at, LogStep.DELIVERED, attempt)
-        return builder.made
+        return builder.entries
     builder.add(builder.at("sent", "datecreated"), LogStep.ENQUEUED, error="")
     builder.add(builder.at("started", "received", "datestarted"), LogStep.STARTED, attempt, error="")
-    state = plain(row.text("state", "status")).upper()
+    state = normalize_name(row.text("state", "status")).upper()
     if state in ("FAILURE", "RETRY"):
         builder.add(builder.at("failed", "retried", "datedone", "timestamp"), LogStep.FAILED, attempt)
     elif state == "SUCCESS":
         builder.add(builder.at("succeeded", "datedone", "timestamp"), LogStep.DELIVERED, attempt, error="")
-    return builder.made
+    return builder.entries
 
 
 _EXCEPTION_NAME: Final = re.compile(r"(\w{1,80})\(")
@@ -286,13 +288,13 @@ def _parse_sidekiq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     job = wrapped.text("jobid") or source.text("jid")
     if not job:
         return []
-    retries = {"true": 25, "false": 0}.get(row.text("retry").lower(), number(row.get("retry")))
+    retries = {"true": 25, "false": 0}.get(row.text("retry").lower(), parse_number(row.get("retry")))
     builder = _EntryBuilder(
         row,
         day_first,
         job,
         destination=source.text("wrapped", "class"),
-        payload=digest(wrapped.get("arguments") or source.get("args")),
+        payload=hash_payload(wrapped.get("arguments") or source.get("args")),
         max_attempts=None if retries is None else retries + 1,
         error=row.text("errorclass")[:80],
     )
@@ -301,17 +303,17 @@ def _parse_sidekiq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     )
     if logged_step is not None:
         builder.add(builder.at("ts", "timestamp", "time"), logged_step)
-        return builder.made
+        return builder.entries
     builder.add(builder.at("createdat", "enqueuedat"), LogStep.ENQUEUED, error="")
     builder.add(builder.at("failedat"), LogStep.FAILED, 1)
-    if count := number(row.get("retrycount")):
+    if count := parse_number(row.get("retrycount")):
         builder.add(builder.at("retriedat"), LogStep.FAILED, count + 1)
-    return builder.made
+    return builder.entries
 
 
 def _unwrap_active_job(row: LogRow) -> LogRow:
     """Unwrap an Active Job job. Its ID is stable, whereas Sidekiq's changes on each Active Job retry."""
-    arguments = parsed(row.get("args"))
+    arguments = parse_json(row.get("args"))
     if "ActiveJob" in row.text("class") and isinstance(arguments, list) and arguments:
         return LogRow(row.place, {"it": arguments[0]}).inner("it")
     return LogRow(row.place, {})
@@ -332,16 +334,16 @@ def _parse_sqs(row: LogRow, day_first: bool | None) -> list[LogEntry]:
         job,
         destination=merged_row.text("eventsourcearn", "queueurl", "queue").replace("/", ":").rpartition(":")[2],
         # Ignore the SNS envelope, whose timestamp and signature differ each time.
-        payload=digest(body.get("message") if body.get("topicarn") else merged_row.get("body")),
+        payload=hash_payload(body.get("message") if body.get("topicarn") else merged_row.get("body")),
         producer=merged_row.text("senderid"),
     )
-    receive_count = number(merged_row.get("approximatereceivecount", "receivecount"))
+    receive_count = parse_number(merged_row.get("approximatereceivecount", "receivecount"))
     builder.add(builder.at("senttimestamp"), LogStep.ENQUEUED)
     at = builder.at("timestamp", "time", "receivedat", "ts") or builder.at("approximatefirstreceivetimestamp")
     if at is None and receive_count:
         at = builder.at("senttimestamp")
     builder.add(at, LogStep.STARTED, receive_count)
-    return builder.made
+    return builder.entries
 
 
 _ROW_PARSERS: Final[Mapping[LogFormat, Callable[[LogRow, bool | None], list[LogEntry]]]] = {

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from redrive.doctor import celery_text, large_json
-from redrive.doctor.cells import is_instant, parsed
+from redrive.doctor.cells import is_time, parse_json
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput
 
@@ -50,7 +50,7 @@ _VISIBLE: Final = re.compile(r"\S")
 
 @dataclass(slots=True)
 class LogRow:
-    """A CSV row or JSON object, with names normalized by :func:`plain`."""
+    """A CSV row or JSON object, with names normalized by :func:`normalize_name`."""
 
     place: str
     """Location for error messages, such as ``line 7`` or ``entry 7``."""
@@ -73,19 +73,19 @@ class LogRow:
 
     def inner(self, *names: str) -> LogRow:
         """Return a cell's nested object as a row, parsing JSON text. The row is empty if there is no object."""
-        value = parsed(self.get(*names))
-        return LogRow(self.place, named(value) if isinstance(value, dict) else {})
+        value = parse_json(self.get(*names))
+        return LogRow(self.place, normalize_keys(value) if isinstance(value, dict) else {})
 
 
 @functools.lru_cache(maxsize=4096)
-def plain(name: object) -> str:
+def normalize_name(name: object) -> str:
     """Normalize a column name, so that ``Message ID`` and ``message_id`` compare equal."""
     return re.sub(r"[\W_]+", "", str(name)).lower()
 
 
-def named(document: Mapping[Any, Any]) -> dict[str, Any]:
+def normalize_keys(document: Mapping[Any, Any]) -> dict[str, Any]:
     """Normalize the keys of an object."""
-    return {plain(name): value for name, value in document.items()}
+    return {normalize_name(name): value for name, value in document.items()}
 
 
 def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterator[LogRow]:
@@ -93,12 +93,12 @@ def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterato
 
     Skipped input is reported in ``notes``. Raises :class:`InvalidInput` if the file has no supported format.
     """
-    text = decoded(data) if isinstance(data, bytes) else data
+    text = decode_file(data) if isinstance(data, bytes) else data
     first_char = _VISIBLE.search(text)
     if not first_char:
         raise _input_error("the file is empty", None)
-    if (events := celery_text.events(text, notes)) is not None:
-        return (LogRow(location, named(event)) for location, event in events)
+    if (events := celery_text.parse_events(text, notes)) is not None:
+        return (LogRow(location, normalize_keys(event)) for location, event in events)
     if first_char[0] in "{[":
         return _read_json(text, notes)
     header = _find_header(text, known)
@@ -112,7 +112,7 @@ def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterato
     )
 
 
-def decoded(data: bytes) -> str:
+def decode_file(data: bytes) -> str:
     """Decode a file and normalize its line endings. Raises :class:`InvalidInput` for a binary format."""
     for signature, kind in _BINARY_SIGNATURES.items():
         if data.startswith(signature):
@@ -145,7 +145,7 @@ def _find_header(text: str, known_columns: Collection[str]) -> _CsvHeader:
     first_lines = text.split("\n", _HEADER_SEARCH_LINES)[:_HEADER_SEARCH_LINES]
 
     def count_known(cells: Sequence[str]) -> int:
-        return len({plain(cell) for cell in cells if _NO_NAME.isdisjoint(cell)}.intersection(known_columns))
+        return len({normalize_name(cell) for cell in cells if _NO_NAME.isdisjoint(cell)}.intersection(known_columns))
 
     return max(
         (
@@ -158,7 +158,7 @@ def _find_header(text: str, known_columns: Collection[str]) -> _CsvHeader:
 
 
 def _read_csv(text: str, header: _CsvHeader, notes: list[str]) -> Iterator[LogRow]:
-    names = [plain(cell) for cell in header.cells]
+    names = [normalize_name(cell) for cell in header.cells]
     lines = text.split("\n")
     min_width = 0
     for line, cells in _split_rows(lines, header.separator, header.line, len(names)):
@@ -217,8 +217,8 @@ def _are_rows(lines: Sequence[str], separator: str, width: int) -> bool:
     if len(nonblank_lines) < 2 or any(line.count(separator) < width - 1 for line in nonblank_lines):
         return False
     first_row, *other_rows = (_split_line(line, separator, width) for line in nonblank_lines)
-    time_columns = [column for column, cell in enumerate(first_row[:width]) if is_instant(cell)]
-    return all(any(is_instant(cells[column]) for column in time_columns) for cells in other_rows)
+    time_columns = [column for column, cell in enumerate(first_row[:width]) if is_time(cell)]
+    return all(any(is_time(cells[column]) for column in time_columns) for cells in other_rows)
 
 
 def _split_line(line: str, separator: str, width: int) -> list[str]:
@@ -244,7 +244,7 @@ def _read_json(text: str, notes: list[str]) -> Iterator[LogRow]:
                 offset, in_list = array_start.end(), True
                 continue
             if isinstance(exc, large_json.TooLarge):
-                members = large_json.JsonMembers(text, offset, lambda key: plain(key) in _LIST_KEYS)
+                members = large_json.JsonMembers(text, offset, lambda key: normalize_name(key) in _LIST_KEYS)
                 for item in itertools.chain.from_iterable(map(_flatten_objects, members)):
                     entry_count += 1
                     yield LogRow(f"entry {entry_count}", item)
@@ -287,14 +287,14 @@ def _skip_separators(text: str, offset: int) -> int:
 
 
 def _flatten_objects(document: Any) -> Iterator[dict[str, Any]]:
-    document = parsed(document)
+    document = parse_json(document)
     if isinstance(document, list):
         for item in document:
             yield from _flatten_objects(item)
     elif isinstance(document, dict):
-        cells = named(document)
+        cells = normalize_keys(document)
         if cells.keys() - {"pk"} == {"model", "fields"} and isinstance(cells["fields"], dict):  # Django's dumpdata
-            yield {"pk": cells.get("pk"), **named(cells["fields"])}
+            yield {"pk": cells.get("pk"), **normalize_keys(cells["fields"])}
             return
         for name in _LIST_KEYS if _ENTRY_KEYS.isdisjoint(cells) else ():
             if isinstance(cells.get(name), (list, dict)):

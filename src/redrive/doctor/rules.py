@@ -11,14 +11,14 @@ from datetime import UTC, datetime
 from typing import Final
 
 from redrive.doctor.history import AttemptSeries, LoggedDelivery, SeriesReason
-from redrive.doctor.keys import difference
+from redrive.doctor.keys import describe_difference
 from redrive.domain.units import SECOND
 
-UNSTATED: Final = 26
+DEFAULT_MAX_ATTEMPTS: Final = 26
 """Attempt limit assumed if the log shows none. This is Sidekiq's default, the largest among common queues."""
-EXCESS: Final = 5
+MIN_EXCESS_ATTEMPTS: Final = 5
 """Minimum number of excess attempts to report, because brokers occasionally deliver twice."""
-MANY: Final = 5
+MIN_DELIVERIES: Final = 5
 """Minimum number of deliveries for a finding about a destination."""
 _MAX_EXAMPLES: Final = 2
 TWINS_US: Final = 5 * SECOND
@@ -76,13 +76,13 @@ class DoctorFinding:
         return self.command or ADVICE[self.rule]
 
 
-def limit_of(delivery: LoggedDelivery) -> int:
+def attempt_limit(delivery: LoggedDelivery) -> int:
     """Return a delivery's maximum attempts: the limit stated in the log, or else the highest attempt number seen."""
     stated_limit = max((budget.allowed or 0 for budget in delivery.budgets), default=0)
-    return stated_limit or max(budget.highest for budget in delivery.budgets) or UNSTATED
+    return stated_limit or max(budget.highest for budget in delivery.budgets) or DEFAULT_MAX_ATTEMPTS
 
 
-def findings_of(delivery: LoggedDelivery) -> tuple[DoctorFinding, ...]:
+def check_delivery(delivery: LoggedDelivery) -> tuple[DoctorFinding, ...]:
     """Apply the per-delivery rules."""
     return tuple(
         DoctorFinding(rule, evidence)
@@ -92,17 +92,21 @@ def findings_of(delivery: LoggedDelivery) -> tuple[DoctorFinding, ...]:
 
 
 def _check_attempts_rise(delivery: LoggedDelivery) -> str | None:
-    limit = limit_of(delivery)
+    limit = attempt_limit(delivery)
     replays = sum(budget.opened is SeriesReason.REPLAYED for budget in delivery.budgets)
     allowed_attempts = limit * (1 + replays)
-    if delivery.attempts < max(2 * allowed_attempts, allowed_attempts + EXCESS):
+    if delivery.attempts < max(2 * allowed_attempts, allowed_attempts + MIN_EXCESS_ATTEMPTS):
         return None
     return f"{delivery.attempts:,} attempts for one delivery, but the limit is {limit:,}"
 
 
 def _check_no_limit(delivery: LoggedDelivery) -> str | None:
     attempts = max((budget.highest for budget in delivery.budgets if budget.allowed is None), default=0)
-    return f"one ID reached attempt {attempts:,}, and the log shows no attempt limit" if attempts > UNSTATED else None
+    return (
+        f"one ID reached attempt {attempts:,}, and the log shows no attempt limit"
+        if attempts > DEFAULT_MAX_ATTEMPTS
+        else None
+    )
 
 
 def _check_several_ids(delivery: LoggedDelivery) -> str | None:
@@ -113,12 +117,12 @@ def _check_several_ids(delivery: LoggedDelivery) -> str | None:
     events = [budget.first("event") for budget in new_budgets]
     ids = events if len(set(events)) > 1 else [budget.job for budget in new_budgets]
     dated_ids = [(name, budget.at) for name, budget in zip(ids, new_budgets, strict=True)]
-    varying_part = difference(dated_ids)
+    varying_part = describe_difference(dated_ids)
     difference_text = f", which differ in {varying_part}" if varying_part else ""
     quantifier = "what looks like one" if delivery.inferred else "one"
     return (
         f"{len(new_budgets):,} IDs for {quantifier} event and destination{difference_text}: "
-        f"{some([name for name, _ in dated_ids])}"
+        f"{join_truncated([name for name, _ in dated_ids])}"
     )
 
 
@@ -145,7 +149,7 @@ def _check_count_reset(delivery: LoggedDelivery) -> str | None:
 def _check_two_producers(delivery: LoggedDelivery) -> str | None:
     new_budgets = [budget for budget in delivery.budgets if budget.opened in (SeriesReason.FIRST, SeriesReason.NEW_ID)]
     producers = list(dict.fromkeys(name for budget in new_budgets if (name := budget.first("producer"))))
-    return f"{len(producers)} producers enqueued it: {some(producers)}" if len(producers) > 1 else None
+    return f"{len(producers)} producers enqueued it: {join_truncated(producers)}" if len(producers) > 1 else None
 
 
 def _check_repeated_replay(delivery: LoggedDelivery) -> str | None:
@@ -179,7 +183,7 @@ _DELIVERY_RULES: Final[dict[Rule, Callable[[LoggedDelivery], str | None]]] = {
 }
 
 
-def findings_of_destinations(
+def check_destinations(
     deliveries: Sequence[LoggedDelivery],
 ) -> Iterator[tuple[list[LoggedDelivery], DoctorFinding]]:
     """Apply the per-destination rules. Yield each finding with the affected deliveries."""
@@ -192,7 +196,7 @@ def findings_of_destinations(
         recovered = [delivery for delivery in retried if delivery.delivered]
         if has_successes and not recovered:
             exhausted = [delivery for delivery in retried if _retries_ended(delivery, group)]
-            if len(exhausted) >= MANY:
+            if len(exhausted) >= MIN_DELIVERIES:
                 retries = sum(delivery.attempts - 1 for delivery in exhausted)
                 evidence = (
                     f"none of {len(exhausted):,} deliveries that were retried succeeded, after {retries:,} retries"
@@ -203,7 +207,7 @@ def findings_of_destinations(
             for delivery in recovered
             if (allowed := delivery.budgets[-1].allowed) and 2 < allowed <= delivery.budgets[-1].attempts
         ]
-        if len(last_attempt_successes) >= MANY and 2 * len(last_attempt_successes) >= len(recovered):
+        if len(last_attempt_successes) >= MIN_DELIVERIES and 2 * len(last_attempt_successes) >= len(recovered):
             evidence = (
                 f"{len(last_attempt_successes):,} of {len(recovered):,} retried "
                 "deliveries succeeded on the last attempt allowed"
@@ -250,7 +254,7 @@ def _find_duplicate_schedulers(
         ]
         if len(pairs) >= 3 and 10 * len(pairs) >= 4 * len(runs):
             producers = list(dict.fromkeys(run.first("producer") for pair in pairs for run in pair))
-            evidence = f"{len(pairs):,} of its runs were enqueued twice at once, by {some(producers)}"
+            evidence = f"{len(pairs):,} of its runs were enqueued twice at once, by {join_truncated(producers)}"
             yield (
                 [delivery_by_budget[id(run)] for pair in pairs for run in pair],
                 DoctorFinding(Rule.TWO_PRODUCERS, evidence),
@@ -262,7 +266,7 @@ def clock(us: int) -> str:
     return datetime.fromtimestamp(us // SECOND, UTC).strftime("%Y-%m-%d %H:%M:%SZ")
 
 
-def some(names: Sequence[str]) -> str:
+def join_truncated(names: Sequence[str]) -> str:
     """Join the first few names and append a count of the rest."""
     return ", ".join(names[:_MAX_EXAMPLES]) + (
         f" and {len(names) - _MAX_EXAMPLES:,} more" if len(names) > _MAX_EXAMPLES else ""

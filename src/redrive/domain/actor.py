@@ -154,24 +154,26 @@ def event_types_of(actor: str) -> tuple[str, ...] | None:
     return tuple(sorted(actor.event_types)) if isinstance(actor, Actor) and actor.event_types is not None else None
 
 
-def is_confined(actor: str) -> bool:
+def has_limited_scope(actor: str) -> bool:
     """Return whether part of the ledger is outside the actor's scope, by restriction or by its own selection."""
-    return tenants_of(actor) is not None or not sees_all(actor)
+    return tenants_of(actor) is not None or not is_unrestricted_actor(actor)
 
 
-def sees_all(actor: str) -> bool:
+def is_unrestricted_actor(actor: str) -> bool:
     """Return whether the actor has no tenant or event type restrictions."""
     return actor.is_unrestricted if isinstance(actor, Actor) else True
 
 
-def sees(actor: str, tenant: str, event_type: str | None) -> bool:
+def can_access(actor: str, tenant: str, event_type: str | None) -> bool:
     """Return whether both the tenant and the event type (None for jobs) are in the actor's scope."""
     if not isinstance(actor, Actor):
         return True
     return actor.selected_tenant in (None, tenant) and actor.may_access_tenant(tenant) and actor.may_publish(event_type)
 
 
-def permit(actor: str, least: Role, doing: str, *tenants: str | None, event_type: str | None = None) -> None:
+def require_permission(
+    actor: str, least: Role, doing: str, *tenants: str | None, event_type: str | None = None
+) -> None:
     """Raise :class:`~redrive.errors.Forbidden` unless the actor may perform an action.
 
     Args:
@@ -196,7 +198,7 @@ def permit(actor: str, least: Role, doing: str, *tenants: str | None, event_type
         )
 
 
-def permit_work(actor: str, handler: str) -> None:
+def require_work_permission(actor: str, handler: str) -> None:
     """Raise :class:`~redrive.errors.Forbidden` if the handler runs sweeps and the actor is not a full admin."""
     if handler in SWEEPS:
-        permit(actor, Role.ADMIN, "run sweeps", None)
+        require_permission(actor, Role.ADMIN, "run sweeps", None)

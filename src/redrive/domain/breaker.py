@@ -90,7 +90,7 @@ class BreakerWindow(NamedTuple):
     since: int = 0
 
     @property
-    def ended(self) -> int:
+    def completed(self) -> int:
         return self.succeeded + self.failed
 
 
@@ -122,7 +122,7 @@ class BreakerTransition(NamedTuple):
     why: str
 
 
-def speaks(outcome: Outcome) -> bool | None:
+def health_signal(outcome: Outcome) -> bool | None:
     """Return True if the outcome indicates a healthy destination, False if unhealthy, or None if neither."""
     if outcome.category in _NO_HEALTH_SIGNAL:
         return None
@@ -135,7 +135,7 @@ def speaks(outcome: Outcome) -> bool | None:
     return None
 
 
-def judge_breaker(
+def evaluate_breaker(
     rules: BreakerRules, now: int, standing: BreakerState, window: BreakerWindow, seen: LatestAttempts
 ) -> BreakerTransition | None:
     """Return the circuit breaker's next transition, or None if its state does not change.
@@ -147,12 +147,12 @@ def judge_breaker(
             return None
         return BreakerTransition(Breaker.CLOSED, 0, 0, "closed", "circuit breakers are disabled")
     if standing.breaker is Breaker.CLOSED:
-        if window.ended < rules.volume or window.failed < rules.share * window.ended:
+        if window.completed < rules.volume or window.failed < rules.share * window.completed:
             return None
         if now < window.since + HEARD_US:
             return None
         window_s = max(rules.window_us, now - (window.since or now)) / SECOND
-        reason = f"{window.failed} of {window.ended} attempts failed within {window_s:.3g} s"
+        reason = f"{window.failed} of {window.completed} attempts failed within {window_s:.3g} s"
         return BreakerTransition(Breaker.OPEN, now + rules.open_for(1), 1, "opened", reason)
     if standing.breaker is Breaker.HALF_OPEN:
         if seen.succeeded_started_at is not None and seen.succeeded_started_at >= standing.since:

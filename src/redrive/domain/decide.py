@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, DeadLetterCause, DeliverySnapshot, Disposition, HoldReason
-from redrive.domain.effect import may_have_acted
-from redrive.domain.gates import blocks
+from redrive.domain.effect import may_have_taken_effect
+from redrive.domain.gates import blocks_destination
 from redrive.domain.outcome import SUCCESS, UNCHARGED, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.units import SECOND
@@ -126,13 +126,13 @@ def _decide_counted_attempt(
 ) -> Decision:
     """Schedule a retry if the outcome and retry budget allow it, otherwise dead-letter the delivery."""
     # A handler that raises Retry has used its attempt, and may rely on the attempt number increasing.
-    throttled = blocks(outcome) and not outcome.block_destination
+    throttled = blocks_destination(outcome) and not outcome.block_destination
     flags = outcome.flags | Flag.TOLD_TO_WAIT if throttled and not policy.count_throttled else outcome.flags
     is_uncounted = bool(flags._value_ & _TOLD_TO_WAIT)
     attempts_used = delivery.attempt - 1 if is_uncounted else delivery.attempt
     is_unknown = outcome.kind is OutcomeKind.UNKNOWN
     # An earlier attempt's effect stays possible until something confirms it or rules it out.
-    ambiguous = may_have_acted(outcome.kind, outcome.category) or (
+    ambiguous = may_have_taken_effect(outcome.kind, outcome.category) or (
         delivery.ambiguous and not flags._value_ & _RULED_OUT
     )
     cause: DeadLetterCause | None = None

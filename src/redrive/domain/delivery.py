@@ -13,7 +13,7 @@ from redrive.domain.outcome import SUCCESS, Outcome
 from redrive.domain.pending import Merge
 from redrive.domain.policy import Policy
 
-REPEATS_LISTED: Final = 8
+MAX_RECORDED_DUPLICATES: Final = 8
 """Duplicate and conflicting enqueues recorded individually per delivery. Further ones are only counted."""
 
 
@@ -123,7 +123,7 @@ start time tells the two leases apart.
 """
 
 
-def leases_of(rows: Iterable[Iterable[object]]) -> list[Lease]:
+def leases_from_rows(rows: Iterable[Iterable[object]]) -> list[Lease]:
     """Build leases from rows in field order, without the per-row cost of the generated constructor."""
     return list(map(tuple.__new__, repeat(Lease), rows))
 

@@ -12,7 +12,7 @@ GATEWAY_STATUSES: Final = frozenset({502, 504, 520, 522, 524, 527, 598, 599})
 """Statuses from a gateway that may have forwarded the request: RFC 9110, Cloudflare (52x) and proxy timeouts (59x).
 Cloudflare's 521, 523, 525, 526 and 530 mean that the request was not forwarded.
 """
-UNSURE_STATUSES: Final = frozenset({301, 302, 303, 500, 503}) | GATEWAY_STATUSES
+AMBIGUOUS_STATUSES: Final = frozenset({301, 302, 303, 500, 503}) | GATEWAY_STATUSES
 """HTTP statuses that can occur after the receiver has processed the request.
 
 - 500: the receiver may have crashed afterwards.
@@ -21,7 +21,7 @@ UNSURE_STATUSES: Final = frozenset({301, 302, 303, 500, 503}) | GATEWAY_STATUSES
   for the request to be repeated.
 - Gateway statuses: older versions stored some of them as ordinary retryable failures.
 """
-TELLING: Final = Flag.LATE | Flag.RECEIVER_DUPLICATE
+AMBIGUOUS_FLAGS: Final = Flag.LATE | Flag.RECEIVER_DUPLICATE
 """Flags that make a failed attempt ambiguous: it was recorded late, or the receiver reported a duplicate."""
 
 
@@ -83,7 +83,7 @@ class Effect(NamedTuple):
     open: tuple[tuple[int, int], ...] = ()
 
 
-def may_have_acted(outcome: str, category: str) -> bool:
+def may_have_taken_effect(outcome: str, category: str) -> bool:
     """Return whether a failed attempt may still have taken effect.
 
     This includes unhandled exceptions: the handler may have charged a card before raising. Retries use this rule.
@@ -99,9 +99,9 @@ def leaves_open(attempt: AttemptRecord) -> bool:
     Keep in sync with the SQL version, ``redrive.ledger.queries.filters.in_doubt``.
     """
     return (
-        may_have_acted(attempt.outcome, attempt.category)
-        or attempt.status in UNSURE_STATUSES
-        or bool(attempt.flags & TELLING)
+        may_have_taken_effect(attempt.outcome, attempt.category)
+        or attempt.status in AMBIGUOUS_STATUSES
+        or bool(attempt.flags & AMBIGUOUS_FLAGS)
     )
 
 
@@ -121,12 +121,12 @@ def ambiguity_of(attempts: Iterable[AttemptRecord], *, imported: bool = False) -
 def _ambiguity_reason(attempt: AttemptRecord) -> Ambiguity:
     if attempt.idempotent:
         return Ambiguity.IDEMPOTENT
-    if attempt.outcome == OutcomeKind.UNKNOWN or attempt.status in GATEWAY_STATUSES or attempt.flags & TELLING:
+    if attempt.outcome == OutcomeKind.UNKNOWN or attempt.status in GATEWAY_STATUSES or attempt.flags & AMBIGUOUS_FLAGS:
         return Ambiguity.NO_RESPONSE
     return Ambiguity.EXCEPTION if attempt.status is None else Ambiguity.ERROR_RESPONSE
 
 
-def judge(attempts: Iterable[AttemptRecord], *, reported: bool = False, imported: bool = False) -> Effect:
+def assess_effect(attempts: Iterable[AttemptRecord], *, reported: bool = False, imported: bool = False) -> Effect:
     """Determine whether a delivery took effect, given its attempts in chronological order.
 
     ``reported`` means that a success arrived too late to change the state. A confirm function that finds no effect

@@ -17,7 +17,7 @@ from redrive.errors import ConfigError
 Decoder = Callable[[bytes], Any]
 """Converts stored bytes to the value passed to a handler, and raises if they are invalid."""
 
-CURRENT: Final = 1
+CURRENT_VERSION: Final = 1
 """The default envelope version: UTF-8 JSON for jobs, the raw body for webhooks."""
 
 
@@ -63,7 +63,7 @@ class Decoders:
     __slots__ = ("_by_version",)
 
     def __init__(self, by_version: Mapping[int, Decoder] | None = None) -> None:
-        self._by_version = dict(by_version) if by_version is not None else {CURRENT: decode_json}
+        self._by_version = dict(by_version) if by_version is not None else {CURRENT_VERSION: decode_json}
         for version in self._by_version:
             if isinstance(version, bool) or not isinstance(version, int) or not 1 <= version <= 32767:
                 raise ConfigError("an envelope version must be an integer from 1 to 32767", param="decoders")

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from redrive.domain.units import MINUTE
 
 
-def jain(shares: Iterable[float]) -> float | None:
+def jain_index(shares: Iterable[float]) -> float | None:
     """Return Jain's fairness index: 1 for equal shares, 1/n if one of n gets everything.
 
     ``(sum x) ** 2 / (n * sum x ** 2)`` (Jain, Chiu and Hawe, 1984). Returns None if the shares are empty or all zero.
@@ -87,7 +87,7 @@ def drain_us(waiting: int, attempts_each: float, per_second: float | None, offer
     return math.ceil(waiting * attempts_each * 1e6 / spare_per_second)
 
 
-def overloaded(capacity: Capacity, offered: float, lately: float, waiting: int) -> bool:
+def is_overloaded(capacity: Capacity, offered: float, lately: float, waiting: int) -> bool:
     """Return whether there is a backlog and load exceeds capacity, both over the window and in its last minute.
 
     ``offered`` and ``lately`` are those two loads, in attempts per second. Returns False after a burst has ended, if no

@@ -27,11 +27,11 @@ MAX_CONCURRENCY: Final = 100_000
 MAX_WEIGHT: Final = 1000
 BURST_S: Final = 0.1
 """Default burst size, in seconds' worth of the rate. The burst is always at least one attempt."""
-MOST_JITTER_US: Final = 5_000_000
+MAX_JITTER_US: Final = 5_000_000
 """Maximum jitter added to a wait requested by a destination. Jitter is also limited to a tenth of the wait."""
-UNSAID_US: Final = 1_000_000
+DEFAULT_BLOCK_US: Final = 1_000_000
 """How long to block a destination after a 429 without Retry-After, until it has an adaptive rate limit."""
-FASTEST_PACE: Final = 60_000
+MAX_ADAPTIVE_RATE: Final = 60_000
 """Attempts per minute above which an adaptive rate limit is removed."""
 FULL_WITHIN_US: Final = 366 * 86_400_000_000
 """Maximum time that an empty bucket may take to refill."""
@@ -188,7 +188,7 @@ class Limit:
         return hashlib.sha256(repr(self).encode()).hexdigest()[:32]
 
 
-def blocks(outcome: Outcome) -> bool:
+def blocks_destination(outcome: Outcome) -> bool:
     """Return whether the outcome blocks its destination: a 429, a 503 with Retry-After, or ``Retry(block=True)``."""
     if outcome.kind is not OutcomeKind.RETRYABLE:
         return False
@@ -202,20 +202,20 @@ def blocked_until(now: int, wait_us: int, u: float) -> int:
 
     Jitter from ``u`` in [0, 1) is added, so that workers resume neither early nor all at once.
     """
-    return now + wait_us + int(u * min(wait_us // 10, MOST_JITTER_US))
+    return now + wait_us + int(u * min(wait_us // 10, MAX_JITTER_US))
 
 
-def paced(before: Rate | None, succeeded: int, refused: int) -> Rate | None:
+def next_adaptive_rate(before: Rate | None, succeeded: int, refused: int) -> Rate | None:
     """Return the next adaptive rate limit for a destination that sends 429 without Retry-After, or None to remove it.
 
     ``succeeded`` and ``refused`` count responses over about a second at the rate ``before``. The initial limit is the
     observed success rate. It then drops by 30% after any 429, and otherwise grows by 25%.
     """
     if before is None:
-        return Rate(min(max(1, succeeded), FASTEST_PACE // 60), 1_000_000)
+        return Rate(min(max(1, succeeded), MAX_ADAPTIVE_RATE // 60), 1_000_000)
     current_per_minute = before.per_second * 60
     per_minute = math.floor(current_per_minute * 0.7) if refused else math.ceil(current_per_minute * 1.25)
-    if per_minute > FASTEST_PACE:
+    if per_minute > MAX_ADAPTIVE_RATE:
         return None
     return (
         Rate(per_minute // 60, 1_000_000)
@@ -224,13 +224,13 @@ def paced(before: Rate | None, succeeded: int, refused: int) -> Rate | None:
     )
 
 
-def tokens(tat_ns: int, interval_ns: int, burst: int, now_us: int) -> int:
+def available_tokens(tat_ns: int, interval_ns: int, burst: int, now_us: int) -> int:
     """Return the number of attempts that may start now."""
     now_ns = now_us * 1000
     return max(0, (now_ns + burst * interval_ns - max(tat_ns, now_ns)) // interval_ns)
 
 
-def spent(tat_ns: int, interval_ns: int, now_us: int, used: int) -> int:
+def spend_tokens(tat_ns: int, interval_ns: int, now_us: int, used: int) -> int:
     """Return the time in nanoseconds at which a rate limit's token bucket is full again after ``used`` attempts.
 
     Tokens are never refunded.
@@ -245,7 +245,7 @@ def refilled_at(tat_ns: int, interval_ns: int, burst: int, wanted: int) -> int:
     return -((spare_tokens * interval_ns - tat_ns) // 1000)
 
 
-def chunk(interval_ns: int, burst: int) -> int:
+def token_batch_size(interval_ns: int, burst: int) -> int:
     """Return how many rate limit tokens a throttled worker lets accumulate before it claims more deliveries.
 
     This is :data:`CHUNK_S` seconds' worth, at least one and at most ``burst``.

@@ -124,7 +124,7 @@ def _other_types(part: KeyPart) -> Iterator[KeyPart]:
             yield UUID(part)
 
 
-def derive(kind: str, *parts: KeyPart) -> bytes:
+def derive_id(kind: str, *parts: KeyPart) -> bytes:
     """Derive a 16-byte ID from ``kind`` and ``parts``."""
     body = b"".join(map(encode_part, parts))
     return hashlib.sha256(_PREAMBLE + encode_part(kind) + body).digest()[:16]
@@ -215,7 +215,7 @@ def webhook_delivery_id(tenant: str, event: bytes, destination: str) -> bytes:
 
 def replay_id(delivery: bytes, generation: int) -> bytes:
     """Derive the ID of one replay (generation) of a delivery."""
-    return derive("generation", delivery, generation)
+    return derive_id("generation", delivery, generation)
 
 
 def attempt_id(delivery: bytes, fence: int) -> bytes:
@@ -254,19 +254,19 @@ def is_id(text: str) -> bool:
 
 
 @lru_cache(maxsize=4096, typed=True)
-def route_of(handler: str, envelope_version: int) -> int:
+def compute_route_id(handler: str, envelope_version: int) -> int:
     """Return the 63-bit ID of a route: the handler and envelope version that a worker must support."""
-    return int.from_bytes(derive("route", handler, envelope_version)[:8], "big") >> 1
+    return int.from_bytes(derive_id("route", handler, envelope_version)[:8], "big") >> 1
 
 
-def flow_of(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
+def compute_flow_id(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
     """Return the 63-bit ID shared by deliveries with the same handler, payload version, destination and tenant.
 
     Such a group is called a flow, and is the unit of fair scheduling.
     """
-    return int.from_bytes(derive("flow", handler, envelope_version, destination, tenant)[:8], "big") >> 1
+    return int.from_bytes(derive_id("flow", handler, envelope_version, destination, tenant)[:8], "big") >> 1
 
 
-def share_of(tenant: str) -> int:
+def compute_share_id(tenant: str) -> int:
     """Return a tenant's 63-bit ID for round-robin scheduling. Never 0, which means no tenant."""
-    return int.from_bytes(derive("share", tenant)[:8], "big") >> 1 or 1
+    return int.from_bytes(derive_id("share", tenant)[:8], "big") >> 1 or 1

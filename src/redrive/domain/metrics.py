@@ -35,13 +35,13 @@ class WorkerCounter(enum.StrEnum):
     """Dead letters, on SQLite only. PostgreSQL counts dead-letter rows in the database."""
 
 
-REPEAT: Final = "repeat_"
+DUPLICATE_PREFIX: Final = "repeat_"
 """Prefix of the rejection counters for repeated enqueues, as in ``repeat_duplicate``."""
 SUM: Final = "sum"
 """Name of the counter that stores a histogram's sum, in microseconds."""
 INFINITE: Final = "+Inf"
-ATTEMPT_S: Final = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
-COMPLETION_S: Final = (1, 5, 15, 60, 300, 900, 3600, 14400, 86400, 604800)
+ATTEMPT_BUCKETS_S: Final = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
+COMPLETION_BUCKETS_S: Final = (1, 5, 15, 60, 300, 900, 3600, 14400, 86400, 604800)
 
 
 def microseconds(bounds_s: Sequence[float]) -> tuple[int, ...]:
@@ -54,7 +54,7 @@ def bucket_names(bounds_s: Sequence[float]) -> tuple[str, ...]:
     return (*(f"{bound:g}" for bound in bounds_s), INFINITE)
 
 
-def in_buckets(values: Sequence[int], bounds: Sequence[int]) -> list[int]:
+def count_by_bucket(values: Sequence[int], bounds: Sequence[int]) -> list[int]:
     """Count sorted values into histogram buckets with these inclusive upper bounds, and a last bucket for the rest."""
     if len(values) == 1:  # common when there are many destinations
         counts = [0] * (len(bounds) + 1)

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import MISSING, dataclass, field, fields, replace
 from typing import Any, Final
 
-from redrive.domain.spelling import SIMILARITY, did_you_mean
+from redrive.domain.spelling import MIN_SIMILARITY, did_you_mean
 from redrive.domain.units import SECOND, duration_text
 from redrive.errors import InvalidInput
 
@@ -90,7 +90,7 @@ def read_table(
     param: str | None = None,
     noun: str = "a setting",
     listing: str = "valid options",
-    similarity: float = SIMILARITY,
+    similarity: float = MIN_SIMILARITY,
 ) -> dict[str, Any]:
     """Read each key of a table, and return the values by attribute name.
 

@@ -73,7 +73,7 @@ class _Route(NamedTuple):
     routing_key: str
 
 
-def locate(message: QueueMessage, topology: Topology) -> Origin:
+def locate_origin(message: QueueMessage, topology: Topology) -> Origin:
     """Find the origin of a RabbitMQ message, or of an SQS message for which SQS reported no source queue."""
     deaths, route = _parse_x_death(message.headers), _spring_route(message.headers)
     named_queues = {*_republished_from(message, route), *_dead_lettered_from(deaths, topology)}

@@ -206,7 +206,7 @@ _OUTAGE_DELAYS_S: Final = (5, 20, 80, 320)
 """Delays that are short after one closed connection, but together outlast a failover."""
 
 
-def ruled_out(outcome: Outcome) -> Outcome:
+def mark_no_effect(outcome: Outcome) -> Outcome:
     """Mark a failed outcome to show that, according to the user's confirm function, no earlier attempt took effect.
 
     Calling the confirm function starts the attempt, so it is recorded even if the handler never ran. A local fault then
@@ -235,7 +235,7 @@ def without_retry(outcome: Outcome) -> Outcome:
     return replace(outcome, flags=outcome.flags | Flag.FINAL) if is_retried else outcome
 
 
-def confirmed(there: object) -> Outcome | None:
+def outcome_from_confirmation(there: object) -> Outcome | None:
     """Convert the result of a user's confirm function, which checks whether an earlier attempt took effect.
 
     Return the outcome to record, or None if the handler should run.

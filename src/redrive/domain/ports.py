@@ -158,11 +158,11 @@ event loop is busy. If the claim then raises, discard them.
 """
 
 
-def unheard(leases: Sequence[Lease]) -> None:
+def ignore_grant(leases: Sequence[Lease]) -> None:
     """Do nothing. This is the default for the callback that is notified when a worker is granted leases."""
 
 
-def at_once(now: int) -> int:
+def no_grace_period(now: int) -> int:
     """Return ``now``, so that a worker is considered lost as soon as its lease expires, with no grace period.
 
     This is the default for the ``lost_by`` callback.
@@ -203,7 +203,7 @@ class WorkLedger(Protocol):
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
-        granted: Granted = unheard,
+        granted: Granted = ignore_grant,
     ) -> ClaimResult:
         """Lease due deliveries that match a (handler, payload version) in ``routes``, counting an attempt for each.
 
@@ -248,7 +248,7 @@ class WorkLedger(Protocol):
         limit: int,
         u: Sequence[float],
         routes: Iterable[tuple[str, int]],
-        lost_by: Callable[[int], int] = at_once,
+        lost_by: Callable[[int], int] = no_grace_period,
     ) -> ReapResult:
         """Record expired leases as ``unknown``/``worker_lost``, and dead-letter deliveries past their maximum age.
 
@@ -309,7 +309,7 @@ class Mechanism(Protocol):
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
-        granted: Granted = unheard,
+        granted: Granted = ignore_grant,
     ) -> ClaimResult:
         """Claim up to the requested number of leases. See :meth:`WorkLedger.claim`."""
         ...

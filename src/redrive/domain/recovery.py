@@ -10,7 +10,7 @@ from redrive.domain.policy import OnUnknown, Policy
 
 MAX_GENERATIONS: Final = 3
 """Maximum number of replays per delivery, unless an admin overrides it."""
-ATTEMPTS: Final = 3
+DEFAULT_REPLAY_ATTEMPTS: Final = 3
 """Attempts per replay, unless the policy allows fewer. Kept low so that a repeated failure shows quickly."""
 
 
@@ -71,7 +71,7 @@ class ReplayEligibility(NamedTuple):
     """The reason that the delivery cannot return to its queue or destination, if any."""
 
 
-def left_out(
+def exclusion_reason(
     facts: ReplayEligibility, policy: Policy, *, doubts_settled: bool = False, most: int = MAX_GENERATIONS
 ) -> ExclusionReason | None:
     """Return the reason to exclude a dead letter from a replay plan, or None if it is eligible.
@@ -99,6 +99,6 @@ def left_out(
     return None if facts.served else ExclusionReason.NO_WORKER
 
 
-def budget(policy: Policy, now: int, attempts: int = ATTEMPTS) -> tuple[int, int]:
+def replay_budget(policy: Policy, now: int, attempts: int = DEFAULT_REPLAY_ATTEMPTS) -> tuple[int, int]:
     """Return (maximum attempts, deadline in microseconds) for a replay that starts at ``now``."""
     return min(attempts, policy.max_attempts), now + policy.max_age

@@ -7,14 +7,14 @@ from typing import Final, NamedTuple
 
 from redrive.domain.gates import Rate
 
-CANARY: Final = 20
+DEFAULT_CANARY_SIZE: Final = 20
 """Default size of the canary batch, which must finish before the rest is released."""
 HALT_PERCENT: Final = 5
 HALT_SAMPLE: Final = 50
 """Deliveries that must finish before a replay can halt automatically. A smaller canary batch lowers this."""
-UNDER_WAY_S: Final = 60
+MAX_IN_FLIGHT_S: Final = 60
 """Limit on unfinished deliveries, in seconds' worth of the replay rate. Protects a slow receiver."""
-AHEAD_S: Final = 1
+MAX_QUEUED_S: Final = 1
 """Limit on released but unattempted deliveries, in seconds' worth of the rate. Prevents a burst after a pause."""
 _LEAST_UNDER_WAY: Final = 100
 """Minimum limit on unfinished deliveries, regardless of the rate."""
@@ -34,7 +34,7 @@ class ReplayState(enum.StrEnum):
     """The plan expired before it was released."""
 
     @property
-    def over(self) -> bool:
+    def is_final(self) -> bool:
         """Whether the state is final, so that no more deliveries will be released."""
         return self in (ReplayState.REJECTED, ReplayState.DONE, ReplayState.ENDED, ReplayState.EXPIRED)
 
@@ -42,7 +42,7 @@ class ReplayState(enum.StrEnum):
 class ReplayProgress(NamedTuple):
     """The progress of a replay.
 
-    ``selected`` is always the sum of ``delivered``, ``failed``, ``skipped``, ``under_way`` and ``to_go``.
+    ``selected`` is always the sum of ``delivered``, ``failed``, ``skipped``, ``in_flight`` and ``remaining``.
     """
 
     selected: int
@@ -52,11 +52,11 @@ class ReplayProgress(NamedTuple):
     failed: int
 
     @property
-    def under_way(self) -> int:
+    def in_flight(self) -> int:
         return self.released - self.delivered - self.failed
 
     @property
-    def to_go(self) -> int:
+    def remaining(self) -> int:
         return self.selected - self.released - self.skipped
 
     @property
@@ -70,7 +70,7 @@ class ReplayProgress(NamedTuple):
         )
 
 
-def may_go(
+def releasable_count(
     progress: ReplayProgress, lately: ReplayProgress, canary: int, rate: Rate, unstarted: int, watched: int = 0
 ) -> int:
     """Return how many more deliveries may be released now, before applying the rate limit.
@@ -85,12 +85,12 @@ def may_go(
     elif lately.ended < min(canary, lately.released):
         allowance = 0
     else:
-        allowance = max(_LEAST_UNDER_WAY, int(rate.per_second * UNDER_WAY_S)) - progress.under_way + watched
-    lookahead_allowance = max(1, int(rate.per_second * AHEAD_S)) - unstarted
-    return max(0, min(allowance, lookahead_allowance, progress.to_go))
+        allowance = max(_LEAST_UNDER_WAY, int(rate.per_second * MAX_IN_FLIGHT_S)) - progress.in_flight + watched
+    lookahead_allowance = max(1, int(rate.per_second * MAX_QUEUED_S)) - unstarted
+    return max(0, min(allowance, lookahead_allowance, progress.remaining))
 
 
-def fails_too_often(lately: ReplayProgress, canary: int, halt_percent: int, watched: int = 0) -> bool:
+def exceeds_halt_threshold(lately: ReplayProgress, canary: int, halt_percent: int, watched: int = 0) -> bool:
     """Return whether more than ``halt_percent`` of the finished deliveries failed since the last start or resume.
 
     A watched message fails at once but succeeds only when its watch ends, so ``watched`` is added to the total.

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 
-def dealt(weights: dict[int, int], last: int, left: int, count: int) -> tuple[dict[int, int], tuple[int, int] | None]:
+def allocate_leases(
+    weights: dict[int, int], last: int, left: int, count: int
+) -> tuple[dict[int, int], tuple[int, int] | None]:
     """Distribute ``count`` leases among tenants, and return the allocation and the position to resume from.
 
     Tenants take turns in the order of ``weights``, each getting its weight in leases. With weights A=2 and B=1, four

@@ -17,10 +17,10 @@ from typing import Any, Final
 from redrive.domain.timing import Timing
 from redrive.domain.units import DAY, MINUTE, SECOND
 
-ON_TIME: Final = MINUTE
+MAX_START_DELAY: Final = MINUTE
 """How late a run may start with ``catch_up="skip"``. This allows for a deployment."""
 
-LONGEST_WAIT: Final = DAY
+MAX_WAIT: Final = DAY
 """How long a schedule may wait for its previous run before it is reported as late. Equals the default window."""
 
 
@@ -82,7 +82,7 @@ class Schedule:
     """Maximum delay added to a run. The delay is derived from the schedule's name and the due time."""
 
 
-def come(timing: Timing, after: int, now: int, limit: int) -> tuple[list[int], bool]:
+def elapsed_due_times(timing: Timing, after: int, now: int, limit: int) -> tuple[list[int], bool]:
     """Return up to ``limit`` due times in the range ``(after, now]``, and whether there are more."""
     due = list(islice(takewhile(lambda at: at <= now, timing.after(after)), limit + 1))
     return due[:limit], len(due) > limit
@@ -97,7 +97,7 @@ def decide_due_times(
 
     ``more`` means that later times are also due. ``busy`` means that the previous run is unfinished.
     """
-    window = ON_TIME if schedule.catch_up is CatchUp.SKIP else schedule.window_us
+    window = MAX_START_DELAY if schedule.catch_up is CatchUp.SKIP else schedule.window_us
     decisions: list[tuple[int, DueDecision]] = []
     for due_at in due:
         if paused:
@@ -121,12 +121,12 @@ def starts_at(schedule: Schedule, due: int) -> int:
     """Return the due time plus jitter. The result is always before the next due time."""
     if not schedule.jitter_us:
         return due
-    digest = hashlib.sha256(f"{schedule.name}:{instant(due)}".encode()).digest()
+    digest = hashlib.sha256(f"{schedule.name}:{format_due_time(due)}".encode()).digest()
     spread = min(schedule.jitter_us, next(schedule.timing.after(due)) - due)
     return due + int.from_bytes(digest[:8], "big") % spread
 
 
-def instant(us: int) -> str:
+def format_due_time(us: int) -> str:
     """Format a due time for keys and payloads, as in ``2026-08-21T02:00Z``. Seconds are omitted if zero."""
     moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=us)
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ" if us % (60 * SECOND) else "%Y-%m-%dT%H:%MZ")

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import InvalidInput
 
-SHORTEST: Final = 10 * SECOND
+MIN_INTERVAL: Final = 10 * SECOND
 """The minimum interval. Schedulers poll about once a second, and coalesce the due times found in one poll."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
@@ -176,7 +176,7 @@ class Every:
     __slots__ = ("us",)
 
     def __init__(self, us: int) -> None:
-        if us < SHORTEST or us % SECOND:
+        if us < MIN_INTERVAL or us % SECOND:
             raise InvalidInput(
                 "every must be a whole number of seconds, at least 10", param="every", hint='for example "15m"'
             )

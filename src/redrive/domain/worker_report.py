@@ -41,7 +41,7 @@ class EndTally(NamedTuple):
     category: str
     attempts: int
     by_duration: Sequence[int] = ()
-    """Count per bucket of ``metrics.ATTEMPT_S``. Empty if the durations are unknown."""
+    """Count per bucket of ``metrics.ATTEMPT_BUCKETS_S``. Empty if the durations are unknown."""
     duplicates: int = 0
     """Number of attempts that the receiver reported as duplicates."""
     duration_us: int = 0

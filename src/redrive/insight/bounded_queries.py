@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from redrive.access import lookup
-from redrive.domain.actor import sees_all
+from redrive.domain.actor import is_unrestricted_actor
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import search, timeline
@@ -56,13 +56,15 @@ def _waiting_with_unknown_outcome(
     Reads the retry queues, so the cost does not depend on the backlog of new deliveries. Returns None if that search is
     incomplete and found nothing; the caller then falls back to a scan.
     """
-    flows = unknown_outcomes.flows(tx, tenant=filters.tenant, destination=filters.destination, handler=filters.handler)
+    flows = unknown_outcomes.find_flow_ranges(
+        tx, tenant=filters.tenant, destination=filters.destination, handler=filters.handler
+    )
     if flows is None:
         return None
-    attempted_seqs, has_more = unknown_outcomes.tried(
+    attempted_seqs, has_more = unknown_outcomes.retrying_seqs(
         tx, flows, None if filters.held is None else HoldReason.DESTINATION_DISABLED
     )
-    before_seq, matching_seqs = None if after is None else timeline.find(tx, after), list[int]()
+    before_seq, matching_seqs = None if after is None else timeline.resolve_seq(tx, after), list[int]()
     attempted_seqs = sorted((seq for seq in attempted_seqs if before_seq is None or seq < before_seq), reverse=True)
     for start in range(0, len(attempted_seqs), _EFFECT_BATCH):
         matching_seqs += unknown_outcomes.in_doubt(tx, attempted_seqs[start : start + _EFFECT_BATCH])
@@ -70,7 +72,7 @@ def _waiting_with_unknown_outcome(
             break
     if has_more and not matching_seqs:
         return None
-    items = [timeline.show(tx, seq) for seq in matching_seqs[:limit]]
+    items = [timeline.load_delivery(tx, seq) for seq in matching_seqs[:limit]]
     return Page(items, items[-1].id if has_more or len(matching_seqs) > limit else None)
 
 
@@ -83,7 +85,7 @@ class BoundedQueries:
     def __init__(self, ledger: Ledger, actor: str = "library") -> None:
         self._ledger = ledger
         self._actor = actor
-        self._allows_partial_pages = sees_all(actor)
+        self._allows_partial_pages = is_unrestricted_actor(actor)
         """Whether to return partial pages. They reveal total volume, so restricted actors always get full pages."""
 
     def deliveries(self, filters: DeliveryFilter, *, after: str | None, limit: int) -> Page[DeliveryView]:
@@ -96,7 +98,7 @@ class BoundedQueries:
         if not self._allows_partial_pages:
             return self._ledger.read_sync(lambda tx: search.search_deliveries(tx, filters, after, limit))
         return self._scan_in_chunks(
-            lambda tx, at, rest: search.glance_deliveries(tx, filters, at, rest, _CHUNK_ROWS), after, limit
+            lambda tx, at, rest: search.search_deliveries_bounded(tx, filters, at, rest, _CHUNK_ROWS), after, limit
         )
 
     def dead_letters(self, filters: DeadLetterFilter, *, after: str | None, limit: int) -> Page[DeadLetterView]:
@@ -105,13 +107,13 @@ class BoundedQueries:
         if not self._allows_partial_pages:
             return self._ledger.read_sync(lambda tx: search.search_dead(tx, filters, after, limit))
         return self._scan_in_chunks(
-            lambda tx, at, rest: search.glance_dead(tx, filters, at, rest, _CHUNK_ROWS), after, limit
+            lambda tx, at, rest: search.search_dead_bounded(tx, filters, at, rest, _CHUNK_ROWS), after, limit
         )
 
     def count(self, filters: DeadLetterFilter) -> Count:
         """Count matching dead letters, up to 10,000."""
         filters = self._restrict_to_actor(filters)
-        return self._ledger.read_sync(lambda tx: search.glance_count(tx, filters, _MAX_COUNT))
+        return self._ledger.read_sync(lambda tx: search.count_bounded(tx, filters, _MAX_COUNT))
 
     def errors(self, filters: DeadLetterFilter) -> tuple[list[ErrorGroup], bool]:
         """Group the newest matching dead letters by error. Also return whether older matches may exist."""
@@ -119,29 +121,31 @@ class BoundedQueries:
         groups = self._ledger.read_sync(lambda tx: error_groups(tx, filters, _MAX_COUNT))
         return groups, sum(group.count for group in groups) == _MAX_COUNT
 
-    def repeats(self, destination: str, since: int) -> int:
+    def count_duplicates(self, destination: str, since: int) -> int:
         """Count the duplicates that a destination's receiver has reported, as evidence that it deduplicates.
 
         Returns 0 if the destination's URL changed after ``since``: the new receiver has not seen earlier requests.
         """
-        return self._ledger.read_sync(lambda tx: destinations.recognised(tx, destination, since))
+        return self._ledger.read_sync(lambda tx: destinations.count_recognized_duplicates(tx, destination, since))
 
     def oldest_ambiguous_at(self, destination: str) -> int:
         """Return when the oldest waiting delivery that may have taken effect was accepted, or 0 if none exists."""
 
         def query(tx: Tx) -> int:
-            waiting_seqs, _ = unknown_outcomes.tried(tx, unknown_outcomes.flows(tx, destination=destination) or ())
+            waiting_seqs, _ = unknown_outcomes.retrying_seqs(
+                tx, unknown_outcomes.find_flow_ranges(tx, destination=destination) or ()
+            )
             unknown_seqs = unknown_outcomes.in_doubt(tx, waiting_seqs)
-            return timeline.show(tx, min(unknown_seqs)).first_queued_at if unknown_seqs else 0
+            return timeline.load_delivery(tx, min(unknown_seqs)).first_queued_at if unknown_seqs else 0
 
         return self._ledger.read_sync(query)
 
-    def live(self, *, tenant: str | None, destination: str | None, handler: str | None) -> dict[str, Count]:
+    def count_unfinished(self, *, tenant: str | None, destination: str | None, handler: str | None) -> dict[str, Count]:
         """Count ``due``, ``waiting``, ``held`` and ``running`` deliveries. Above 10,000, counts are lower bounds."""
 
         def query(tx: Tx) -> dict[str, Count]:
             now = ledger_now(tx, estimate)
-            groups = load.live(tx, now, tenant=tenant, destination=destination, handler=handler)
+            groups = load.group_unfinished(tx, now, tenant=tenant, destination=destination, handler=handler)
             has_more = any(group.count.more for group in groups.values())
             counts = {
                 state: [groups[kind].count.count for kind in kinds if kind in groups]

@@ -6,7 +6,7 @@ import math
 from typing import Final
 
 from redrive.domain.fairness import Bottleneck
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 from redrive.ledger.stats.load import Load
 
 _HEADROOM: Final = 1.25
@@ -20,14 +20,14 @@ def rate_text(per_second: float) -> str:
     return f"{per_second * 60:.3g}/min"
 
 
-def ceiling(load: Load) -> str:
+def describe_capacity(load: Load) -> str:
     """Describe maximum throughput and its bottleneck: ``capacity is 5/s (rate limit of tenant acme)``."""
     if load.bound == Bottleneck.NO_WORKER:
         return "capacity is zero (no running worker has the handler)"
     if load.per_second is None:
         return "capacity is not known yet (no recent attempts)"
     capacity_text = f"capacity is {rate_text(load.per_second)}"
-    duration_text = "" if load.attempt_us is None else f", {span(load.attempt_us)} per attempt"
+    duration_text = "" if load.attempt_us is None else f", {format_span(load.attempt_us)} per attempt"
     if load.bound == Bottleneck.RATE:
         return f"{capacity_text} ({'rate limit' if load.rate_of == load.whose else f'rate limit of {load.rate_of}'})"
     if load.bound == Bottleneck.CONCURRENCY:
@@ -36,7 +36,7 @@ def ceiling(load: Load) -> str:
     return f"{capacity_text} ({load.slots:,} slots{duration_text})"
 
 
-def drains(load: Load) -> str:
+def describe_drain_time(load: Load) -> str:
     """Describe how long the backlog will take to drain."""
     if not load.waiting.count:
         return "no backlog"
@@ -46,7 +46,7 @@ def drains(load: Load) -> str:
         return "the backlog never drains at this load"
     # If the count is a lower bound, so is the time. Times of 10 s or more are rounded down to whole seconds.
     drain_us = load.drain_us if load.drain_us < 10_000_000 else load.drain_us - load.drain_us % 1_000_000
-    return f"the backlog drains in {'at least' if load.waiting.more else 'about'} {span(drain_us)}"
+    return f"the backlog drains in {'at least' if load.waiting.more else 'about'} {format_span(drain_us)}"
 
 
 def _suggested_rate(per_second: float) -> str:
@@ -75,15 +75,15 @@ def remedies(load: Load) -> tuple[str, str, str]:
     )
 
 
-def helps(load: Load) -> str:
+def format_remedies(load: Load) -> str:
     """Join the three remedies into one line."""
     return "{}, {}, or {}".format(*remedies(load))
 
 
-def overload(load: Load) -> str:
+def describe_overload(load: Load) -> str:
     """Describe a sustained overload: arrival rate, capacity and backlog."""
     breakdown = (
         "" if load.attempts_each == 1 else f" ({rate_text(load.arrivals_per_second)} x {load.attempts_each:.3g})"
     )
     arrivals_text = f"{rate_text(load.offered_per_second)} arrive for {load.whose}{breakdown}"
-    return f"overloaded: {arrivals_text}, {ceiling(load)}; the backlog of {load.waiting} will not drain"
+    return f"overloaded: {arrivals_text}, {describe_capacity(load)}; the backlog of {load.waiting} will not drain"

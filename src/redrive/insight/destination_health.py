@@ -13,7 +13,7 @@ from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
-IN_A_ROW: Final = 5
+FAILURE_STREAK: Final = 5
 """Consecutive failures that mark a destination as failing. Two are enough if the sample has no success."""
 
 _CHART_RANGES_US: Final = tuple(MINUTE * minutes for minutes in (6, 36, 180, 1_440))
@@ -65,19 +65,19 @@ class TimeBucket(Record):
     """95th percentile of attempt duration, in microseconds."""
 
 
-def ended(tx: Tx, destination: str, deliveries: int, since: int) -> list[FinishedAttempt]:
+def recent_attempts(tx: Tx, destination: str, deliveries: int, since: int) -> list[FinishedAttempt]:
     """Return the attempts of a destination's newest and most recently replayed deliveries, ordered by end time."""
     rows = tx.rows(sql("overview_attempts"), (destination, deliveries, since))
     return sorted(map(FinishedAttempt._make, rows), key=lambda attempt: attempt.at)
 
 
-def answers(attempts: Sequence[FinishedAttempt]) -> ResponseSummary:
+def summarize_attempts(attempts: Sequence[FinishedAttempt]) -> ResponseSummary:
     """Summarize attempts, which must be ordered by end time."""
     last_success = next(
         (index for index in range(len(attempts) - 1, -1, -1) if attempts[index].outcome in SUCCESS), None
     )
     failures = attempts if last_success is None else attempts[last_success + 1 :]
-    is_failing = len(failures) >= IN_A_ROW or (last_success is None and len(failures) > 1)
+    is_failing = len(failures) >= FAILURE_STREAK or (last_success is None and len(failures) > 1)
     top_failure = Counter((attempt.category, attempt.status) for attempt in failures).most_common(1)
     category, status = top_failure[0][0] if top_failure else (None, None)
     return ResponseSummary(
@@ -92,7 +92,9 @@ def answers(attempts: Sequence[FinishedAttempt]) -> ResponseSummary:
     )
 
 
-def drawn(attempts: Sequence[FinishedAttempt], now: int, failing_since_at: int | None, most_us: int) -> int:
+def choose_chart_range(
+    attempts: Sequence[FinishedAttempt], now: int, failing_since_at: int | None, most_us: int
+) -> int:
     """Choose the shortest chart range, in microseconds, that covers the attempts or the start of the failures."""
     start_at = attempts[0].at if attempts else now - most_us
     if failing_since_at is not None:
@@ -100,7 +102,7 @@ def drawn(attempts: Sequence[FinishedAttempt], now: int, failing_since_at: int |
     return min(next((range_us for range_us in _CHART_RANGES_US if range_us >= now - start_at), most_us), most_us)
 
 
-def slices(attempts: Sequence[FinishedAttempt], since: int, until: int, count: int) -> tuple[TimeBucket, ...]:
+def bucket_attempts(attempts: Sequence[FinishedAttempt], since: int, until: int, count: int) -> tuple[TimeBucket, ...]:
     """Group attempts into ``count`` equal buckets between ``since`` and ``until``."""
     width_us = max(1, -(-(until - since) // count))
     buckets: list[list[FinishedAttempt]] = [[] for _ in range(count)]

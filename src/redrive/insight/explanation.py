@@ -10,13 +10,13 @@ from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
 from redrive.domain.text import plural
-from redrive.insight.reasons import StateReason, of_delivery
+from redrive.insight.reasons import StateReason, explain_delivery
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED, IMPORTED, effect_of
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, PauseView, Record, TimelineEntry
 from redrive.ledger.statements import sql
-from redrive.ledger.times import ago, utc
+from redrive.ledger.times import format_ago, format_utc
 from redrive.ledger.tx import Tx
 
 _FAILURE_TEXT: Final[Mapping[str, str]] = {
@@ -120,16 +120,16 @@ class ExplanationInput:
 def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True) -> ExplanationInput:
     """Read the data needed to explain a delivery.
 
-    Unless ``is_unrestricted``, omit reasons that reveal other tenants' work.
+    Unless ``sees_all``, omit reasons that reveal other tenants' work.
     """
-    view, reasons = of_delivery(tx, now, seq, ScopeFormatter(tx))
+    view, reasons = explain_delivery(tx, now, seq, ScopeFormatter(tx))
     if not sees_all:
         reasons = [cause for cause in reasons if cause.code not in _CROSS_TENANT_CODES]
         reasons = [replace(cause, text="") if cause.code in _SHARED_STATE_CODES else cause for cause in reasons]
     destination_rows = [] if runs_user_code(view.handler) else tx.rows(sql("why_destination"), (view.destination,))
     names = {view.destination: destination_rows[0][1]} if destination_rows else {}
     entries = timeline.timeline(tx, seq, counted=sees_all)
-    return ExplanationInput(view, timeline.attempts(tx, seq), entries, names, now, reasons=reasons)
+    return ExplanationInput(view, timeline.load_attempts(tx, seq), entries, names, now, reasons=reasons)
 
 
 def describe(known: ExplanationInput) -> Explanation:
@@ -143,14 +143,14 @@ def describe(known: ExplanationInput) -> Explanation:
     return by_state.get(known.view.disposition, _explain_delivered)(known)
 
 
-def said(category: str | None, status: int | None = None) -> str:
+def describe_failure(category: str | None, status: int | None = None) -> str:
     """Describe a failure as a predicate: ``returned 503``, ``did not respond in time``."""
     if status is not None:
         return f"returned {status}"
     return _FAILURE_TEXT.get(category or "", f"failed with {category}")
 
 
-def reason(attempt: AttemptView) -> str:
+def format_attempt_result(attempt: AttemptView) -> str:
     """Format an attempt's result: ``http_503``, or ``handler_error (KeyError)`` if there is no HTTP status."""
     if attempt.status is not None:
         return f"http_{attempt.status}"
@@ -173,7 +173,7 @@ def request_count(view: DeliveryView) -> str:
 
 
 def _format_time(us: int, now: int) -> str:
-    return f"at {utc(us)} ({ago(us, now)})"
+    return f"at {format_utc(us)} ({format_ago(us, now)})"
 
 
 def _last_attempt_text(details: ExplanationInput) -> str:
@@ -182,7 +182,10 @@ def _last_attempt_text(details: ExplanationInput) -> str:
     if last_attempt is None:
         return ""
     source = f"from {details.target} {_format_time(last_attempt.ended_at, details.now)}"
-    return f"{request_count(details.view)}, last {reason(last_attempt)} {source}{timeline.quoted_text(last_attempt)}"
+    return (
+        f"{request_count(details.view)}, last {format_attempt_result(last_attempt)} "
+        f"{source}{timeline.quoted_text(last_attempt)}"
+    )
 
 
 def _attempts_used(view: DeliveryView) -> str:
@@ -238,19 +241,19 @@ def _explain_waiting(details: ExplanationInput) -> Explanation:
         "in_line",
         "solo",
     ):  # those reasons include the time
-        state += f", due since {utc(view.available_at)} ({ago(view.available_at, details.now)})"
+        state += f", due since {format_utc(view.available_at)} ({format_ago(view.available_at, details.now)})"
     steps = [cause.text for cause in details.reasons if cause.text] or ["it will be sent automatically"]
     summary = f"Waiting because {_WAIT_REASON_TEXT.get(main_reason.code, main_reason.code.replace('_', ' '))}"
     if main_reason.code in ("retry", "not_due"):
-        next_attempt, due_time = f"Attempt {view.attempt + 1} of {view.max_attempts}", utc(view.available_at)
+        next_attempt, due_time = f"Attempt {view.attempt + 1} of {view.max_attempts}", format_utc(view.available_at)
         summary = f"{next_attempt} is scheduled for {due_time}"
         if last_attempt is not None:
             summary = (
                 f"{next_attempt} starts at {due_time}, "
-                f"because {details.target} {said(last_attempt.category, last_attempt.status)}"
+                f"because {details.target} {describe_failure(last_attempt.category, last_attempt.status)}"
             )
         steps.append(
-            f"it becomes a dead letter if it runs out of attempts or is not delivered by {utc(view.deadline_at)}"
+            f"it becomes a dead letter if it runs out of attempts or is not delivered by {format_utc(view.deadline_at)}"
         )
     command = None
     if view.hold == "operator":
@@ -266,7 +269,7 @@ def _explain_leased(details: ExplanationInput) -> Explanation:
     main_reason = (
         details.reasons[0] if details.reasons else StateReason("running", "the worker will record the outcome")
     )
-    summary = f"Attempt {view.attempt} of {view.max_attempts} has been running since {utc(since)}"
+    summary = f"Attempt {view.attempt} of {view.max_attempts} has been running since {format_utc(since)}"
     return Explanation(
         main_reason.code,
         since,
@@ -300,7 +303,7 @@ def _explain_dead(details: ExplanationInput) -> Explanation:
         )
     else:
         cause_text = (
-            f"because {details.target} {said(last_attempt.category, last_attempt.status)}"
+            f"because {details.target} {describe_failure(last_attempt.category, last_attempt.status)}"
             if last_attempt
             else "because it reached its max age"
         )
@@ -308,7 +311,7 @@ def _explain_dead(details: ExplanationInput) -> Explanation:
     return Explanation(
         "dead",
         since,
-        f"Dead-lettered at {utc(since)}, {cause_text}",
+        f"Dead-lettered at {format_utc(since)}, {cause_text}",
         state,
         next_step,
         _describe_effect(details),
@@ -339,10 +342,14 @@ def _explain_delivered(details: ExplanationInput) -> Explanation:
     state_label, title = "delivered", "Delivered"
     if view.disposition == "no_op":
         state_label, title = "no_op: there was nothing to do", "Finished with nothing to do"
-    source = f"{reason(last_success)} from" if last_success is not None and last_success.status is not None else "by"
+    source = (
+        f"{format_attempt_result(last_success)} from"
+        if last_success is not None and last_success.status is not None
+        else "by"
+    )
     attempt = f"attempt {view.attempt} of {view.max_attempts}"
     state = f"{state_label} at {attempt}, {source} {details.target} {_format_time(since, details.now)}"
-    summary = f"{title} at {utc(since)}, on {attempt}"
+    summary = f"{title} at {format_utc(since)}, on {attempt}"
     return Explanation(view.disposition, since, summary, state, "no action needed", _describe_effect(details))
 
 

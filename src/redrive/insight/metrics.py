@@ -15,7 +15,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, Protocol
 
 from redrive import __version__
-from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, SweepBacklog, WorkerCounter, bucket_names
+from redrive.domain.metrics import (
+    ATTEMPT_BUCKETS_S,
+    COMPLETION_BUCKETS_S,
+    SUM,
+    SweepBacklog,
+    WorkerCounter,
+    bucket_names,
+)
 from redrive.domain.release import ReplayState
 from redrive.insight.storage import read_storage
 from redrive.ledger.base import Ledger
@@ -48,7 +55,7 @@ class QueueGauges(Protocol):
     def state(self) -> str: ...
 
 
-def exposition(
+def render_metrics(
     ledger: Ledger,
     backlogs: Callable[[], Mapping[str, SweepBacklog | None]] = dict,
     queues: Callable[[], Sequence[QueueGauges]] = tuple,
@@ -176,8 +183,8 @@ def _add_replay_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
     for replay in snapshot.releases:
         progress = replay.progress
         items.update(
-            to_go=progress.to_go,
-            under_way=progress.under_way,
+            to_go=progress.remaining,
+            under_way=progress.in_flight,
             delivered=progress.delivered,
             failed=progress.failed,
             skipped=progress.skipped,
@@ -290,13 +297,13 @@ def _add_counters(page: _ExpositionBuilder, snapshot: Gauges, totals: Iterable[C
     page.histogram(
         "redrive_attempt_duration_seconds",
         "Duration of attempts",
-        ATTEMPT_S,
+        ATTEMPT_BUCKETS_S,
         _histogram_series(totals_by_kind[WorkerCounter.DURATION]),
     )
     page.histogram(
         "redrive_delivery_completion_seconds",
         "Time from when a delivery was due or replayed until it succeeded",
-        COMPLETION_S,
+        COMPLETION_BUCKETS_S,
         [
             ({"handler": labels["handler"]}, counts)
             for labels, counts in _histogram_series(totals_by_kind[WorkerCounter.COMPLETION])

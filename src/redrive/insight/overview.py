@@ -24,14 +24,14 @@ from redrive.insight.situation import (
     SystemSummary,
     is_incident,
 )
-from redrive.insight.stuck import LONG_US, stuck, unserved
+from redrive.insight.stuck import STUCK_AFTER_US, find_stuck_delivery, handlers_without_worker
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates, pauses
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import gate_of
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import NONE, Count, DeadLetterCount, PauseView
-from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import fleet, load
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables import destinations as destinations_table
@@ -62,18 +62,18 @@ class Overview:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    def situation(self, window_us: int, *, tenant: str | None = None) -> SystemSummary:
+    def system_summary(self, window_us: int, *, tenant: str | None = None) -> SystemSummary:
         """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds."""
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> SystemSummary:
             now = ledger_now(tx, estimate)
-            return _Snapshot(tx, now, tenant, now - window_us).situation()
+            return _Snapshot(tx, now, tenant, now - window_us).system_summary()
 
         return self._ledger.read_sync(query)
 
     def failing(self, window_us: int, *, tenant: str | None = None) -> list[FailingDestination]:
-        """Return the failing destinations of :meth:`situation` that have affected deliveries, worst first."""
+        """Return the failing destinations of :meth:`system_summary` that have affected deliveries, worst first."""
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> list[FailingDestination]:
@@ -94,14 +94,14 @@ class Overview:
         def query(tx: Tx) -> tuple[DestinationSummary, ...]:
             snapshot = _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
             destination_ids = snapshot.known if only is None else [only]
-            return tuple(snapshot.standings(destination_ids))
+            return tuple(snapshot.destination_summaries(destination_ids))
 
         return self._ledger.read_sync(query)
 
-    def unserved(self) -> tuple[str, ...]:
+    def handlers_without_worker(self) -> tuple[str, ...]:
         """Return the handlers that have waiting deliveries but no running worker."""
         estimate = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: unserved(tx, ledger_now(tx, estimate)))
+        return self._ledger.read_sync(lambda tx: handlers_without_worker(tx, ledger_now(tx, estimate)))
 
     def history(
         self, destination: str, window_us: int, count: int = 36, *, failing_since_at: int | None = None
@@ -114,10 +114,12 @@ class Overview:
 
         def query(tx: Tx) -> tuple[ResponseSummary, tuple[TimeBucket, ...]]:
             now = ledger_now(tx, estimate)
-            steady(tx)
-            attempts = destination_health.ended(tx, destination, _HISTORY, now - window_us)
-            range_us = destination_health.drawn(attempts, now, failing_since_at, window_us)
-            return destination_health.answers(attempts), destination_health.slices(attempts, now - range_us, now, count)
+            prefer_index_scans(tx)
+            attempts = destination_health.recent_attempts(tx, destination, _HISTORY, now - window_us)
+            range_us = destination_health.choose_chart_range(attempts, now, failing_since_at, window_us)
+            return destination_health.summarize_attempts(attempts), destination_health.bucket_attempts(
+                attempts, now - range_us, now, count
+            )
 
         return self._ledger.read_sync(query)
 
@@ -133,7 +135,7 @@ class Overview:
         """
 
         def query(tx: Tx) -> tuple[int, list[tuple[int, bool]]]:
-            steady(tx)
+            prefer_index_scans(tx)
             rows = tx.rows(sql("overview_went_out"), (redrive, reached, _HISTORY))
             attempts = sorted((at, state == "failed") for at, state in rows)
             return attempts[0][0] if len(attempts) == _HISTORY else 0, attempts
@@ -163,34 +165,34 @@ class _Snapshot:
         count_dead: Callable[[Tx, DeadLetterFilter], list[DeadLetterCount]] = _count_dead,
     ) -> None:
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
-        self.rows = {row.destination_id: row for row in destinations_table.listed(tx, tenant)}
-        self.gates = {view.name: view for view in gates.every(tx, now) if view.kind == GateKind.DESTINATION.label}
-        self.pauses = pauses.in_force(tx, now)
+        self.rows = {row.destination_id: row for row in destinations_table.list_destinations(tx, tenant)}
+        self.gates = {view.name: view for view in gates.list_gates(tx, now) if view.kind == GateKind.DESTINATION.label}
+        self.pauses = pauses.list_active(tx, now)
         owner_tenant = self.rows[only].tenant if only in self.rows else tenant
-        self.live, self.more = self._count_all() if owner_tenant is None else self._count_tenant(owner_tenant)
-        steady(tx)
+        self.live, self.is_truncated = self._count_all() if owner_tenant is None else self._count_tenant(owner_tenant)
+        prefer_index_scans(tx)
         self.dead: dict[str, dict[str, int]] = {}
         self.newest: dict[str, int] = {}
-        self.chosen = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
-        for group in count_dead(tx, self.chosen):
+        self.dead_letter_filter = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
+        for group in count_dead(tx, self.dead_letter_filter):
             by_category = self.dead.setdefault(group.destination, {})
             by_category[group.category] = by_category.get(group.category, 0) + group.count
             self.newest[group.destination] = max(self.newest.get(group.destination, 0), group.newest_at)
 
     def _count_all(self) -> tuple[dict[str, tuple[int, int]], bool]:
         """Count waiting and running deliveries per destination, and report whether the counts were truncated."""
-        steady(self.tx)
+        prefer_index_scans(self.tx)
         counts = {
             destination: (waiting, running)
-            for destination, waiting, running in self.tx.rows(sql("overview_live"), (load.LOOKED + 1,))
+            for destination, waiting, running in self.tx.rows(sql("overview_live"), (load.MAX_SCANNED + 1,))
         }
-        return counts, sum(map(sum, counts.values())) > load.LOOKED
+        return counts, sum(map(sum, counts.values())) > load.MAX_SCANNED
 
     def _count_tenant(self, tenant: str) -> tuple[dict[str, tuple[int, int]], bool]:
         """Count one tenant's waiting and running deliveries per destination, and report whether truncated."""
         counts: dict[str, tuple[int, int]] = {}
         is_truncated = False
-        for destination, groups in load.live_by_destination(self.tx, self.now, tenant).items():
+        for destination, groups in load.group_unfinished_by_destination(self.tx, self.now, tenant).items():
             running = sum(
                 groups[kind].count.count for kind in (WaitCondition.RUNNING, WaitCondition.LOST) if kind in groups
             )
@@ -203,21 +205,21 @@ class _Snapshot:
         """Destinations that are registered or have dead or unfinished deliveries."""
         return {dst_id for dst_id, row in self.rows.items() if not row.removed} | self.dead.keys() | self.live.keys()
 
-    def situation(self) -> SystemSummary:
+    def system_summary(self) -> SystemSummary:
         from redrive.ledger.queries import search
 
-        all_health = self.standings(self.known)
+        all_health = self.destination_summaries(self.known)
         problems = [health for health in all_health if health.does or health.total]
         success_times = [
             health.answers.succeeded_at for health in all_health if health.answers and health.answers.succeeded_at
         ]
-        live_workers = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.WORKERS))
-        heartbeat_times = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.WORKERS))]
+        live_workers = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.MAX_WORKERS))
+        heartbeat_times = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.MAX_WORKERS))]
         global_pause = next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None)
-        overall = fleet.due(self.tx, self.now) if self.tenant is None else None
+        overall = fleet.count_due(self.tx, self.now) if self.tenant is None else None
         due, has_blocked, oldest_due_us, running, has_deliveries, unserved = self._summarize_work(overall)
         # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
-        may_be_stuck = due.count > 0 and (has_blocked or (oldest_due_us or 0) >= LONG_US)
+        may_be_stuck = due.count > 0 and (has_blocked or (oldest_due_us or 0) >= STUCK_AFTER_US)
         situation = SystemSummary(
             now_at=self.now,
             since_at=self.since,
@@ -234,13 +236,13 @@ class _Snapshot:
             standings=tuple(problems),
             others=len(self.known - {health.destination for health in problems} - {""}),
             pauses=tuple(pause for pause in self.pauses if self._is_relevant(pause)),
-            stuck=stuck(self.tx, self.now, self.tenant) if may_be_stuck else None,
+            stuck=find_stuck_delivery(self.tx, self.now, self.tenant) if may_be_stuck else None,
             accepted_at=self._accepted_at(),
             delivered_at=max(success_times, default=None),
             unreleased=not live_workers and self._replay_running(),
             dead_before=NONE
             if self.dead
-            else search.glance_count(self.tx, replace(self.chosen, since=None), _MAX_COUNT),
+            else search.count_bounded(self.tx, replace(self.dead_letter_filter, since=None), _MAX_COUNT),
         )
         return replace(situation, cause=_main_cause(situation, has_deliveries=has_deliveries))
 
@@ -249,7 +251,7 @@ class _Snapshot:
         running_replays = [
             number for number, state in self.tx.rows(sql("redrive_live")) if state == ReplayState.RELEASING
         ]
-        tenant_sets = (set(redrives.found(self.tx, number).shown.get("tenants", ())) for number in running_replays)
+        tenant_sets = (set(redrives.get_replay(self.tx, number).shown.get("tenants", ())) for number in running_replays)
         return any(self.tenant is None or tenants == {self.tenant} for tenants in tenant_sets)
 
     def _accepted_at(self) -> int | None:
@@ -287,9 +289,9 @@ class _Snapshot:
                 overall.oldest_due_us,
                 Count(overall.leased),
                 has_deliveries,
-                unserved(self.tx, self.now),
+                handlers_without_worker(self.tx, self.now),
             )
-        groups = load.live(self.tx, self.now, tenant=self.tenant)
+        groups = load.group_unfinished(self.tx, self.now, tenant=self.tenant)
         due_groups = [groups[kind] for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups]
         running = groups[WaitCondition.RUNNING].count if WaitCondition.RUNNING in groups else NONE
         count = Count(sum(group.count.count for group in due_groups), any(group.count.more for group in due_groups))
@@ -297,20 +299,22 @@ class _Snapshot:
         has_deliveries = bool(self.tx.rows(sql("why_known"), (self.tenant,))[0][1])
         return count, False, None if oldest_at is None else self.now - oldest_at, running, has_deliveries, ()
 
-    def standings(self, destination_ids: Iterable[str]) -> list[DestinationSummary]:
+    def destination_summaries(self, destination_ids: Iterable[str]) -> list[DestinationSummary]:
         """Return :meth:`ranked`, with counts of the dead letters that took effect or may have."""
         from redrive.ledger.queries import search
 
         results = self.ranked(destination_ids)
         if sum(sum(counts.values()) for counts in self.dead.values()) <= _MAX_INSPECTED:
-            unknown_counts = _sum_by_destination(search.count_dead(self.tx, replace(self.chosen, ambiguous=True)))
-            applied_counts = _sum_by_destination(search.count_dead(self.tx, self.chosen, applied=True))
+            unknown_counts = _sum_by_destination(
+                search.count_dead(self.tx, replace(self.dead_letter_filter, ambiguous=True))
+            )
+            applied_counts = _sum_by_destination(search.count_dead(self.tx, self.dead_letter_filter, applied=True))
             results = [
                 replace(health, in_doubt=unknown_counts[health.destination], applied=applied_counts[health.destination])
                 for health in results
             ]
             if unknown_counts:
-                error_filter = replace(self.chosen, handler=WEBHOOK, ambiguous=True, response_lost=False)
+                error_filter = replace(self.dead_letter_filter, handler=WEBHOOK, ambiguous=True, response_lost=False)
                 error_counts = _sum_by_destination(search.count_dead(self.tx, error_filter))
                 results = [replace(health, error_responses=error_counts[health.destination]) for health in results]
         return results
@@ -349,7 +353,9 @@ class _Snapshot:
         should_sample = assess and (self.tenant is None or row is not None)
         waiting, running = self.live.get(destination, (0, 0))
         responses = (
-            destination_health.answers(destination_health.ended(self.tx, destination, deliveries, 0))
+            destination_health.summarize_attempts(
+                destination_health.recent_attempts(self.tx, destination, deliveries, 0)
+            )
             if should_sample
             else None
         )
@@ -357,10 +363,12 @@ class _Snapshot:
             responses is not None
             and waiting
             and deliveries < _BACKLOG_SAMPLE
-            and responses.looked < destination_health.IN_A_ROW
+            and responses.looked < destination_health.FAILURE_STREAK
         ):
             # The newest deliveries have not been attempted yet, so sample older ones too.
-            responses = destination_health.answers(destination_health.ended(self.tx, destination, _BACKLOG_SAMPLE, 0))
+            responses = destination_health.summarize_attempts(
+                destination_health.recent_attempts(self.tx, destination, _BACKLOG_SAMPLE, 0)
+            )
         tested_at = None if row is None or responses is None else self._recovered_at(destination, responses)
         status, since, until, reason = self._health(
             destination, row, gate, responses, has_recovered=tested_at is not None
@@ -377,7 +385,7 @@ class _Snapshot:
             answers=responses,
             waits=waiting,
             running=running,
-            more=self.more,
+            more=self.is_truncated,
             dead=self.dead.get(destination, {}),
             newest_dead_at=self.newest.get(destination),
             tested_at=tested_at,

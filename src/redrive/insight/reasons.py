@@ -16,18 +16,18 @@ from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.ledger.limits import gates
-from redrive.ledger.limits.credentials import refused
+from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.queries import timeline
-from redrive.ledger.records import DeliveryView, Record, distance, span
+from redrive.ledger.records import DeliveryView, Record, format_span, format_whole_seconds
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.load import WORKERS
+from redrive.ledger.stats.load import MAX_WORKERS
 from redrive.ledger.tables import destinations
-from redrive.ledger.tables.destinations import REMOVED
+from redrive.ledger.tables.destinations import REMOVED_SUFFIX
 from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.tables.secret_expiry import expired_at, rotation_hint
-from redrive.ledger.times import utc
+from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
 _MAX_AHEAD: Final = 1_000
@@ -60,23 +60,23 @@ class _RankedReason:
     """Whether time spent blocked is excluded from ``max_age``."""
 
 
-def at(us: int, now: int) -> str:
+def format_time(us: int, now: int) -> str:
     """Format a time as ``2026-08-21 10:02:00Z (3 min ago)``."""
-    return f"{utc(us, digits=abs(us - now) < 10_000_000)} ({relative(us, now)})"
+    return f"{format_utc(us, digits=abs(us - now) < 10_000_000)} ({format_relative_time(us, now)})"
 
 
-def relative(us: int, now: int) -> str:
+def format_relative_time(us: int, now: int) -> str:
     """Format a time as ``3 min ago``, ``in 0.2 s`` or ``now``."""
     distance_us = abs(us - now)
     if distance_us < 50_000:
         return "now"
-    text = f"{distance_us / 1e6:.1f} s" if distance_us < 10_000_000 else distance(distance_us)
+    text = f"{distance_us / 1e6:.1f} s" if distance_us < 10_000_000 else format_whole_seconds(distance_us)
     return f"in {text}" if us > now else f"{text} ago"
 
 
-def of_delivery(tx: Tx, now: int, seq: int, names: ScopeFormatter) -> tuple[DeliveryView, list[StateReason]]:
+def explain_delivery(tx: Tx, now: int, seq: int, names: ScopeFormatter) -> tuple[DeliveryView, list[StateReason]]:
     """Return a delivery and, unless it has finished, at least one reason for its current state."""
-    view = timeline.show(tx, seq)
+    view = timeline.load_delivery(tx, seq)
     if view.disposition == Disposition.WAITING.label:
         return view, _waiting_reasons(tx, now, seq, view, names)
     if view.disposition == Disposition.LEASED.label:
@@ -87,7 +87,7 @@ def of_delivery(tx: Tx, now: int, seq: int, names: ScopeFormatter) -> tuple[Deli
 # --- limit scopes ------------------------------------------------------------------------------------
 
 
-def of_gate(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[StateReason]:
+def explain_gate(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[StateReason]:
     """Return the reasons that a limit scope is blocked, or an empty list if attempts can start."""
     return [ranked.reason for ranked in _scope_reasons(tx, now, view, names)]
 
@@ -104,7 +104,7 @@ def _blockers(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[_
     if view.blocked_until_at is not None:
         limiter = scope_name if gate.kind is GateKind.DESTINATION else f"a receiver for {scope_name}"
         detail = f" ({view.blocked_why})" if view.blocked_why else ""
-        text = f"{limiter} is rate limiting us until {at(view.blocked_until_at, now)}{detail}"
+        text = f"{limiter} is rate limiting us until {format_time(view.blocked_until_at, now)}{detail}"
         reason = StateReason("blocked", text, view.blocked_at, view.blocked_until_at)
         blockers.append(_RankedReason(view.blocked_until_at, 3, reason))
     if view.breaker != Breaker.CLOSED.label:
@@ -113,13 +113,13 @@ def _blockers(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[_
         limit_text = f"{scope_name}'s rate limit of {view.rate}"
         if gate.kind is GateKind.ALL:
             limit_text = f"the global rate limit of {view.rate}"
-        elif view.origin == gates.ANSWERS:
+        elif view.origin == gates.ADAPTIVE:
             limit_text = f"{scope_name}'s adaptive rate limit of {view.rate} (learned from 429 responses)"
-        text = f"waiting for {limit_text}, next token {relative(view.next_token_at, now)}"
+        text = f"waiting for {limit_text}, next token {format_relative_time(view.next_token_at, now)}"
         blockers.append(_RankedReason(view.next_token_at, 6, StateReason("rate", text, None, view.next_token_at)))
     if view.full:
         (oldest_at,) = tx.rows(sql("why_places"), (int(gate.kind), gate.name, now))[0]
-        since = "" if oldest_at is None else f", the oldest since {at(oldest_at, now)}"
+        since = "" if oldest_at is None else f", the oldest since {format_time(oldest_at, now)}"
         text = (
             f"waiting for the concurrency limit of {scope_name}: "
             f"{view.in_use} of {view.concurrency} attempts running{since}"
@@ -130,7 +130,7 @@ def _blockers(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[_
 
 def _pause_reason(tx: Tx, now: int, view: GateView, scope_name: str) -> _RankedReason:
     until = view.paused_until_at
-    resume_text = "must be resumed manually" if until is None else f"resumes {at(until, now)}"
+    resume_text = "must be resumed manually" if until is None else f"resumes {format_time(until, now)}"
     rows = tx.rows(sql("why_pause"), (int(view.gate.kind), view.gate.name))
     if not rows:
         return _RankedReason(
@@ -138,7 +138,9 @@ def _pause_reason(tx: Tx, now: int, view: GateView, scope_name: str) -> _RankedR
         )
     since, _, actor, pause_reason, stops_age = rows[0]
     expiry_note = "; deliveries do not expire while paused" if stops_age else ""
-    text = f"{scope_name} paused by {actor} since {at(since, now)} ({pause_reason}); {resume_text}{expiry_note}"
+    text = (
+        f"{scope_name} paused by {actor} since {format_time(since, now)} ({pause_reason}); {resume_text}{expiry_note}"
+    )
     return _RankedReason(until or FOREVER, 1, StateReason("paused", text, since, until), bool(stops_age))
 
 
@@ -148,13 +150,15 @@ def _breaker_reason(tx: Tx, now: int, view: GateView, scope_name: str) -> _Ranke
         reason for _, _, event, reason in gates.history(tx, view.gate, 10) if event in ("opened", "reopened")
     ]
     detail = f" ({open_reasons[0]})" if open_reasons else ""
-    since_text = "" if since is None else f" since {at(since, now)}"
+    since_text = "" if since is None else f" since {format_time(since, now)}"
     if view.breaker == Breaker.OPEN.label:
-        trial_text = f"next trial delivery {at(until, now) if until > now else 'now'}"
+        trial_text = f"next trial delivery {format_time(until, now) if until > now else 'now'}"
         text = f"circuit breaker of {scope_name} open{since_text}{detail}; {trial_text}"
         return _RankedReason(max(until, now + _SOON_US), 4, StateReason("breaker_open", text, since, until))
     trial_text = (
-        f"is running, with a result due by {at(until, now)}" if until > now else "was lost, so another will be sent"
+        f"is running, with a result due by {format_time(until, now)}"
+        if until > now
+        else "was lost, so another will be sent"
     )
     text = f"circuit breaker of {scope_name} half-open{since_text}{detail}: a trial delivery {trial_text}"
     return _RankedReason(max(until, now + _SOON_US), 5, StateReason("breaker_half_open", text, since, until))
@@ -166,7 +170,10 @@ def _breaker_reason(tx: Tx, now: int, view: GateView, scope_name: str) -> _Ranke
 def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeFormatter) -> list[StateReason]:
     blockers: list[_RankedReason] = []
     if view.deadline_at <= now:
-        text = f"reached max_age {at(view.deadline_at, now)}: a running worker will dead-letter it as age_exhausted"
+        text = (
+            f"reached max_age {format_time(view.deadline_at, now)}: "
+            "a running worker will dead-letter it as age_exhausted"
+        )
         blockers.append(_RankedReason(FOREVER, -1, StateReason("expired", text, view.deadline_at)))
     if view.hold == "operator":
         blockers.append(_RankedReason(FOREVER, 0, _hold_reason(tx, now, seq, BY_OPERATOR, "the hold is released")))
@@ -176,7 +183,7 @@ def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: Scop
     secrets_reason = _expired_secrets_reason(tx, now, view)
     if secrets_reason is not None:
         blockers.append(_RankedReason(FOREVER, 1, secrets_reason))
-    scopes = gates.over(tx, now, view.handler, view.destination, view.tenant)
+    scopes = gates.gates_for_delivery(tx, now, view.handler, view.destination, view.tenant)
     for scope in scopes:
         blockers += _scope_reasons(tx, now, scope, names)
     no_worker_reason = _no_worker_reason(tx, now, view)
@@ -189,7 +196,10 @@ def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: Scop
     blockers.sort(key=lambda ranked: (-ranked.until, ranked.rank))
     reasons = [ranked.reason for ranked in blockers]
     if now < view.deadline_at <= blockers[0].until and not any(ranked.age_stops for ranked in blockers):
-        text = f"the delivery reaches max_age {at(view.deadline_at, now)} and is then dead-lettered as age_exhausted"
+        text = (
+            f"the delivery reaches max_age {format_time(view.deadline_at, now)} "
+            "and is then dead-lettered as age_exhausted"
+        )
         reasons.append(StateReason("age", text, None, view.deadline_at))
     return reasons
 
@@ -203,7 +213,9 @@ def _hold_reason(tx: Tx, now: int, seq: int, category: str, release_condition: s
     actor_text = f" by {actor}" if actor else ""
     detail = f" ({hold_reason})" if hold_reason else ""
     return StateReason(
-        "held", f"held{actor_text} since {at(since, now)}{detail}; it will be sent once {release_condition}", since
+        "held",
+        f"held{actor_text} since {format_time(since, now)}{detail}; it will be sent once {release_condition}",
+        since,
     )
 
 
@@ -214,11 +226,11 @@ def _disabled_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason | None
             return None
         return StateReason("disabled", "held because its destination was disabled; a running worker will release it")
     tenant, name, _, since, disabled_reason, probe_at, _ = rows[0]
-    if REMOVED in name:
+    if REMOVED_SUFFIX in name:
         return StateReason("disabled", "its destination was removed; a running worker will cancel it", since)
-    since_text = "" if since is None else f" since {at(since, now)}"
+    since_text = "" if since is None else f" since {format_time(since, now)}"
     detail = f" ({disabled_reason})" if disabled_reason else ""
-    trial_text = "" if probe_at is None else f"; next trial delivery {at(probe_at, now)}"
+    trial_text = "" if probe_at is None else f"; next trial delivery {format_time(probe_at, now)}"
     text = (
         f"destination {name} is disabled{since_text}{detail}{trial_text}; "
         f"enable it with redrive destination enable {name}"
@@ -231,13 +243,15 @@ def _expired_secrets_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason
     row = destinations.find(tx, view.destination) if has_registered_destinations(view.handler) else None
     if row is None or row.removed or (since := expired_at(row, now)) is None:
         return None
-    text = f"the last signing secret of destination {row.name} expired {at(since, now)}, so nothing can be sent"
+    text = (
+        f"the last signing secret of destination {row.name} expired {format_time(since, now)}, so nothing can be sent"
+    )
     scope = str(Gate(GateKind.DESTINATION, view.destination))
     return StateReason("secrets_expired", f"{text}; {rotation_hint(row.tenant, row.name)}", since, over=scope)
 
 
 def _no_worker_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason | None:
-    live_workers = tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
+    live_workers = tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
     if not live_workers:
         return StateReason("no_worker", "no worker is running; start one with redrive up", over=str(Gate(GateKind.ALL)))
     if any([view.handler, view.envelope_version] in json.loads(routes) for routes, _ in live_workers):
@@ -248,17 +262,18 @@ def _no_worker_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason | Non
 
 
 def _next_attempt_reason(tx: Tx, now: int, seq: int, view: DeliveryView) -> StateReason:
-    attempts = [attempt for attempt in timeline.attempts(tx, seq) if attempt.generation == view.generation]
+    attempts = [attempt for attempt in timeline.load_attempts(tx, seq) if attempt.generation == view.generation]
     attempt_text = f"attempt {view.attempt + 1} of {view.max_attempts}"
     if view.deferrals:
         times = "once" if view.deferrals == 1 else f"{view.deferrals} times"
         text = (
-            f"next attempt {at(view.available_at, now)} ({attempt_text}, deferred {times} without using an attempt, "
+            f"next attempt {format_time(view.available_at, now)} ({attempt_text}, "
+            f"deferred {times} without using an attempt, "
             f"{view.last_category})"
         )
         return StateReason("put_off", text, None, view.available_at)
     if not attempts:
-        text = f"scheduled for {at(view.available_at, now)} ({attempt_text})"
+        text = f"scheduled for {format_time(view.available_at, now)} ({attempt_text})"
         return StateReason("not_due", text, None, view.available_at)
     last_attempt = attempts[-1]
     spec = tx.rows(sql("policy_find"), (int(view.policy_version),))
@@ -268,20 +283,20 @@ def _next_attempt_reason(tx: Tx, now: int, seq: int, view: DeliveryView) -> Stat
         jitter_text = "rescheduled, "
     status = "" if last_attempt.status is None else f" {last_attempt.status}"
     retry_after_text = (
-        "" if last_attempt.retry_after_us is None else f", Retry-After {span(last_attempt.retry_after_us)}"
+        "" if last_attempt.retry_after_us is None else f", Retry-After {format_span(last_attempt.retry_after_us)}"
     )
     text = (
-        f"next attempt {at(view.available_at, now)} ({attempt_text}, "
+        f"next attempt {format_time(view.available_at, now)} ({attempt_text}, "
         f"{jitter_text}{last_attempt.category}{status}{retry_after_text})"
     )
     if last_attempt.category == Category.CREDENTIAL_REFUSED:
-        text += f"; {refused(tx, view.destination)}"
+        text += f"; {describe_rejected_credential(tx, view.destination)}"
     return StateReason("retry", text, last_attempt.ended_at, view.available_at)
 
 
 def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeFormatter) -> StateReason:
     route, flow, share, stage = tx.rows(sql("why_state"), (seq,))[0]
-    since = f"due since {at(view.available_at, now)}"
+    since = f"due since {format_time(view.available_at, now)}"
     if stage == QueueStage.SOLO:
         text = f"{since}; a worker was lost while running it, so it is queued to run in an isolated process"
         return StateReason("solo", text, view.available_at)
@@ -306,7 +321,7 @@ def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeF
         )
         text += f", sharing workers with {count_text}"
     running, *_ = tx.rows(sql("leases"), (now,))[0]
-    slots = sum(row[1] for row in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS)))
+    slots = sum(row[1] for row in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS)))
     if slots and running >= slots:
         text += f"; all {slots:,} slots are busy"
     return StateReason("in_line", text, view.available_at)
@@ -320,19 +335,19 @@ def _running_reason(view: DeliveryView, now: int) -> StateReason:
     worker, attempt_text = view.worker or "a worker", f"attempt {view.attempt} of {view.max_attempts}"
     if expires_at <= now:
         text = (
-            f"its worker {worker} was lost: the lease of {attempt_text} expired {at(expires_at, now)}; "
+            f"its worker {worker} was lost: the lease of {attempt_text} expired {format_time(expires_at, now)}; "
             "a running worker will recover it"
         )
         return StateReason("lost", text, since, expires_at)
     cancel_note = "; it will be cancelled unless this attempt succeeds" if view.cancel_requested else ""
     text = (
-        f"running on {worker} since {at(since, now)} ({attempt_text}); "
-        f"its lease expires {at(expires_at, now)}{cancel_note}"
+        f"running on {worker} since {format_time(since, now)} ({attempt_text}); "
+        f"its lease expires {format_time(expires_at, now)}{cancel_note}"
     )
     return StateReason("running", text, since, expires_at)
 
 
-def planned(tx: Tx, now: int, seq: int) -> str:
+def describe_planned_replay(tx: Tx, now: int, seq: int) -> str:
     """Describe the replay, if any, that includes a dead delivery."""
     for replay_id, state, halt_reason in tx.rows(sql("redrive_has"), (seq, now)):
         if state == ReplayState.HALTED:

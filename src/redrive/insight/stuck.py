@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from redrive.insight.reasons import StateReason, of_delivery
+from redrive.insight.reasons import StateReason, explain_delivery
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
@@ -13,7 +13,7 @@ from redrive.ledger.stats import fleet, load
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tx import Tx
 
-LONG_US: Final = 300_000_000
+STUCK_AFTER_US: Final = 300_000_000
 """Wait after which a due delivery counts as stuck. Matches the ``RedriveOldestDueTooOld`` alert."""
 
 
@@ -27,24 +27,24 @@ class StuckDelivery(Record):
     """The most important reason."""
 
 
-def stuck(tx: Tx, now: int, tenant: str | None = None) -> StuckDelivery | None:
+def find_stuck_delivery(tx: Tx, now: int, tenant: str | None = None) -> StuckDelivery | None:
     """Return the oldest due delivery if it is stuck. In a large backlog, only those expiring first are scanned."""
-    groups = load.live(tx, now, tenant=tenant)
+    groups = load.group_unfinished(tx, now, tenant=tenant)
     oldest = min(
         (groups[kind] for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups),
         key=lambda group: group.at,
         default=None,
     )
-    if oldest is None or now - oldest.at < LONG_US:
+    if oldest is None or now - oldest.at < STUCK_AFTER_US:
         return None
-    view, reasons = of_delivery(tx, now, oldest.seq, ScopeFormatter(tx))
+    view, reasons = explain_delivery(tx, now, oldest.seq, ScopeFormatter(tx))
     return StuckDelivery(view.id, oldest.at, reasons[0])
 
 
-def unserved(tx: Tx, now: int) -> tuple[str, ...]:
+def handlers_without_worker(tx: Tx, now: int) -> tuple[str, ...]:
     """Return the handlers that have waiting deliveries but no running worker."""
-    served_routes = {route for worker in fleet.workers(tx, now) if not worker.stale for route in worker.routes}
-    waiting_routes = [tx.rows(sql("route_name"), row)[0] for row in tx.rows(sql("routes_waiting"), (load.ROUTES,))]
+    served_routes = {route for worker in fleet.list_workers(tx, now) if not worker.stale for route in worker.routes}
+    waiting_routes = [tx.rows(sql("route_name"), row)[0] for row in tx.rows(sql("routes_waiting"), (load.MAX_ROUTES,))]
     return tuple(
         dict.fromkeys(handler for handler, version in waiting_routes if (handler, version) not in served_routes)
     )

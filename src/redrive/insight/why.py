@@ -12,7 +12,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, get, operation
-from redrive.domain.actor import Role, sees_all
+from redrive.domain.actor import Role, is_unrestricted_actor
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category
 from redrive.domain.units import DAY, MINUTE
@@ -21,18 +21,25 @@ from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity, explanation
 from redrive.insight.explanation import Explanation
 from redrive.insight.overview import Overview
-from redrive.insight.reasons import StateReason, at, of_delivery, of_gate, parse, planned
+from redrive.insight.reasons import (
+    StateReason,
+    describe_planned_replay,
+    explain_delivery,
+    explain_gate,
+    format_time,
+    parse,
+)
 from redrive.insight.situation import FailingDestination
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates
-from redrive.ledger.limits.credentials import refused, sharing
-from redrive.ledger.limits.gate_names import ScopeFormatter, near
+from redrive.ledger.limits.credentials import describe_rejected_credential, destinations_sharing
+from redrive.ledger.limits.gate_names import ScopeFormatter, suggest_name
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats import fairness, load
 from redrive.ledger.stats.fairness import FleetStatistics
-from redrive.ledger.stats.load import LOOKED, WINDOW_US, Live, Load, LoadMeter, WaitCondition
+from redrive.ledger.stats.load import MAX_SCANNED, WINDOW_US, Live, Load, LoadMeter, WaitCondition
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
@@ -148,9 +155,9 @@ class Insight:
             now = ledger_now(tx, estimate)
             raw_id = parse(target) if target is not None and not (destination or handler or credential) else None
             if target is not None and raw_id is not None:
-                seq = lookup.delivery(tx, actor, target)
+                seq = lookup.resolve_delivery(tx, actor, target)
                 if tenant is not None:
-                    lookup.deliveries(tx, actor, [target], tenant)
+                    lookup.resolve_deliveries(tx, actor, [target], tenant)
                 return _explain_delivery(tx, now, seq)
             if handler is None and credential is None:
                 return _explain_scope(tx, now, _resolve_target(tx, actor, target, destination, tenant))
@@ -177,8 +184,8 @@ class Insight:
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> Explanation:
-            seq = lookup.delivery(tx, actor, delivery_id)
-            details = explanation.load(tx, ledger_now(tx, estimate), seq, sees_all=sees_all(actor))
+            seq = lookup.resolve_delivery(tx, actor, delivery_id)
+            details = explanation.load(tx, ledger_now(tx, estimate), seq, sees_all=is_unrestricted_actor(actor))
             return explanation.describe(details)
 
         return self._ledger.read_sync(query)
@@ -190,7 +197,7 @@ class Insight:
         def query(tx: Tx) -> list[str]:
             names = ScopeFormatter(tx)
             reason_texts = [
-                [reason.text for reason in of_gate(tx, now, view, names) if reason.code in _BLOCKED_CODES]
+                [reason.text for reason in explain_gate(tx, now, view, names) if reason.code in _BLOCKED_CODES]
                 for view in found
             ]
             return ["; also: ".join(texts) for texts in reason_texts]
@@ -218,7 +225,7 @@ class Insight:
                 "window must be 1 minute to 6 hours", param="window", hint="statistics are kept for 6 hours"
             )
         estimate = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: fairness.figures(tx, ledger_now(tx, estimate), window_us))
+        return self._ledger.read_sync(lambda tx: fairness.read_statistics(tx, ledger_now(tx, estimate), window_us))
 
 
 # --- resolving the target ----------------------------------------------------------------------------
@@ -227,13 +234,13 @@ class Insight:
 def _require_known_scope(tx: Tx, now: int, gate: Gate) -> Gate:
     """Return a handler or credential scope if it exists. Otherwise raise :class:`NotFound` with suggestions."""
     if gate.kind is GateKind.HANDLER:
-        known_names = {row[0] for row in tx.rows(sql("why_handlers"), (load.WORKERS, LOOKED))}
+        known_names = {row[0] for row in tx.rows(sql("why_handlers"), (load.MAX_WORKERS, MAX_SCANNED))}
     else:
-        known_names = {scope for _, scope in tx.rows(sql("pause_credentials"), (gates.LISTED,))}
-        known_names |= {view.name for view in gates.every(tx, now) if view.kind == gate.kind.label}
+        known_names = {scope for _, scope in tx.rows(sql("pause_credentials"), (gates.MAX_LISTED,))}
+        known_names |= {view.name for view in gates.list_gates(tx, now) if view.kind == gate.kind.label}
     if gate.name in known_names or _unfinished_groups(tx, now, gate):
         return gate
-    suggestion = near(tx, gate)
+    suggestion = suggest_name(tx, gate)
     names_hint = f"known names: {', '.join(sorted(known_names)[:10])}" if known_names else None
     kind_label = "handler" if gate.kind is GateKind.HANDLER else "credential scope"
     raise NotFound(
@@ -268,9 +275,9 @@ def _resolve_target(tx: Tx, actor: str, target: str | None, destination: str | N
         return Gate(GateKind.DESTINATION, name)
     if is_tenant:
         return Gate(GateKind.TENANT, name)
-    suggestion = near(tx, Gate(GateKind.DESTINATION, name), actor_tenant)
+    suggestion = suggest_name(tx, Gate(GateKind.DESTINATION, name), actor_tenant)
     if suggestion is None and actor_tenant is None:
-        suggestion = near(tx, Gate(GateKind.TENANT, name))
+        suggestion = suggest_name(tx, Gate(GateKind.TENANT, name))
     fallback_hint = "use --handler for a handler, or --credential for a credential scope"
     raise NotFound(
         f"there is no destination or tenant {name!r} in "
@@ -293,14 +300,16 @@ def _finished_reason(tx: Tx, now: int, seq: int) -> StateReason:
     """Explain a finished delivery, including the replay that a dead letter is in."""
     details = explanation.load(tx, now, seq)
     explained = explanation.describe(details)
-    parts = [explained.effect, planned(tx, now, seq)] if explained.code == "dead" else [explained.next_step]
+    parts = (
+        [explained.effect, describe_planned_replay(tx, now, seq)] if explained.code == "dead" else [explained.next_step]
+    )
     if explained.code == "dead" and details.view.last_category == Category.CREDENTIAL_REFUSED:
-        parts.append(refused(tx, details.view.destination))
+        parts.append(describe_rejected_credential(tx, details.view.destination))
     return StateReason(explained.code, "; ".join([explained.state, *parts]), explained.since_at)
 
 
 def _explain_delivery(tx: Tx, now: int, seq: int) -> StatusExplanation:
-    view, reasons = of_delivery(tx, now, seq, ScopeFormatter(tx))
+    view, reasons = explain_delivery(tx, now, seq, ScopeFormatter(tx))
     main_reason = reasons[0] if reasons else _finished_reason(tx, now, seq)
     return StatusExplanation(
         "delivery",
@@ -325,20 +334,23 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
     groups = _unfinished_groups(tx, now, gate)
     main_kind = next((kind for kind in _EXPLAIN_ORDER if kind in groups), None)
     has_due = WaitCondition.DUE in groups or WaitCondition.SOLO in groups
-    scopes = meter.over(gate)[0]
+    scopes = meter.enclosing_scopes(gate)[0]
     scope_keys = {str(scope) for scope in scopes}
     scope_views = [meter.gates[scope] for scope in scopes if scope in meter.gates]
     blockers = [
-        reason for view in scope_views for reason in of_gate(tx, now, view, names) if reason.code in _ALWAYS_REPORTED
+        reason
+        for view in scope_views
+        for reason in explain_gate(tx, now, view, names)
+        if reason.code in _ALWAYS_REPORTED
     ]
     example_id: str | None = None
     if main_kind is None:
         dead_reason = _dead_letter_reason(tx, now, gate, names)
-        truncation_note = f" among its newest {LOOKED:,} deliveries" if _is_truncated(tx, gate) else ""
+        truncation_note = f" among its newest {MAX_SCANNED:,} deliveries" if _is_truncated(tx, gate) else ""
         idle_reason = StateReason("nothing", f"nothing is waiting for {scope_name}{truncation_note}")
         reasons = [idle_reason, *([] if dead_reason is None else [dead_reason]), *blockers]
     else:
-        view, causes = of_delivery(tx, now, groups[main_kind].seq, names)
+        view, causes = explain_delivery(tx, now, groups[main_kind].seq, names)
         example_id = view.id
         causes = [cause for cause in causes if has_due or cause.code not in ("rate", "concurrency")]
         # List reasons that block the whole target first. Attribute the others to the individual delivery.
@@ -354,7 +366,8 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
     scope_load = meter.load(gate, _due_count(groups)) if has_due and gate.kind is not GateKind.CREDENTIAL else None
     overloads = [] if scope_load is None else _overloads(meter, gate, scope_load)
     other_reasons += [
-        StateReason("overload", f"{capacity.overload(overload)}: {capacity.helps(overload)}") for overload in overloads
+        StateReason("overload", f"{capacity.describe_overload(overload)}: {capacity.format_remedies(overload)}")
+        for overload in overloads
     ]
     return StatusExplanation(
         kind=gate.kind.label,
@@ -402,17 +415,22 @@ def _dead_letter_reason(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> 
         f"with cause {cause_text}" if len(counts) == 1 else f"{top_group.count:,} of them with cause {cause_text}"
     )
     options = "" if gate.kind is GateKind.ALL else f" {names.options(gate)}"
-    text = f"{total:,} {subject} dead, {cause_text}, the newest {at(newest_at, now)}: redrive dead list{options}"
+    text = (
+        f"{total:,} {subject} dead, {cause_text}, the newest {format_time(newest_at, now)}: redrive dead list{options}"
+    )
     return StateReason("dead", text, since_at=min(group.oldest_at for group in counts))
 
 
 def _unfinished_groups(tx: Tx, now: int, gate: Gate) -> Live:
     """Return a target's unfinished deliveries, grouped by state."""
     if gate.kind is GateKind.ALL:
-        return load.live(tx, now)
+        return load.group_unfinished(tx, now)
     if gate.kind is not GateKind.CREDENTIAL:
-        return load.live(tx, now, **{gate.kind.label: gate.name})
-    return load.together(load.live(tx, now, destination=destination) for destination in sharing(tx, gate.name)[0])
+        return load.group_unfinished(tx, now, **{gate.kind.label: gate.name})
+    return load.merge_backlogs(
+        load.group_unfinished(tx, now, destination=destination)
+        for destination in destinations_sharing(tx, gate.name)[0]
+    )
 
 
 def _partly_blocked(meter: LoadMeter, gate: Gate, scopes: Sequence[Gate]) -> bool:
@@ -420,7 +438,7 @@ def _partly_blocked(meter: LoadMeter, gate: Gate, scopes: Sequence[Gate]) -> boo
     other_scopes = (
         view for view in meter.gates.values() if view.gate not in scopes and view.gate.kind is not gate.kind
     )
-    return any(load.closed(view, meter.now) for view in other_scopes)
+    return any(load.is_gate_closed(view, meter.now) for view in other_scopes)
 
 
 def _overloads(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[Load]:
@@ -428,7 +446,7 @@ def _overloads(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[Load]:
     overloads = [scope_load] if scope_load.over else []
     for overload in load.limited_overloads(meter):
         scope = Gate(GateKind[overload.kind.upper()], overload.name)
-        if scope.kind is not gate.kind and (gate.kind is GateKind.ALL or meter.waiting(gate, scope).count):
+        if scope.kind is not gate.kind and (gate.kind is GateKind.ALL or meter.count_due(gate, scope).count):
             overloads.append(overload)
     return overloads
 
@@ -436,7 +454,7 @@ def _overloads(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[Load]:
 def _group_text(reason: StateReason, kind: WaitCondition, groups: Live, delivery_id: str, now: int) -> str:
     """Explain the state of a group of deliveries, using the reason found for its earliest delivery as the example."""
     if kind is WaitCondition.RUNNING:
-        return f"nothing is waiting: the oldest running attempt started {at(groups[kind].at, now)}"
+        return f"nothing is waiting: the oldest running attempt started {format_time(groups[kind].at, now)}"
     return (
         f"{'nothing is due: the first' if kind is WaitCondition.LATER else 'the oldest'}, "
         f"{delivery_id}, {_predicate(reason)}"
@@ -469,4 +487,7 @@ def _due_count(groups: Live) -> Count:
 
 
 def _is_truncated(tx: Tx, gate: Gate) -> bool:
-    return gate.kind not in (GateKind.ALL, GateKind.TENANT) and tx.rows(sql("count_live"), (LOOKED + 1,))[0][0] > LOOKED
+    return (
+        gate.kind not in (GateKind.ALL, GateKind.TENANT)
+        and tx.rows(sql("count_live"), (MAX_SCANNED + 1,))[0][0] > MAX_SCANNED
+    )

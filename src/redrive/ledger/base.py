@@ -74,23 +74,23 @@ class Ledger(WorkLedger, Protocol):
 
     # Enqueueing. ``rejected`` counts earlier rejected calls by error code and is stored in the same write.
 
-    def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    def submit(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Store an enqueue or publish request and block until it is durable."""
         ...
 
-    async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
-        """Store an enqueue or publish request like :meth:`take`, without blocking the event loop."""
+    async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+        """Store an enqueue or publish request like :meth:`submit`, without blocking the event loop."""
         ...
 
-    def take_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> dict[int, EnqueueResult] | None:
+    def submit_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> dict[int, EnqueueResult] | None:
         """Store one large enqueue request atomically while its parts are still being prepared.
 
         Returns the duplicates by their index in the request, or None, with nothing stored, if the caller must use
-        :meth:`take` instead. A retry calls ``parts`` again.
+        :meth:`submit` instead. A retry calls ``parts`` again.
         """
         ...
 
-    def take_in(self, connection: Any, order: WriteRequest[R]) -> R:
+    def submit_in(self, connection: Any, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request in the caller's transaction, to commit or roll back with it.
 
         Raises :class:`~redrive.errors.InvalidInput` if the connection is async, has no transaction or points to another
@@ -98,11 +98,11 @@ class Ledger(WorkLedger, Protocol):
         """
         ...
 
-    async def take_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
-        """Store an enqueue or publish request in the caller's async transaction. See :meth:`take_in`."""
+    async def submit_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
+        """Store an enqueue or publish request in the caller's async transaction. See :meth:`submit_in`."""
         ...
 
-    def take_own(self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
+    def submit_own(self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request made by redrive itself, in an open transaction.
 
         If one item conflicts with an existing one, the whole request is rejected.
@@ -124,7 +124,7 @@ class Ledger(WorkLedger, Protocol):
         ...
 
     def run_in(self, connection: Any, operation: Operation[T]) -> T:
-        """Run ``operation(tx, now)`` inside the caller's own transaction. Raises as :meth:`take_in`."""
+        """Run ``operation(tx, now)`` inside the caller's own transaction. Raises as :meth:`submit_in`."""
         ...
 
     async def run_in_async(self, connection: Any, operation: Operation[T]) -> T:

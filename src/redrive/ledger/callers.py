@@ -10,7 +10,7 @@ from typing import Any
 from redrive.errors import InvalidInput
 
 
-def kinds_of(connection: Any) -> frozenset[str]:
+def class_names(connection: Any) -> frozenset[str]:
     """Return the names of the connection's class and its bases, such as ``psycopg.Connection``.
 
     For a proxy (from Django, a pool or a tracer), this includes the classes that it reports through ``__class__``.
@@ -19,20 +19,20 @@ def kinds_of(connection: Any) -> frozenset[str]:
     return frozenset(f"{kind.__module__.partition('.')[0]}.{kind.__name__}" for kind in classes)
 
 
-def is_of(package: str, kinds: frozenset[str]) -> bool:
+def is_from_package(package: str, kinds: frozenset[str]) -> bool:
     """Return whether any of the class names belongs to ``package``."""
     return any(kind.startswith(f"{package}.") for kind in kinds)
 
 
-def session_of(connection: Any) -> Any:
+def unwrap_session(connection: Any) -> Any:
     """Unwrap a SQLAlchemy ``scoped_session`` or ``async_scoped_session``. Return other objects unchanged."""
-    kinds = kinds_of(connection)
+    kinds = class_names(connection)
     if "sqlalchemy.scoped_session" in kinds or "sqlalchemy.async_scoped_session" in kinds:
         return connection()
     return connection
 
 
-def await_it() -> InvalidInput:
+def async_connection_error() -> InvalidInput:
     """Build the error for an async connection passed to a synchronous method."""
     return InvalidInput(
         "an async connection was passed to a synchronous method",
@@ -41,7 +41,7 @@ def await_it() -> InvalidInput:
     )
 
 
-def not_async() -> InvalidInput:
+def sync_connection_error() -> InvalidInput:
     """Build the error for a synchronous connection passed to an async method."""
     return InvalidInput(
         "this method is async, but its argument is not an async connection",
@@ -50,14 +50,14 @@ def not_async() -> InvalidInput:
     )
 
 
-def no_transaction(hint: str) -> InvalidInput:
+def autocommit_error(hint: str) -> InvalidInput:
     """Build the error for a connection in autocommit mode."""
     return InvalidInput(
         "the connection is in autocommit mode and has no open transaction", param="connection", hint=hint
     )
 
 
-def not_a_connection(connection: Any, hint: str) -> InvalidInput:
+def unsupported_connection_error(connection: Any, hint: str) -> InvalidInput:
     """Build the error for an object that is not a supported connection."""
     return InvalidInput(
         f"a {type(connection).__name__} is not a connection to the ledger", param="connection", hint=hint
@@ -70,7 +70,7 @@ def check_django(connection: Any, vendor: str) -> bool:
         return False
     connection.ensure_connection()
     if not connection.in_atomic_block and connection.get_autocommit():
-        raise no_transaction("wrap the call in: with transaction.atomic(): ...")
+        raise autocommit_error("wrap the call in: with transaction.atomic(): ...")
     return True
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, Literal, NamedTuple
 
 from redrive.errors import RedriveError
-from redrive.ledger.migrate import FINISH, SchemaMigration, lacking
+from redrive.ledger.migrate import FINISH_COMMAND, SchemaMigration, pending_migrations
 from redrive.ledger.tables.retention import RetentionRules
 
 CLOCK_ALARM_US: Final = 1_000_000
@@ -37,17 +37,17 @@ def failed(check: str, value: object, advice: str | None) -> CheckResult:
     return CheckResult(check, str(value), "failed", advice)
 
 
-def refused(check: str, error: RedriveError) -> CheckResult:
+def check_from_error(check: str, error: RedriveError) -> CheckResult:
     """Convert an error to a failed check."""
     return failed(check, error.message, error.hint)
 
 
-def schema(known: Sequence[SchemaMigration], version: int) -> Iterator[CheckResult]:
+def check_schema_version(known: Sequence[SchemaMigration], version: int) -> Iterator[CheckResult]:
     """Compare the ledger's schema ``version`` with the migrations in this release."""
     if version == 0:
         yield failed("schema", "there is no ledger yet", "run: redrive init")
         return
-    pending, second_phase = lacking(known, version)
+    pending, second_phase = pending_migrations(known, version)
     newest = known[-1].version
     version_text = f"{version} (the latest in this release is {newest})"
     if pending:
@@ -62,10 +62,10 @@ def schema(known: Sequence[SchemaMigration], version: int) -> Iterator[CheckResu
         yield ok("schema", version)
     if second_phase:
         names = ", ".join(migration.label for migration in second_phase)
-        yield warning("second phase", f"pending: {names}", f"once every worker runs this release: {FINISH}")
+        yield warning("second phase", f"pending: {names}", f"once every worker runs this release: {FINISH_COMMAND}")
 
 
-def retention(rules: RetentionRules | None) -> CheckResult:
+def check_retention(rules: RetentionRules | None) -> CheckResult:
     """Report the ledger retention periods and the resulting deduplication window."""
     if rules is None or rules.shortest is None:
         return ok("retention", f"off: nothing is deleted; {RetentionRules().window}")

@@ -23,7 +23,7 @@ from redrive.errors import Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerV
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
-FINISH: Final = "redrive migrate --finish"
+FINISH_COMMAND: Final = "redrive migrate --finish"
 _MAX_NAMED_WORKERS: Final = 5
 _RELEASE: Final = re.compile(r"v?(\d+(?:\.\d+)*)(?:[.\-_]?(a|b|rc|dev|post)(\d*))?(?:\+.*)?")
 _PHASES: Final = ("dev", "a", "b", "rc", None, "post")
@@ -88,7 +88,7 @@ def load(package: str) -> tuple[SchemaMigration, ...]:
     return tuple(migrations)
 
 
-def lacking(known: Sequence[SchemaMigration], version: int, *, finish: bool = False) -> PendingMigrations:
+def pending_migrations(known: Sequence[SchemaMigration], version: int, *, finish: bool = False) -> PendingMigrations:
     """Return the migrations after schema ``version``, split into those to apply now and those that need ``finish``.
 
     A new ledger (version 0) has no workers that a migration could break, so it gets all of them at once.
@@ -106,8 +106,8 @@ def check_usable(known: Sequence[SchemaMigration], version: int, where: str) -> 
     if version >= required_version:
         return
     hint = "run: redrive migrate" if version else "run: redrive init"
-    if any(migration.version <= required_version for migration in lacking(known, version).held):
-        hint = f"run: {FINISH} (an earlier release's second phase was never finished)"
+    if any(migration.version <= required_version for migration in pending_migrations(known, version).held):
+        hint = f"run: {FINISH_COMMAND} (an earlier release's second phase was never finished)"
     raise LedgerVersion(
         f"ledger {where} has schema {version}, this release needs {required_version}", param="ledger", hint=hint
     )
@@ -194,7 +194,7 @@ def _version_key(version: str) -> tuple[tuple[int, ...], int, int] | None:
     return tuple(numbers), _PHASES.index(match[2]), int(match[3] or 0)
 
 
-def literal(value: object) -> str:
+def sql_literal(value: object) -> str:
     """Format a parameter as a SQL literal for an exported migration script."""
     if value is None:
         return "NULL"

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.migrate import PendingMigrations, SchemaMigration
-from redrive.process.fork import GATE
+from redrive.process.fork import FORK_LOCK
 
 if TYPE_CHECKING:
     import psycopg
@@ -52,7 +52,7 @@ def create(
     return create_sqlite(url, environment, LedgerClock(clock), finish=finish, force=force)
 
 
-def pending(url: str) -> PendingMigrations:
+def pending_migrations(url: str) -> PendingMigrations:
     """Return an existing ledger's pending migrations, split between ``migrate`` and ``migrate --finish``.
 
     Raises :class:`~redrive.errors.NotFound` if the ledger does not exist, and :class:`~redrive.errors.LedgerError` if
@@ -67,11 +67,11 @@ def pending(url: str) -> PendingMigrations:
     from redrive.ledger.sqlite.connect import connect, path_of
 
     file = path_of(url)
-    with GATE, closing(connect(file)) as connection:
+    with FORK_LOCK, closing(connect(file)) as connection:
         return sqlite.pending(connection, file)
 
 
-def script(url: str, environment: str, finish: bool = False, force: bool = False) -> str:
+def migration_script(url: str, environment: str, finish: bool = False, force: bool = False) -> str:
     """Return the SQL that :func:`create` would run, for review or manual use. Empty if nothing is pending."""
     if is_postgres(url):
         from redrive.ledger.postgres import migrate as postgres
@@ -83,36 +83,36 @@ def script(url: str, environment: str, finish: bool = False, force: bool = False
     from redrive.ledger.sqlite.connect import connect, path_of
 
     file = path_of(url)
-    with GATE, closing(connect(file)) as connection:
+    with FORK_LOCK, closing(connect(file)) as connection:
         return sqlite.script(connection, file, wall_us(), environment, finish=finish, force=force)
 
 
 def drop(url: str) -> None:
     """Drop a ledger's tables (on PostgreSQL, its whole schema) without confirmation. Intended for tests."""
     if is_postgres(url):
-        from redrive.ledger.postgres.statements import text_of
+        from redrive.ledger.postgres.statements import get_statement
 
         with _postgres_connection(url) as (conn, parsed):
-            conn.execute(text_of("schema_drop", parsed.schema).dollar)
+            conn.execute(get_statement("schema_drop", parsed.schema).dollar)
         return
-    from redrive.ledger.sqlite.connect import connect, identify, path_of
-    from redrive.ledger.statements import texts
+    from redrive.ledger.sqlite.connect import connect, path_of, read_schema_version
+    from redrive.ledger.statements import load_statements
 
     file = path_of(url)
-    with GATE, closing(connect(file)) as connection:
-        if identify(connection, file):  # otherwise, tables with these names belong to the application
-            connection.executescript(texts("sqlite")["schema_drop"])
+    with FORK_LOCK, closing(connect(file)) as connection:
+        if read_schema_version(connection, file):  # otherwise, tables with these names belong to the application
+            connection.executescript(load_statements("sqlite")["schema_drop"])
 
 
-def look(url: str, environment: str) -> Iterator[CheckResult]:
+def run_checks(url: str, environment: str) -> Iterator[CheckResult]:
     """Run read-only checks on the ledger and the connection to it."""
     if is_postgres(url):
         from redrive.ledger.postgres import checks as postgres
 
-        return postgres.look(_parse_url(url), environment)
+        return postgres.run_checks(_parse_url(url), environment)
     from redrive.ledger.sqlite import checks as sqlite
 
-    return sqlite.look(url, environment)
+    return sqlite.run_checks(url, environment)
 
 
 def backup(url: str, environment: str, copy: Path) -> None:
@@ -160,7 +160,7 @@ def check_url(url: str) -> None:
     path_of(url)
 
 
-def where(url: str) -> str:
+def redact_url(url: str) -> str:
     """Return the URL with any password removed, for messages and logs. Never raises."""
     if url.startswith(("http://", "https://")):  # a REST API URL
         return f"{url.partition('://')[0]}://{url.partition('://')[2].partition('/')[0].rpartition('@')[2]}"
@@ -183,7 +183,7 @@ def path(url: str) -> str | None:
     return str(path_of(url))
 
 
-def located(url: str) -> str:
+def with_absolute_path(url: str) -> str:
     """Return the URL with a relative SQLite path resolved against the working directory. Never raises."""
     if is_postgres(url):
         return url
@@ -194,13 +194,13 @@ def located(url: str) -> str:
     return url
 
 
-def found(url: str, before: str) -> str:
+def locate_ledger(url: str, before: str) -> str:
     """Make a SQLite URL's path absolute, allowing for a daemon that has changed directory to ``/``. Never raises.
 
     If the process has moved to ``/`` and the file exists only at the previously resolved URL ``before``, return that.
     In any other directory a missing file must be an error, since work written to another file would be overlooked.
     """
-    absolute_url = located(url)
+    absolute_url = with_absolute_path(url)
     if absolute_url == before or is_postgres(url):
         return absolute_url
     from redrive.ledger.sqlite.connect import path_of
@@ -211,7 +211,7 @@ def found(url: str, before: str) -> str:
     return absolute_url
 
 
-def begin_anew(url: str) -> None:
+def reset_after_fork(url: str) -> None:
     """In a forked child, reacquire the file locks of inherited SQLite connections.
 
     This is needed even if the ledger was never opened, because the application may have its own connections.
@@ -224,7 +224,7 @@ def begin_anew(url: str) -> None:
             hold_inherited_locks(path_of(url))
 
 
-def same(one: str, other: str) -> bool:
+def is_same_ledger(one: str, other: str) -> bool:
     """Return whether two URLs refer to the same ledger, without connecting."""
     return _identity(one) == _identity(other)
 

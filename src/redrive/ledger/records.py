@@ -16,9 +16,9 @@ from redrive.domain.delivery import Disposition, HoldReason, Lane
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import attempt_id, replay_id, to_text
 from redrive.domain.outcome import Flag
-from redrive.ledger.times import distance as distance
-from redrive.ledger.times import iso as iso
-from redrive.ledger.times import span as span
+from redrive.ledger.times import format_iso as format_iso
+from redrive.ledger.times import format_span as format_span
+from redrive.ledger.times import format_whole_seconds as format_whole_seconds
 
 
 def flag_words(flags: int) -> tuple[str, ...]:
@@ -37,7 +37,7 @@ def _to_json_value(name: str, value: Any) -> Any:
     if isinstance(value, tuple):
         return [_to_json_value("", item) for item in value]
     if isinstance(value, int) and not isinstance(value, bool) and (name == "at" or name.endswith("_at")):
-        return iso(value)
+        return format_iso(value)
     return value
 
 

@@ -39,7 +39,7 @@ def sql(name: str) -> StatementName:
 
 
 @cache
-def texts(dialect: Dialect) -> dict[str, str]:
+def load_statements(dialect: Dialect) -> dict[str, str]:
     """Return the SQL of all ledger statements for a dialect, keyed by name."""
     return read(files("redrive.ledger") / "sql", dialect)
 
@@ -60,7 +60,7 @@ def read(folder: Traversable, dialect: Dialect) -> dict[str, str]:
     return statements
 
 
-def bare(text: str) -> str:
+def strip_comments(text: str) -> str:
     """Strip comments and blank lines from SQL."""
     return "\n".join(line for line in _COMMENT.sub("", text).splitlines() if line.strip())
 
@@ -81,7 +81,7 @@ def ledger_now(tx: Tx, estimate: int) -> int:
     return max(estimate, stored) if tx.dialect == "sqlite" else stored
 
 
-def steady(tx: Tx, *, sort: bool = True) -> None:
+def prefer_index_scans(tx: Tx, *, sort: bool = True) -> None:
     """Make PostgreSQL prefer index scans for the rest of the transaction, in index order if ``sort`` is false.
 
     This does nothing on SQLite, where each statement names its index.

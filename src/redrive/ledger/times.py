@@ -12,7 +12,7 @@ _FIRST_DAY: Final = -719_162  # counted from 1970-01-01
 _CYCLE_DAYS: Final = 146_097  # 400 Gregorian years, exactly
 
 
-def iso(us: int) -> str:
+def format_iso(us: int) -> str:
     """Format microseconds UTC as ISO 8601: ``2026-08-21T02:00:00.000000Z``. Years after 9999 look like ``+10026``."""
     # datetime supports only the years 1 to 9999, but the calendar repeats every 400 years.
     cycles, us = divmod(us - _FIRST_DAY * DAY, _CYCLE_DAYS * DAY)
@@ -22,16 +22,16 @@ def iso(us: int) -> str:
     return f"{year_text}{moment:-%m-%dT%H:%M:%S.%f}Z"
 
 
-def utc(us: int, *, digits: int = 0) -> str:
+def format_utc(us: int, *, digits: int = 0) -> str:
     """Format a timestamp for display, as in ``2026-08-21 02:00:00Z``, with ``digits`` decimal places."""
-    to_seconds, _, fraction = iso(us).replace("T", " ").rstrip("Z").partition(".")
+    to_seconds, _, fraction = format_iso(us).replace("T", " ").rstrip("Z").partition(".")
     return to_seconds + (f".{fraction[:digits]}" if digits else "") + "Z"
 
 
-def span(us: int) -> str:
+def format_span(us: int) -> str:
     """Format a duration for display: ``250 us``, ``12.5 ms``, ``2 s``, ``15 min``, ``1 h 30 min``, ``2 d 4 h``."""
     if us < 0:
-        return f"-{span(-us)}"
+        return f"-{format_span(-us)}"
     if us < 1_000:
         return f"{us} us"
     if us < 1_000_000:
@@ -49,15 +49,15 @@ def span(us: int) -> str:
     return f"{major} {units[0]}" + (f" {minor} {units[1]}" if minor else "")
 
 
-def distance(us: int) -> str:
+def format_whole_seconds(us: int) -> str:
     """Format a duration in whole seconds, omitting the seconds from ten minutes up."""
-    parts = span(us - us % 1_000_000).split(" ")
+    parts = format_span(us - us % 1_000_000).split(" ")
     return " ".join(parts[:2] if 600_000_000 <= us < 3_600_000_000 else parts)
 
 
-def ago(us: int, now: int) -> str:
+def format_ago(us: int, now: int) -> str:
     """Format a time relative to ``now``: ``3 min ago``, ``in 12 s`` or ``now``."""
     distance_us = abs(us - now)
     if distance_us < 1_000_000:
         return "now"
-    return f"in {distance(distance_us)}" if us > now else f"{distance(distance_us)} ago"
+    return f"in {format_whole_seconds(distance_us)}" if us > now else f"{format_whole_seconds(distance_us)} ago"

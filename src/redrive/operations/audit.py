@@ -11,13 +11,13 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, operation
-from redrive.domain.actor import Role, is_confined, tenants_of
+from redrive.domain.actor import Role, has_limited_scope, tenants_of
 from redrive.domain.identity import is_id
 from redrive.errors import Forbidden
 from redrive.ledger.base import Ledger
-from redrive.ledger.integrity.audit_chain import ChainReport, Checkpoint, checkpoint, examine, read_checkpoints
+from redrive.ledger.integrity.audit_chain import ChainReport, Checkpoint, checkpoint, read_checkpoints, verify_chain
 from redrive.ledger.limits import gate_names
-from redrive.ledger.limits.pauses import ENGINE
+from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.queries import search
 from redrive.ledger.queries.filters import AuditFilter
 from redrive.ledger.queries.search import Page
@@ -31,7 +31,7 @@ __all__ = ["Audit", "AuditChange", "AuditFilter", "ChainReport", "Checkpoint", "
 
 _PAGE_SIZE: Final = 500
 _SCAN_LIMIT: Final = 10_000
-AUDITED: Final = tuple(field.name for field in fields(AuditEntry))
+AUDIT_FIELDS: Final = tuple(field.name for field in fields(AuditEntry))
 _FORMULA_PREFIXES: Final = tuple("=+-@\uff1d\uff0b\uff0d\uff20")
 """Characters that start a spreadsheet formula, including their full-width forms."""
 _EMBEDDED_FORMULA: Final = re.compile(rf"[;|\t\r\n][\s\"']*(?=[{re.escape(''.join(_FORMULA_PREFIXES))}])")
@@ -68,10 +68,10 @@ class Audit:
         """
 
         def query(tx: Tx) -> Page[AuditChange]:
-            if is_confined(actor):
+            if has_limited_scope(actor):
                 _check_target(tx, actor, (filters and filters.target) or "")
             page = search.search_audit(tx, filters or AuditFilter(), after, limit)
-            labels = gate_names.labels(tx, tenants_of(actor))
+            labels = gate_names.destination_labels(tx, tenants_of(actor))
             return Page([AuditChange.of(entry, labels) for entry in page.items], page.next)
 
         return self._ledger.read_sync(query)
@@ -80,7 +80,7 @@ class Audit:
     def recent_activity(self, since: int, *, actor: str = "library") -> tuple[Count, int]:
         """Return the number of changes and of distinct actors since a Unix time in microseconds."""
         changes, actors, scanned, oldest = self._ledger.read_sync(
-            lambda tx: tx.rows(sql("audit_lately"), (since, REFUSED, ENGINE, _SCAN_LIMIT))
+            lambda tx: tx.rows(sql("audit_lately"), (since, REFUSED, SYSTEM_ACTOR, _SCAN_LIMIT))
         )[0]
         return Count(changes, more=scanned == _SCAN_LIMIT and oldest >= since), actors
 
@@ -140,17 +140,17 @@ class Audit:
             EnvironmentMismatch: A checkpoint belongs to another environment.
         """
         saved_checkpoints = read_checkpoints(checkpoints) if isinstance(checkpoints, str) else checkpoints
-        return examine(self._ledger, saved_checkpoints, progress)
+        return verify_chain(self._ledger, saved_checkpoints, progress)
 
 
 def _check_target(tx: Tx, actor: str, target: str) -> None:
     """Check that an audit target is the ID of an object in the actor's scope."""
     kind = target[:3] if is_id(target) else None
     if kind == "dlv":
-        lookup.delivery(tx, actor, target)
+        lookup.resolve_delivery(tx, actor, target)
     elif kind == "rdr":
-        lookup.replay(tx, actor, target)
-    elif kind != "dst" or lookup.destination(tx, actor, target).destination_id != target:
+        lookup.resolve_replay(tx, actor, target)
+    elif kind != "dst" or lookup.resolve_destination(tx, actor, target).destination_id != target:
         raise Forbidden(
             "the audit log requires access to all tenants and event types",
             param="actor",
@@ -158,7 +158,7 @@ def _check_target(tx: Tx, actor: str, target: str) -> None:
         )
 
 
-def csv_lines(records: Iterable[Record], names: Sequence[str] = AUDITED) -> Iterator[str]:
+def csv_lines(records: Iterable[Record], names: Sequence[str] = AUDIT_FIELDS) -> Iterator[str]:
     """Yield CSV lines for spreadsheets, starting with a header of ``names`` (by default, the audit entry fields).
 
     The output starts with a byte-order mark so that spreadsheets read it as UTF-8. Values that look like formulas are

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
-from redrive.ledger.records import Record, span
+from redrive.ledger.records import Record, format_span
 from redrive.ledger.tables.audit import AuditEntry
 
 REFUSED: Final = "access.refused"
@@ -115,7 +115,7 @@ def _describe_change(action: str, before: Any, after: Any) -> str:
         return f"was paused by {before.get('placed_by')}{until}"
     if action == "destination.tested" and isinstance(after, dict):
         status, error = after.get("status"), after.get("error") or after.get("category")
-        duration_text = f" after {span(after['duration_us'])}" if "duration_us" in after else ""
+        duration_text = f" after {format_span(after['duration_us'])}" if "duration_us" in after else ""
         return (
             f"{'succeeded' if after.get('ok') else 'failed'}: {f'status {status}' if status else error}{duration_text}"
         )
@@ -161,7 +161,7 @@ def _format_value(name: str, value: Any) -> str:
     if value is None or value == []:
         return "none"
     if isinstance(value, int):
-        return span(value) if name in _DURATION_FIELDS else f"{value:,}"
+        return format_span(value) if name in _DURATION_FIELDS else f"{value:,}"
     if name == "digest":
         return str(value)[:12]
     if isinstance(value, list):

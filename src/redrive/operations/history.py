@@ -8,7 +8,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_TENANT, operation
-from redrive.domain.actor import Role, sees, sees_all, tenants_of
+from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.ledger.base import Ledger
@@ -18,15 +18,15 @@ from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import redrives
-from redrive.ledger.times import utc
+from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 from redrive.operations.audit_descriptions import AuditChange
 
-MOST: Final = 500
+MAX_ENTRIES: Final = 500
 """Maximum number of audit entries (the newest) and of deliveries in a timeline."""
 
 
-LATELY: Final = 100
+MAX_RECENT: Final = 100
 """Maximum number of recent dead letters and replays in a destination's timeline."""
 _RESULT_PHRASES: Final = {"delivered": "was delivered", "failed": "failed again", "skipped": "was skipped"}
 
@@ -49,14 +49,17 @@ class History:
         """
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            raw_id, labels = lookup.event(tx, actor, event_id), gate_names.labels(tx, tenants_of(actor))
+            raw_id, labels = (
+                lookup.resolve_event(tx, actor, event_id),
+                gate_names.destination_labels(tx, tenants_of(actor)),
+            )
             entries: list[TimelineEntry] = []
-            for seq, delivery_id, destination in tx.rows(sql("event_whole"), (raw_id, MOST)):
+            for seq, delivery_id, destination in tx.rows(sql("event_whole"), (raw_id, MAX_ENTRIES)):
                 delivery_facts = {"delivery": to_text("dlv", delivery_id), "destination": destination}
                 name = labels.get(destination, destination)
                 entries += (
                     TimelineEntry(entry.at, entry.kind, f"{name}: {entry.text}", {**entry.facts, **delivery_facts})
-                    for entry in timeline.timeline(tx, seq, counted=sees_all(actor))
+                    for entry in timeline.timeline(tx, seq, counted=is_unrestricted_actor(actor))
                 )
             return sorted(entries, key=lambda entry: entry.at)
 
@@ -67,12 +70,12 @@ class History:
         """Return a destination's audit entries, circuit breaker changes and throttling caused by its responses."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            gate = lookup.gate(tx, actor, Gate(GateKind.DESTINATION, destination_id))
+            gate = lookup.resolve_gate(tx, actor, Gate(GateKind.DESTINATION, destination_id))
             gate_entries = [
                 TimelineEntry(
                     at, kind, f"{kind.replace('_', ' ')}: {reason}" + _until_suffix(until), {"reason": reason}
                 )
-                for at, until, kind, reason in gates.history(tx, gate, MOST)
+                for at, until, kind, reason in gates.history(tx, gate, MAX_ENTRIES)
             ]
             return sorted([*_audit_entries(tx, gate.name, actor), *gate_entries], key=lambda entry: entry.at)
 
@@ -83,16 +86,19 @@ class History:
         """Return a timeline of a destination's recent dead letters and replays."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            resolved_id = lookup.gate(tx, actor, Gate(GateKind.DESTINATION, destination_id)).name
-            entries, replays = list(_dead_letter_entries(tx, resolved_id, actor)), redrives.listed(tx, limit=LATELY)
+            resolved_id = lookup.resolve_gate(tx, actor, Gate(GateKind.DESTINATION, destination_id)).name
+            entries, replays = (
+                list(_dead_letter_entries(tx, resolved_id, actor)),
+                redrives.list_replays(tx, limit=MAX_RECENT),
+            )
             for replay in replays:
-                if lookup.sees_replay(actor, replay) and any(
+                if lookup.can_view_replay(actor, replay) and any(
                     group["destination"] == resolved_id for group in replay.shown.get("groups", ())
                 ):
                     entries += _audit_entries(tx, replay.id, actor)
-            if len(replays) == LATELY and sees_all(actor):
-                text = f"only the latest {LATELY} replays were searched; see: redrive plan list"
-                entries.append(TimelineEntry(replays[-1].created_at, "cut", text, {"told": LATELY}))
+            if len(replays) == MAX_RECENT and is_unrestricted_actor(actor):
+                text = f"only the latest {MAX_RECENT} replays were searched; see: redrive plan list"
+                entries.append(TimelineEntry(replays[-1].created_at, "cut", text, {"told": MAX_RECENT}))
             return sorted(entries, key=lambda entry: entry.at)
 
         return self._ledger.read_sync(query)
@@ -106,7 +112,7 @@ class History:
         """
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            replay = lookup.replay(tx, actor, redrive_id)
+            replay = lookup.resolve_replay(tx, actor, redrive_id)
             fallback_name = "an event" if replay.is_resend else "a delivery since deleted by ledger retention"
             result_entries = [
                 TimelineEntry(
@@ -116,15 +122,18 @@ class History:
                     + (f": {reason}" if reason else ""),
                     {"why": reason},
                 )
-                for raw_id, state, reason, at, *_ in tx.rows(sql("redrive_items"), (replay.number, 0, 0, MOST))
+                for raw_id, state, reason, at, *_ in tx.rows(sql("redrive_items"), (replay.number, 0, 0, MAX_ENTRIES))
                 if state in _RESULT_PHRASES
             ]
             entries = sorted([*_audit_entries(tx, replay.id, actor), *result_entries], key=lambda entry: entry.at)
-            if replay.selected > MOST:
+            if replay.selected > MAX_ENTRIES:
                 text = (
-                    f"showing the first {MOST} of {replay.selected:,} deliveries; see: redrive plan items {replay.id}"
+                    f"showing the first {MAX_ENTRIES} of {replay.selected:,} deliveries; "
+                    f"see: redrive plan items {replay.id}"
                 )
-                entries.append(TimelineEntry(entries[-1].at, "cut", text, {"told": MOST, "selected": replay.selected}))
+                entries.append(
+                    TimelineEntry(entries[-1].at, "cut", text, {"told": MAX_ENTRIES, "selected": replay.selected})
+                )
             return entries
 
         return self._ledger.read_sync(query)
@@ -132,13 +141,13 @@ class History:
 
 def _audit_entries(tx: Tx, target: str, actor: str) -> Iterator[TimelineEntry]:
     """Yield a target's audit entries, oldest first."""
-    labels = gate_names.labels(tx, tenants_of(actor))
-    for entry in reversed(search.search_audit(tx, AuditFilter(target=target), None, MOST).items):
+    labels = gate_names.destination_labels(tx, tenants_of(actor))
+    for entry in reversed(search.search_audit(tx, AuditFilter(target=target), None, MAX_ENTRIES).items):
         change = AuditChange.of(entry, labels)
         text = f"{change.did} by {entry.actor}" + (f": {entry.reason}" if entry.reason else "")
         text += f" ({change.change})" if change.change else ""
         facts = {"entry": entry.entry, "actor": entry.actor, "reason": entry.reason, "change": change.change}
-        if not sees_all(actor):
+        if not is_unrestricted_actor(actor):
             del facts["entry"]  # entry numbers reveal other tenants' activity
         if entry.action == "destination.tested":
             facts["ok"] = bool(json.loads(entry.after or "{}").get("ok"))
@@ -147,13 +156,13 @@ def _audit_entries(tx: Tx, target: str, actor: str) -> Iterator[TimelineEntry]:
 
 def _dead_letter_entries(tx: Tx, destination_id: str, actor: str) -> Iterator[TimelineEntry]:
     """Yield a destination's latest dead letters in any state, with a notice if the list is truncated."""
-    filters = lookup.narrow(tx, actor, DeadLetterFilter(destination=destination_id, state=None))
-    page = search.search_dead(tx, filters, None, LATELY)
+    filters = lookup.restrict_filters(tx, actor, DeadLetterFilter(destination=destination_id, state=None))
+    page = search.search_dead(tx, filters, None, MAX_RECENT)
     if page.next is not None:
-        text = f"showing the latest {LATELY} dead letters; see: redrive dead list --destination {destination_id}"
-        yield TimelineEntry(page.items[-1].died_at, "cut", text, {"told": LATELY})
+        text = f"showing the latest {MAX_RECENT} dead letters; see: redrive dead list --destination {destination_id}"
+        yield TimelineEntry(page.items[-1].died_at, "cut", text, {"told": MAX_RECENT})
     for dead_letter in page.items:
-        if not sees(actor, dead_letter.tenant, dead_letter.event_type):
+        if not can_access(actor, dead_letter.tenant, dead_letter.event_type):
             continue
         last_failure = (
             dead_letter.category
@@ -171,4 +180,4 @@ def _delivery_id_text(delivery_id: bytes | None) -> str | None:
 
 
 def _until_suffix(at: int | None) -> str:
-    return "" if at is None else f", until {utc(at)}"
+    return "" if at is None else f", until {format_utc(at)}"

@@ -8,7 +8,7 @@ from typing import Any
 
 from redrive.access import lookup
 from redrive.access.declaration import operation
-from redrive.domain.actor import Role, is_confined
+from redrive.domain.actor import Role, has_limited_scope
 from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.identity import is_id
 from redrive.domain.values import check_label, check_reason
@@ -40,7 +40,7 @@ class Limits:
     @operation(Role.VIEWER, "view limits")
     def list(self, *, actor: str = "library") -> list[GateView]:
         """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
-        views = self._ledger.read_sync(lambda tx: gates.every(tx, self._ledger.estimate()))
+        views = self._ledger.read_sync(lambda tx: gates.list_gates(tx, self._ledger.estimate()))
         return [view for view in views if view.in_force]
 
     @operation(Role.OPERATOR, "set limits")
@@ -81,7 +81,7 @@ class Limits:
 
         def write(tx: Tx, now: int) -> GateView:
             tx.rows(sql("gates_lock"))  # lock before reading, so that a concurrent change is not lost
-            before = current = gates.limit_at(tx, gate)
+            before = current = gates.get_limit(tx, gate)
             _check_unchanged(gate, seen, before)
             if "rate" in changes:
                 current = replace(current, burst=None, rate=None)
@@ -119,7 +119,7 @@ class Limits:
         def write(tx: Tx, now: int) -> None:
             if seen is not None:
                 tx.rows(sql("gates_lock"))
-                _check_unchanged(gate, seen, gates.limit_at(tx, gate))
+                _check_unchanged(gate, seen, gates.get_limit(tx, gate))
             gates.clear_limit(tx, now, gate, actor=actor, reason=reason, configured=self._configured_by_id(tx))
 
         self._ledger.transact_sync(write)
@@ -153,17 +153,17 @@ class Limits:
         )
 
     def _check_scope(self, gate: Gate, actor: str) -> None:
-        gates.check(gate, Limit())
+        gates.validate_limit(gate, Limit())
         check_label(actor, "actor")
-        if is_confined(actor):
-            self._ledger.read_sync(lambda tx: lookup.gate(tx, actor, gate))
+        if has_limited_scope(actor):
+            self._ledger.read_sync(lambda tx: lookup.resolve_gate(tx, actor, gate))
 
     def _configured_by_id(self, tx: Tx) -> dict[Gate, Limit]:
         """Resolve destination names in the configured limits to IDs. A limit set by ID overrides one set by name."""
         if not any(gate.kind is GateKind.DESTINATION for gate in self._configured):
             return self._configured
         ids_by_name: dict[str, list[str]] = {}
-        for row in destinations.listed(tx, None):
+        for row in destinations.list_destinations(tx, None):
             if not is_id(row.name):  # another destination's ID keeps its own limit
                 ids_by_name.setdefault(row.name, []).append(row.destination_id)
         resolved_limits: dict[Gate, Limit] = {}

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
-from redrive.domain.actor import Role, sees_all, tenants_of
+from redrive.domain.actor import Role, is_unrestricted_actor, tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
@@ -54,12 +54,12 @@ class Naming:
 
         def query(tx: Tx) -> ResolvedScopes:
             if gate.kind is not GateKind.DESTINATION or as_is:
-                gates = [lookup.gate(tx, actor, gate)]
+                gates = [lookup.resolve_gate(tx, actor, gate)]
                 is_ambiguous = as_is and any(row.name == gate.name for row in lookup.visible_destinations(tx, actor))
             else:
                 gates, is_ambiguous = _destination_scopes(tx, actor, gate, tenant), False
-            in_use = tuple(gate_names.seen(tx, scope) for scope in gates)
-            suggestion = None if any(in_use) or not sees_all(actor) else gate_names.near(tx, gate)
+            in_use = tuple(gate_names.is_known_name(tx, scope) for scope in gates)
+            suggestion = None if any(in_use) or not is_unrestricted_actor(actor) else gate_names.suggest_name(tx, gate)
             return ResolvedScopes(tuple(gates), in_use, suggestion, is_ambiguous or any(in_use[1:]))
 
         return self._ledger.read_sync(query)
@@ -67,15 +67,15 @@ class Naming:
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def unknown(self, filters: DeadLetterFilter | DeliveryFilter, *, actor: str = "library") -> NotFound | None:
         """Return an error, with a suggestion, if the filters contain an unknown name. Use after an empty search."""
-        if not sees_all(actor):  # the answer would reveal names outside the actor's scope
+        if not is_unrestricted_actor(actor):  # the answer would reveal names outside the actor's scope
             return None
         filter_names = {name: getattr(filters, name) for name in ("destination", "handler", "tenant")}
-        return self._ledger.read_sync(lambda tx: gate_names.unknown(tx, **filter_names))
+        return self._ledger.read_sync(lambda tx: gate_names.unknown_name_error(tx, **filter_names))
 
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def labels(self, *, actor: str = "library") -> dict[str, str]:
         """Map destination IDs to unique display names, such as ``acme`` or ``acme of tenant one``."""
-        return self._ledger.read_sync(lambda tx: gate_names.labels(tx, tenants_of(actor)))
+        return self._ledger.read_sync(lambda tx: gate_names.destination_labels(tx, tenants_of(actor)))
 
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:
@@ -97,7 +97,9 @@ class Naming:
 
 def _destination_scopes(tx: Tx, actor: str, gate: Gate, tenant: str | None) -> list[Gate]:
     """Return the scopes that a destination's name can refer to: the webhook destination, then the job destination."""
-    if tenant is not None or gate.name.startswith("dst_") or not sees_all(actor):  # tenants share job destinations
-        return [Gate(gate.kind, lookup.destination(tx, actor, gate.name, tenant).destination_id)]
+    if (
+        tenant is not None or gate.name.startswith("dst_") or not is_unrestricted_actor(actor)
+    ):  # tenants share job destinations
+        return [Gate(gate.kind, lookup.resolve_destination(tx, actor, gate.name, tenant).destination_id)]
     row = lookup.find_destination(tx, actor, gate.name)
     return [gate] if row is None else [Gate(gate.kind, row.destination_id), gate]

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
-from redrive.domain.actor import Role, sees, sees_all, tenants_of
+from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import Key, delivery_id, event_id, from_text, look_alikes, to_text
 from redrive.domain.policy import Policy
@@ -35,7 +35,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx
 from redrive.operations.results import JobResult, read_result
 
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from redrive.operations.naming import Naming
     from redrive.operations.pausing import Pausing
 
-PAGE = 50
+PAGE_SIZE = 50
 MAX_PAGE = 1000
 _MAX_TIMESTAMP = 2**63 - 1
 _MAX_HANDLERS = 20
@@ -69,7 +69,7 @@ class Operations:
         filters: DeliveryFilter | None = None,
         *,
         after: str | None = None,
-        limit: int = PAGE,
+        limit: int = PAGE_SIZE,
         actor: str = "library",
     ) -> Page[DeliveryView]:
         """Return a page of deliveries, newest first.
@@ -83,7 +83,7 @@ class Operations:
         from redrive.ledger.queries import search
 
         def query(tx: Tx) -> Page[DeliveryView]:
-            start = legacy_cursors.read(legacy_cursors.DELIVERIES, lookup.cursor(tx, actor, after))
+            start = legacy_cursors.read(legacy_cursors.DELIVERIES, lookup.resolve_cursor(tx, actor, after))
             return search.search_deliveries(
                 tx, lookup.search_filters(tx, actor, filters or DeliveryFilter()), start, _check_page_size(limit)
             )
@@ -101,7 +101,9 @@ class Operations:
         Raises:
             NotFound: The delivery does not exist, or the actor may not access it. The error is the same for both.
         """
-        return self._ledger.read_sync(lambda tx: timelines.show(tx, lookup.delivery(tx, actor, delivery_id)))
+        return self._ledger.read_sync(
+            lambda tx: timelines.load_delivery(tx, lookup.resolve_delivery(tx, actor, delivery_id))
+        )
 
     def cursor(self, following: str | None) -> str | None:
         """Append an unguessable tag to ``Page.next`` for use in the API and the console.
@@ -142,13 +144,17 @@ class Operations:
             actor: User whose permissions apply.
         """
         keys = [text, *look_alikes(text)]
-        allowed_tenants = tenants_of(actor) if tenants is None else [lookup.owner(actor, tenant) for tenant in tenants]
+        allowed_tenants = (
+            tenants_of(actor) if tenants is None else [lookup.resolve_owner(actor, tenant) for tenant in tenants]
+        )
 
         def query(tx: Tx) -> list[DeliveryView]:
-            handlers = sorted({row[0] for row in tx.rows(sql("why_handlers"), (_MAX_HANDLERS, PAGE))})[:_MAX_HANDLERS]
+            handlers = sorted({row[0] for row in tx.rows(sql("why_handlers"), (_MAX_HANDLERS, PAGE_SIZE))})[
+                :_MAX_HANDLERS
+            ]
             search_tenants = allowed_tenants
             if search_tenants is None:
-                search_tenants = gate_names.tenants(tx)
+                search_tenants = gate_names.list_tenants(tx)
             tenant_keys = [(tenant, key) for tenant in search_tenants for key in keys]
             event_ids = [event_id(*tenant_key) for tenant_key in tenant_keys]
             if text.lower().startswith("evt_"):
@@ -158,12 +164,16 @@ class Operations:
                 _MAX_CANDIDATE_IDS,
             )
             stored_event_ids = [row[0] for row in tx.rows(sql("events_among"), (b"".join(event_ids),))]
-            seqs = [row[0] for raw_id in stored_event_ids for row in tx.rows(sql("event_whole"), (bytes(raw_id), PAGE))]
+            seqs = [
+                row[0] for raw_id in stored_event_ids for row in tx.rows(sql("event_whole"), (bytes(raw_id), PAGE_SIZE))
+            ]
             seqs += [row[0] for row in tx.rows(sql("identities_among"), (b"".join(job_ids),))]
-            existing_seqs = [seq for seq in seqs[:PAGE] if tx.rows(sql("stands"), (seq,))]
-            views = (timelines.show(tx, seq) for seq in existing_seqs)
+            existing_seqs = [seq for seq in seqs[:PAGE_SIZE] if tx.rows(sql("stands"), (seq,))]
+            views = (timelines.load_delivery(tx, seq) for seq in existing_seqs)
             return [
-                view for view in views if view.tenant in search_tenants and sees(actor, view.tenant, view.event_type)
+                view
+                for view in views
+                if view.tenant in search_tenants and can_access(actor, view.tenant, view.event_type)
             ]
 
         return self._ledger.read_sync(query)
@@ -173,15 +183,17 @@ class Operations:
         """Return the retry policy with which a delivery was enqueued or replayed."""
 
         def query(tx: Tx) -> Policy:
-            view = timelines.show(tx, lookup.delivery(tx, actor, delivery_id))
-            return policy_of(tx, int(view.policy_version))
+            view = timelines.load_delivery(tx, lookup.resolve_delivery(tx, actor, delivery_id))
+            return load_policy(tx, int(view.policy_version))
 
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE, get("/deliveries/{delivery}/attempts", "list_attempts"))
     def attempts(self, delivery_id: str, *, actor: str = "library") -> Sequence[AttemptView]:
         """Return all attempts of a delivery, oldest first."""
-        return self._ledger.read_sync(lambda tx: timelines.attempts(tx, lookup.delivery(tx, actor, delivery_id)))
+        return self._ledger.read_sync(
+            lambda tx: timelines.load_attempts(tx, lookup.resolve_delivery(tx, actor, delivery_id))
+        )
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE, get("/deliveries/{delivery}/timeline", "show_timeline"))
     def timeline(self, delivery_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
@@ -191,9 +203,9 @@ class Operations:
             delivery_id: Delivery ID.
             actor: Requesting user. Ledger-wide sequence numbers are hidden from restricted users.
         """
-        show_counts = sees_all(actor)
+        show_counts = is_unrestricted_actor(actor)
         return self._ledger.read_sync(
-            lambda tx: timelines.timeline(tx, lookup.delivery(tx, actor, delivery_id), counted=show_counts)
+            lambda tx: timelines.timeline(tx, lookup.resolve_delivery(tx, actor, delivery_id), counted=show_counts)
         )
 
     def exceeded_limits(self, delivery_ids: Iterable[str]) -> list[str]:
@@ -203,9 +215,11 @@ class Operations:
 
         def query(tx: Tx) -> list[str]:
             rows = (
-                row for delivery_id in ids for row in tx.rows(sql("transitions"), (timelines.find(tx, delivery_id),))
+                row
+                for delivery_id in ids
+                for row in tx.rows(sql("transitions"), (timelines.resolve_seq(tx, delivery_id),))
             )
-            return sorted({admission.flagged_by(row[7]) for row in rows if row[2] == admission.OVER_CEILING})
+            return sorted({admission.scope_from_flag(row[7]) for row in rows if row[2] == admission.OVER_CEILING})
 
         return self._ledger.read_sync(query)
 
@@ -226,8 +240,8 @@ class Operations:
             self._audit_view(delivery_id, actor, "delivery.payload_viewed")
 
         def query(tx: Tx) -> tuple[str, bytes]:
-            seq = timelines.find(tx, delivery_id)
-            timelines.show(tx, seq)  # raises if ledger retention has deleted the delivery
+            seq = timelines.resolve_seq(tx, delivery_id)
+            timelines.load_delivery(tx, seq)  # raises if ledger retention has deleted the delivery
             content_type, body = tx.rows(sql("payload"), (seq,))[0]
             return content_type, body
 
@@ -250,7 +264,9 @@ class Operations:
     def has_result(self, delivery_id: str, *, actor: str = "library") -> bool:
         """Return whether a job stored a return value, or the reason for omitting one."""
         return bool(
-            self._ledger.read_sync(lambda tx: tx.rows(sql("result_exists"), (lookup.delivery(tx, actor, delivery_id),)))
+            self._ledger.read_sync(
+                lambda tx: tx.rows(sql("result_exists"), (lookup.resolve_delivery(tx, actor, delivery_id),))
+            )
         )
 
     @operation(
@@ -262,7 +278,7 @@ class Operations:
     def progress(self, delivery_id: str, *, actor: str = "library") -> JobProgress | None:
         """Return the progress of a job's latest attempt, or None if that attempt has reported none."""
         rows = self._ledger.read_sync(
-            lambda tx: tx.rows(sql("progress_find"), (lookup.delivery(tx, actor, delivery_id),))
+            lambda tx: tx.rows(sql("progress_find"), (lookup.resolve_delivery(tx, actor, delivery_id),))
         )
         return JobProgress(*rows[0]) if rows else None
 
@@ -271,7 +287,7 @@ class Operations:
         """Return the size of a delivery's payload in bytes, or None if it has been deleted."""
 
         def query(tx: Tx) -> int | None:
-            rows = tx.rows(sql("payload_size"), (lookup.delivery(tx, actor, delivery_id),))
+            rows = tx.rows(sql("payload_size"), (lookup.resolve_delivery(tx, actor, delivery_id),))
             return rows[0][0] if rows else None
 
         return self._ledger.read_sync(query)
@@ -326,11 +342,11 @@ class Operations:
         target = to_text("dlv", from_text("dlv", delivery_id))
 
         def write(tx: Tx, now: int) -> bool:
-            seq = lookup.delivery(tx, actor, delivery_id)
+            seq = lookup.resolve_delivery(tx, actor, delivery_id)
             state_rows = tx.rows(sql("standing"), (seq,))
             if not state_rows:
                 raise NotFound(
-                    f"delivery {delivery_id} is no longer on the ledger", param="id", hint=timelines.TOMBSTONE
+                    f"delivery {delivery_id} is no longer on the ledger", param="id", hint=timelines.PURGED_HINT
                 )
             disposition, generation, fence = state_rows[0]
             if tx.run(sql("cancel_waiting"), (seq,)):
@@ -373,7 +389,7 @@ class Operations:
         filters: DeadLetterFilter | None = None,
         *,
         after: str | None = None,
-        limit: int = PAGE,
+        limit: int = PAGE_SIZE,
         actor: str = "library",
     ) -> Page[DeadLetterView]:
         """Return a page of dead letters, newest first.
@@ -387,7 +403,7 @@ class Operations:
         from redrive.ledger.queries import search
 
         def query(tx: Tx) -> Page[DeadLetterView]:
-            start = legacy_cursors.read(legacy_cursors.DEAD_LETTERS, lookup.cursor(tx, actor, after))
+            start = legacy_cursors.read(legacy_cursors.DEAD_LETTERS, lookup.resolve_cursor(tx, actor, after))
             return search.search_dead(
                 tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()), start, _check_page_size(limit)
             )
@@ -433,7 +449,7 @@ class Operations:
     def due(self, *, actor: str = "library") -> DueView:
         """Return the amount of due work and the next due time. Cheap enough for an autoscaler to poll."""
         now = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: fleet.due(tx, now))
+        return self._ledger.read_sync(lambda tx: fleet.count_due(tx, now))
 
     @operation(
         Role.VIEWER,
@@ -445,7 +461,7 @@ class Operations:
     def workers(self, *, actor: str = "library") -> Sequence[ListedWorker]:
         """List workers that have not shut down, newest first. Those without a recent heartbeat are marked silent."""
         now = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: fleet.workers(tx, now))
+        return self._ledger.read_sync(lambda tx: fleet.list_workers(tx, now))
 
     @operation(Role.VIEWER, "view payload versions", endpoint=get("/envelopes", "list_envelopes"))
     def envelopes(self, *, actor: str = "library") -> Envelopes:
@@ -454,14 +470,14 @@ class Operations:
         An old decoder can be removed once no unfinished delivery, and no dead letter that you plan to replay, needs it.
         """
         now = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: fleet.envelopes(tx, now))
+        return self._ledger.read_sync(lambda tx: fleet.count_by_envelope(tx, now))
 
     @operation(Role.VIEWER, "view ledger retention")
     def retention(self, *, actor: str = "library") -> RetentionView:
         """Return the progress of ledger retention."""
-        from redrive.ledger.tables.retention import view
+        from redrive.ledger.tables.retention import read_progress
 
-        return self._ledger.read_sync(view)
+        return self._ledger.read_sync(read_progress)
 
     @operation(Role.OPERATOR, "purge the ledger")
     def purge(

@@ -9,7 +9,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
-from redrive.domain.actor import Role, event_types_of, sees_all
+from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
@@ -17,11 +17,11 @@ from redrive.domain.identity import from_text, to_text
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.close import StateRow, note, state_of
+from redrive.ledger.lifecycle.close import StateRow, lock_state, record_transition
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries import timeline as timelines
-from redrive.ledger.records import Count, PauseView, iso
+from redrive.ledger.records import Count, PauseView, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import in_doubt as doubts
 from redrive.ledger.tables import destinations
@@ -71,8 +71,8 @@ class Pausing:
         check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> PauseView:
-            scope = lookup.gate(tx, actor, gate)
-            return pauses.place(
+            scope = lookup.resolve_gate(tx, actor, gate)
+            return pauses.create_pause(
                 tx, now, scope, actor=actor, reason=reason, for_us=for_us, stop_age=stop_age, replace=replace
             )
 
@@ -100,13 +100,13 @@ class Pausing:
         check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> PauseView:
-            return pauses.resume(tx, now, lookup.gate(tx, actor, gate), actor=actor, reason=reason)
+            return pauses.resume(tx, now, lookup.resolve_gate(tx, actor, gate), actor=actor, reason=reason)
 
         ended_pause = self._ledger.transact_sync(write, "operator")
         chunks = 0
         while ended_pause.age == "stop":
             extension = self._ledger.transact_sync(
-                lambda tx, now: pauses.give_back(tx, now, ended_pause.number), "reap"
+                lambda tx, now: pauses.credit_ended_pause(tx, now, ended_pause.number), "reap"
             )
             chunks += 1
             if progress is not None:
@@ -134,12 +134,12 @@ class Pausing:
 
         def query(tx: Tx) -> Count | None:
             try:
-                scope = lookup.gate(tx, actor, gate)
+                scope = lookup.resolve_gate(tx, actor, gate)
             except (Forbidden, NotFound):
                 return None
             if paused:
                 pauses.find(tx, self._ledger.estimate(), scope)
-            return doubts.behind(tx, scope)
+            return doubts.count_in_scope(tx, scope)
 
         return self._ledger.read_sync(query)
 
@@ -152,7 +152,7 @@ class Pausing:
             actor: User whose permissions apply.
         """
         now = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: _filter_visible(tx, pauses.board(tx, now), actor, tenant))
+        return self._ledger.read_sync(lambda tx: _filter_visible(tx, pauses.load_active(tx, now), actor, tenant))
 
     @operation(Role.OPERATOR, "hold deliveries", BY_EVENT_TYPE)
     def hold(self, delivery_id: str, *, reason: str, actor: str = "library", wait_s: float = 0.0) -> None:
@@ -183,7 +183,7 @@ class Pausing:
                     f"delivery {delivery_id} is already held{_describe_hold(tx, seq, BY_OPERATOR)}", param="id"
                 )
             tx.run(sql("hold_one"), (seq, int(HoldReason.OPERATOR)))
-            note(tx, now, seq, "held", row.generation, row.fence, BY_OPERATOR, actor, reason)
+            record_transition(tx, now, seq, "held", row.generation, row.fence, BY_OPERATOR, actor, reason)
             append_audit(tx, now, actor, "delivery.held", target, reason, "waiting", "held")
             return True
 
@@ -237,9 +237,11 @@ class Pausing:
                 raise Conflict(f"delivery {delivery_id} is not held", param="id")
             disabled = _is_destination_disabled(tx, row)
             tx.run(sql("hold_one"), (seq, int(HoldReason.DESTINATION_DISABLED if disabled else HoldReason.NONE)))
-            note(tx, now, seq, "released", row.generation, row.fence, BY_OPERATOR, actor, reason)
+            record_transition(tx, now, seq, "released", row.generation, row.fence, BY_OPERATOR, actor, reason)
             if disabled:
-                note(tx, now, seq, "held", row.generation, row.fence, None, "redrive", "its destination is disabled")
+                record_transition(
+                    tx, now, seq, "held", row.generation, row.fence, None, "redrive", "its destination is disabled"
+                )
             after = "held: its destination is disabled" if disabled else "waiting"
             append_audit(tx, now, actor, "delivery.released", target, reason, "held", after)
             return seq, row, disabled
@@ -262,12 +264,12 @@ class Pausing:
 
 def _filter_visible(tx: Tx, board: ActivePauses, actor: str, tenant: str | None) -> ActivePauses:
     """Remove the pauses that belong to other tenants. Only unrestricted actors see those of shared scopes."""
-    allowed_tenants = lookup.tenants(actor, tenant)
-    if not board.pauses or (allowed_tenants is None and sees_all(actor)):
+    allowed_tenants = lookup.resolve_tenants(actor, tenant)
+    if not board.pauses or (allowed_tenants is None and is_unrestricted_actor(actor)):
         return board
     owners = {row.destination_id: row.tenant for row in lookup.visible_destinations(tx, actor, tenant)}
     tenants = set(owners.values()) if allowed_tenants is None else allowed_tenants
-    shows_shared = tenant is None and sees_all(actor)
+    shows_shared = tenant is None and is_unrestricted_actor(actor)
 
     def is_visible(gate: Gate) -> bool:
         if gate.kind is GateKind.TENANT:
@@ -281,10 +283,10 @@ def _filter_visible(tx: Tx, board: ActivePauses, actor: str, tenant: str | None)
 
 
 def _lock_delivery(tx: Tx, actor: str, delivery_id: str) -> tuple[int, StateRow]:
-    seq = lookup.delivery(tx, actor, delivery_id)
-    row = state_of(tx, seq)
+    seq = lookup.resolve_delivery(tx, actor, delivery_id)
+    row = lock_state(tx, seq)
     if row is None:
-        timelines.show(tx, seq)  # raises NotFound
+        timelines.load_delivery(tx, seq)  # raises NotFound
         raise AssertionError("a delivery without a state")
     return seq, row
 
@@ -307,4 +309,4 @@ def _describe_hold(tx: Tx, seq: int, category: str) -> str:
     if not entries:
         return ""
     at, actor, reason = entries[-1][1], entries[-1][6], entries[-1][7]
-    return f", by {actor} since {iso(at)}: {reason}"
+    return f", by {actor} since {format_iso(at)}: {reason}"

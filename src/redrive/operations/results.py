@@ -39,8 +39,8 @@ class JobResult:
 
 def read_result(tx: Tx, delivery_id: str) -> JobResult:
     """Read a job's state and return value. Raises :class:`NotFound` if it does not exist or was deleted."""
-    seq = timeline.find(tx, delivery_id)
-    state = timeline.show(tx, seq).disposition
+    seq = timeline.resolve_seq(tx, delivery_id)
+    state = timeline.load_delivery(tx, seq).disposition
     value, omitted = next(iter(tx.rows(sql("result_find"), (seq,))), (None, None))
     return JobResult(state, None if value is None else json.loads(value), omitted)
 
@@ -100,7 +100,7 @@ def _poll_intervals(timeout: float | timedelta | str | None) -> Iterator[float]:
 
 
 def _is_finished(delivery_id: str, tx: Tx) -> bool:
-    rows = tx.rows(sql("job_state"), (timeline.find(tx, delivery_id),))
+    rows = tx.rows(sql("job_state"), (timeline.resolve_seq(tx, delivery_id),))
     return not rows or Disposition(rows[0][0]).terminal
 
 
@@ -109,7 +109,7 @@ def _read_value(delivery_id: str, tx: Tx) -> Any:
     result = read_result(tx, delivery_id)
     hint = f"for details, run: redrive why {delivery_id}"
     if result.state == "dead":
-        view = timeline.show(tx, timeline.find(tx, delivery_id))
+        view = timeline.load_delivery(tx, timeline.resolve_seq(tx, delivery_id))
         last_outcome = timeline.result_text(
             view.last_category or "-", view.last_status, view.last_error, view.last_location
         )

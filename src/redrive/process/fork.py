@@ -1,7 +1,7 @@
 """Fork safety. A forked child has only one thread and cannot use the other threads' locks or connections.
 
-A fork waits until no other thread is inside :data:`GATE`. Objects that own threads, connections or locks register a
-reset method with :func:`in_child`.
+A fork waits until no other thread is inside :data:`FORK_LOCK`. Objects that own threads, connections or locks register
+a reset method with :func:`register_after_fork`.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from weakref import WeakKeyDictionary
 from redrive.errors import LedgerError
 
 T = TypeVar("T")
-PATIENCE_S: Final = 10.0
-"""Seconds that a fork waits for other threads to leave :data:`GATE`."""
+FORK_TIMEOUT_S: Final = 10.0
+"""Seconds that a fork waits for other threads to leave :data:`FORK_LOCK`."""
 _POLL_S: Final = 1.0
 _CHILD_WAIT_MS: Final = 1000
 """Milliseconds that the parent waits for the child's fork hooks to finish."""
@@ -69,7 +69,7 @@ class ForkLock:
                 self._condition.wait()
             if self._forked_while_held:
                 raise LedgerError(
-                    f"this process was forked while another thread used the ledger for over {PATIENCE_S:.0f} s",
+                    f"this process was forked while another thread used the ledger for over {FORK_TIMEOUT_S:.0f} s",
                     hint="start the process with subprocess or multiprocessing's spawn or forkserver method",
                 )
             self._depth_by_thread[thread_id] = self._depth_by_thread.get(thread_id, 0) + 1
@@ -91,7 +91,9 @@ class ForkLock:
                 lambda: self._forking_thread in (None, thread_id)
             )  # a signal handler may fork during a fork
             self._forking_thread = thread_id
-            others_left = self._condition.wait_for(lambda: not self._depth_by_thread.keys() - {thread_id}, PATIENCE_S)
+            others_left = self._condition.wait_for(
+                lambda: not self._depth_by_thread.keys() - {thread_id}, FORK_TIMEOUT_S
+            )
         if others_left:
             self.before_forks.call()
         with contextlib.suppress(OSError):  # out of file descriptors: do not wait for the child
@@ -121,7 +123,7 @@ class ForkLock:
             finally:
                 os.close(read_fd)
 
-    def begin_anew(self) -> None:
+    def reset_after_fork(self) -> None:
         """Reset the lock in the child after a fork."""
         thread_id = threading.get_ident()
         self._condition = threading.Condition()
@@ -131,18 +133,18 @@ class ForkLock:
             {thread_id: self._depth_by_thread[thread_id]} if thread_id in self._depth_by_thread else {}
         )
 
-    def begun(self) -> None:
+    def signal_child_ready(self) -> None:
         """Signal to the parent that the child's fork hooks have finished."""
         while self._ready_pipes:
             for fd in self._ready_pipes.pop():
                 os.close(fd)
 
 
-GATE: Final = ForkLock()
+FORK_LOCK: Final = ForkLock()
 _child_callbacks: Final = _CallbackRegistry()
 
 
-def in_child(owner: T, begin_anew: Callable[[T], None]) -> None:
+def register_after_fork(owner: T, begin_anew: Callable[[T], None]) -> None:
     """Register ``begin_anew(owner)`` to run at the start of each forked child, for as long as ``owner`` exists."""
     _child_callbacks.add(owner, begin_anew)
 
@@ -164,17 +166,17 @@ def check() -> None:
         _after_fork_in_child()
 
 
-def forked() -> bool:
+def is_forked_child() -> bool:
     """Return whether this process is a forked child."""
     return _current_pid != _original_pid
 
 
-def leave(*objects: Any) -> None:
+def keep_inherited(*objects: Any) -> None:
     """Keep inherited objects alive, so that the child's garbage collector does not close the parent's resources."""
     _inherited_objects.extend(obj for obj in objects if obj is not None)
 
 
-def result_of(future: Future[T]) -> T:
+def wait_for_result(future: Future[T]) -> T:
     """Wait for a future's result. Raise in a child that a signal handler forked during the wait."""
     pid = os.getpid()
     while True:
@@ -193,10 +195,10 @@ def result_of(future: Future[T]) -> T:
 def _after_fork_in_child() -> None:
     global _current_pid
     _current_pid = os.getpid()
-    GATE.begin_anew()
+    FORK_LOCK.reset_after_fork()
     _child_callbacks.call()
-    GATE.begun()
+    FORK_LOCK.signal_child_ready()
 
 
 _original_pid: Final = _current_pid
-os.register_at_fork(before=GATE.close, after_in_parent=GATE.open, after_in_child=_after_fork_in_child)
+os.register_at_fork(before=FORK_LOCK.close, after_in_parent=FORK_LOCK.open, after_in_child=_after_fork_in_child)

@@ -12,13 +12,13 @@ from typing import Any, Final, get_args
 
 from redrive.domain import identity, keyless
 from redrive.domain.delivery import HoldReason, NewDelivery
-from redrive.domain.envelope import CURRENT, payload_hash
+from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import OnUnknown, Policy
-from redrive.domain.schedule import Schedule, instant
+from redrive.domain.schedule import Schedule, format_due_time
 from redrive.domain.units import TEN_YEARS
 from redrive.domain.values import check_label, check_slug, duration_us, utc_us
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
@@ -66,7 +66,7 @@ class JobSpec:
     max_wait: float | timedelta | str | None = None
 
 
-def prepare(
+def prepare_job(
     spec: JobSpec, known: JobHandler | None, allow_unknown: bool, max_payload_bytes: int, clock: Callable[[], int]
 ) -> NewDelivery:
     """Validate a job and build its delivery. ``known`` is its handler, if registered in this application."""
@@ -108,7 +108,7 @@ def prepare(
         body,
         _JSON,
         scope,
-        CURRENT if known is None else known.write_version,
+        CURRENT_VERSION if known is None else known.write_version,
         int(spec.priority),
         0 if spec.delay is None else duration_us(spec.delay, "delay"),
         None if spec.at is None else _parse_due_time(spec.at, clock),
@@ -142,19 +142,21 @@ def _apply_merge_options(spec: JobSpec, delivery: NewDelivery) -> NewDelivery:
     return delivery._replace(delivery_id=secrets.token_bytes(16), delay_us=delay, merge=merge)
 
 
-def scheduled(handlers: Mapping[str, JobHandler], max_payload_bytes: int, schedule: Schedule, due: int) -> NewDelivery:
+def prepare_scheduled_job(
+    handlers: Mapping[str, JobHandler], max_payload_bytes: int, schedule: Schedule, due: int
+) -> NewDelivery:
     """Build the delivery for a scheduled run, keyed by the schedule's name and nominal due time.
 
     A job that starts a sweep uses the same destination as the sweep's partitions. The policy's limits and pauses then
     cover the whole sweep, and the ledger can tell whether it is still running.
     """
-    at = instant(due)
+    at = format_due_time(due)
     payload, key = {**schedule.payload, "due": at}, f"{schedule.name}:{at}"
     policy = payload.get("policy") if schedule.handler == SWEEP else None
     spec = JobSpec(
         schedule.handler, payload, key, schedule.tenant, destination=policy if isinstance(policy, str) else ""
     )
-    return prepare(spec, handlers.get(schedule.handler), False, max_payload_bytes, lambda: due)
+    return prepare_job(spec, handlers.get(schedule.handler), False, max_payload_bytes, lambda: due)
 
 
 def _check_names(handler: object, tenant: object, scope: object, destination: object) -> None:

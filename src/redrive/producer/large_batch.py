@@ -28,7 +28,7 @@ class LargeBatch:
 
     def store(self, ledger: Ledger) -> bool:
         """Enqueue all jobs atomically. Return False, with none enqueued, if the ledger needs them in one request."""
-        duplicates = ledger.take_parts(self._parts)
+        duplicates = ledger.submit_parts(self._parts)
         self.duplicates = duplicates or {}
         return duplicates is not None
 

@@ -28,10 +28,10 @@ from redrive.process import fork
 from redrive.process.running_job import running_job
 from redrive.process.threads import call_within
 from redrive.producer.hooks import Hooks
-from redrive.producer.job_spec import JobSpec, prepare
+from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.producer.rejections import RejectionCounter
-from redrive.producer.results import Job, Publication, jobs_of, publications_of
+from redrive.producer.results import Job, Publication, to_jobs, to_publications
 from redrive.worker.middleware import Chain
 
 if TYPE_CHECKING:
@@ -43,12 +43,12 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 MIB: Final = 1024 * 1024
-MOMENT_S: Final = 0.5
+FAST_CLOSE_TIMEOUT_S: Final = 0.5
 
 
 def _webhooks() -> ModuleType:
     """Import the publishing code on first use, since it is large and jobs do not need it. Blocks forks meanwhile."""
-    with fork.GATE:
+    with fork.FORK_LOCK:
         from redrive.webhooks import publish
     return publish
 
@@ -111,13 +111,13 @@ class Producer:
         self._close_within_s: float | None = None
         self._open_lock = threading.Lock()
         self._fan_out: Any = None
-        fork.in_child(self, type(self)._begin_anew)
+        fork.register_after_fork(self, type(self)._begin_anew)
 
     def _begin_anew(self) -> None:
         """Reset state in a forked child. Rejection counts stay with the parent."""
         self._open_lock = threading.Lock()
         self.rejections = RejectionCounter()
-        opening.begin_anew(self.place)
+        opening.reset_after_fork(self.place)
         if self.producer == self._process_name:
             self.producer = self._process_name = _process_name()
 
@@ -150,7 +150,7 @@ class Producer:
     @url.setter
     def url(self, url: str) -> None:
         self._url = url
-        self._place, self._in_use = opening.located(url), False
+        self._place, self._in_use = opening.with_absolute_path(url), False
 
     @property
     def place(self) -> str:
@@ -159,7 +159,7 @@ class Producer:
         The path is resolved against the working directory. If a daemon has changed to ``/`` and the file is not there,
         the directory in which the application was created or last used applies.
         """
-        return self._place if self._in_use else opening.found(self._url, self._place)
+        return self._place if self._in_use else opening.locate_ledger(self._url, self._place)
 
     def init(self) -> list[str]:
         """Create or migrate the ledger, and return the names of the migrations applied.
@@ -167,7 +167,7 @@ class Producer:
         A relative SQLite path is resolved against the working directory.
         """
         self.close()
-        resolved_url = opening.located(self._url)
+        resolved_url = opening.with_absolute_path(self._url)
         migrations = opening.create(resolved_url, self.environment, self._clock)
         self._place, self._in_use = resolved_url, True
         return [migration.label for migration in migrations]
@@ -179,7 +179,7 @@ class Producer:
         ledger = self._ledger
         if ledger is None:
             # Prevent two threads from both opening it, and a fork from interrupting its imports.
-            with fork.GATE, self._open_lock:
+            with fork.FORK_LOCK, self._open_lock:
                 ledger = self._ledger
                 if ledger is None:
                     resolved_url = self.place
@@ -200,15 +200,15 @@ class Producer:
                 # Keep the counts on failure. An error here must not mask one raised in a ``with`` block.
                 with contextlib.suppress(RedriveError):
                     if self.rejections:
-                        with self.rejections.handed_over() as counts:
-                            ledger.take(EnqueueRequest(self.path, self.producer, ()), counts)
+                        with self.rejections.drain_counts() as counts:
+                            ledger.submit(EnqueueRequest(self.path, self.producer, ()), counts)
             finally:
                 call_within(self._close_within_s, ledger.close)
                 self._close_within_s = None
 
     def hurry(self) -> None:
         """Limit the next :meth:`close` to 0.5 seconds, for an unresponsive database. A thread finishes closing."""
-        self._close_within_s = MOMENT_S
+        self._close_within_s = FAST_CLOSE_TIMEOUT_S
 
     def __enter__(self) -> Self:
         return self
@@ -327,9 +327,9 @@ class Producer:
                 if not batch.duplicates and tracing.active is None:
                     return batch.created
                 request = EnqueueRequest(self.path, self.producer, batch.items)
-                return jobs_of(request.items, _emit_spans(request, batch.results(), started_ns))
+                return to_jobs(request.items, _emit_spans(request, batch.results(), started_ns))
         request = self._job_request(specs, allow_unknown, connection)
-        return jobs_of(request.items, self._submit(request, connection))
+        return to_jobs(request.items, self._submit(request, connection))
 
     async def enqueue_async(self, handler: str, payload: Any = None, **arguments: Any) -> Job:
         """Enqueue a job without blocking the event loop.
@@ -353,12 +353,12 @@ class Producer:
 
     async def _enqueue_async(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
         request = self._job_request(specs, allow_unknown, connection)
-        return jobs_of(request.items, await self._submit_async(request, connection))
+        return to_jobs(request.items, await self._submit_async(request, connection))
 
     def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
         clock, max_bytes, handlers = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
         items = self.rejections.count_error(
-            lambda: [prepare(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock) for spec in specs]
+            lambda: [prepare_job(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock) for spec in specs]
         )
         if (parent_job := running_job()) is not None:
             parent = from_text("dlv", parent_job.delivery_id)
@@ -368,7 +368,7 @@ class Producer:
 
     def accept(self, items: Sequence[NewDelivery]) -> list[Job]:
         """Enqueue deliveries prepared by redrive itself, bypassing queue depth limits."""
-        return jobs_of(items, self._submit(EnqueueRequest(ENGINES_PATH, self.producer, items), None))
+        return to_jobs(items, self._submit(EnqueueRequest(ENGINES_PATH, self.producer, items), None))
 
     # Publish.
 
@@ -424,13 +424,13 @@ class Producer:
             One result per event, in order.
         """
         request = self._event_request(events, connection)
-        return publications_of(request.events, self._submit(request, connection))
+        return to_publications(request.events, self._submit(request, connection))
 
     def publish_system_event(self, event_type: str, payload: Any, event_id: Any, tenant: str) -> Publication:
         """Publish one of redrive's own events, bypassing queue depth limits."""
         event = _webhooks().Event(event_type, payload, tuple(event_id), tenant)
         request = replace(self._event_request([event], None), path=ENGINES_PATH)
-        return publications_of(request.events, self._submit(request, None))[0]
+        return to_publications(request.events, self._submit(request, None))[0]
 
     async def publish_async(
         self, event_type: str, payload: Any, *, connection: Any = None, **arguments: Any
@@ -442,13 +442,13 @@ class Producer:
     async def publish_many_async(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
         """Publish several events atomically without blocking the event loop. See :meth:`publish_many`."""
         request = self._event_request(events, connection)
-        return publications_of(request.events, await self._submit_async(request, connection))
+        return to_publications(request.events, await self._submit_async(request, connection))
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
         publish = _webhooks()
-        fan_out = self._fan_out = self._fan_out or publish.fanning_out(publish.FanOut())
+        fan_out = self._fan_out = self._fan_out or publish.fan_out_callback(publish.FanOut())
         prepared = self.rejections.count_error(
-            lambda: [publish.prepare(event, self.max_payload_bytes) for event in events]
+            lambda: [publish.prepare_event(event, self.max_payload_bytes) for event in events]
         )
         return PublishRequest(self._path_of(connection), self.producer, prepared, fan_out)
 
@@ -475,19 +475,19 @@ class Producer:
         with self.rejections:
             if connection is not None:
                 return _emit_spans(
-                    request, self.rejections.count_refusal(self.ledger.take_in(connection, request)), started_ns
+                    request, self.rejections.count_refusal(self.ledger.submit_in(connection, request)), started_ns
                 )
-            with self.rejections.handed_over() as counts:
-                return _emit_spans(request, self.ledger.take(request, counts), started_ns)
+            with self.rejections.drain_counts() as counts:
+                return _emit_spans(request, self.ledger.submit(request, counts), started_ns)
 
     async def _submit_async(self, request: WriteRequest[T], connection: Any) -> T:
         started_ns = time.time_ns()
         with self.rejections:
             if connection is not None:
-                results = self.rejections.count_refusal(await self.ledger.take_in_async(connection, request))
+                results = self.rejections.count_refusal(await self.ledger.submit_in_async(connection, request))
                 return _emit_spans(request, results, started_ns)
-            with self.rejections.handed_over() as counts:
-                return _emit_spans(request, await self.ledger.take_async(request, counts), started_ns)
+            with self.rejections.drain_counts() as counts:
+                return _emit_spans(request, await self.ledger.submit_async(request, counts), started_ns)
 
     def _path_of(self, connection: Any) -> str:
         return self.path if connection is None else "connection"

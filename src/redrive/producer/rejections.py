@@ -47,7 +47,7 @@ class RejectionCounter:
         return results
 
     @contextlib.contextmanager
-    def handed_over(self) -> Iterator[Mapping[str, int]]:
+    def drain_counts(self) -> Iterator[Mapping[str, int]]:
         """Yield and reset the counts for writing to the ledger. They are restored if the block raises.
 
         Do not use this with a caller's transaction, where a rollback would lose them.

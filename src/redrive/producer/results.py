@@ -9,7 +9,7 @@ from typing import Final
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
 from redrive.errors import Conflict
-from redrive.ledger.limits.admission import too_much
+from redrive.ledger.limits.admission import queue_full_error
 
 _CREATED: Final = AcceptResult.CREATED
 
@@ -52,7 +52,7 @@ def created_jobs(deliveries: Sequence[NewDelivery | EnqueueResult]) -> list[Job]
     return [Job(identity.to_text("dlv", delivery.delivery_id), True, "waiting") for delivery in deliveries]
 
 
-def jobs_of(items: Sequence[NewDelivery], results: Sequence[EnqueueResult]) -> list[Job]:
+def to_jobs(items: Sequence[NewDelivery], results: Sequence[EnqueueResult]) -> list[Job]:
     """Convert ledger results to jobs, or raise :class:`Conflict` or :class:`TooMuchWaiting`."""
     if all(type(result) is EnqueueResult and result.decided is _CREATED for result in results):
         return created_jobs(results)
@@ -78,7 +78,7 @@ def _to_job(result: EnqueueResult) -> Job:
     return Job(delivery_id, True, "waiting", identity.to_text("dlv", result.replaced))
 
 
-def publications_of(events: Sequence[EventToInsert], results: Sequence[PublishResult]) -> list[Publication]:
+def to_publications(events: Sequence[EventToInsert], results: Sequence[PublishResult]) -> list[Publication]:
     """Convert ledger results to publications, or raise :class:`Conflict` or :class:`TooMuchWaiting`."""
     for result, event in zip(results, events, strict=True):
         if result.decided is AcceptResult.CONFLICT:
@@ -101,4 +101,4 @@ def publications_of(events: Sequence[EventToInsert], results: Sequence[PublishRe
 def _check_queue_depth(results: Sequence[EnqueueResult | PublishResult], verb: str) -> None:
     refusal = next((result.refusal for result in results if result.refusal is not None), None)
     if refusal is not None:
-        raise too_much(refusal, verb)
+        raise queue_full_error(refusal, verb)

@@ -10,7 +10,7 @@ from typing import Final
 
 from redrive.domain.ports import NotATicket, TicketQueue
 from redrive.errors import ConfigError, RedriveError
-from redrive.ledger.checks import CheckResult, ok, refused, warning
+from redrive.ledger.checks import CheckResult, check_from_error, ok, warning
 from redrive.queues.url import BrokerUrl
 
 MAX_DEPTH: Final = 100
@@ -97,7 +97,7 @@ async def check(mechanism: str, environment: str) -> CheckResult:
             stack.push_async_callback(broker.close)
             return ok("mechanism", f"{broker.where}; tickets waiting: {await broker.depth()}")
     except ConfigError as exc:
-        return refused("mechanism", exc)
+        return check_from_error("mechanism", exc)
     except RedriveError as exc:
         advice = "check the broker, the URL and the credentials; running workers poll the ledger meanwhile"
         return warning("mechanism", exc.message, advice)

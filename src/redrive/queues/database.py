@@ -11,7 +11,7 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from redrive.domain.ports import ClaimResult, Granted, LaneDemand, WorkLedger, unheard
+from redrive.domain.ports import ClaimResult, Granted, LaneDemand, WorkLedger, ignore_grant
 
 _MIN_POLL_S: Final = 0.002
 _MAX_POLL_S: Final = 0.025
@@ -65,7 +65,7 @@ class DatabaseMechanism:
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
-        granted: Granted = unheard,
+        granted: Granted = ignore_grant,
     ) -> ClaimResult:
         """Claim up to ``wants`` deliveries. Their leases and attempt counts are committed before this returns."""
         self._hint.clear()

@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.domain.ports import TicketQueue
 from redrive.ledger.base import Ledger
-from redrive.ledger.stats.startable import startable
+from redrive.ledger.stats.startable import count_startable
 from redrive.queues.broker import MAX_DEPTH
 
 BACKLOG_US: Final = 500_000
@@ -113,7 +113,7 @@ class Relay:
         started_at = time.monotonic()
         try:
             count, oldest = await self._ledger.read(
-                lambda tx: startable(tx, self._ledger.estimate(), self._routes, MAX_DEPTH * self._slots)
+                lambda tx: count_startable(tx, self._ledger.estimate(), self._routes, MAX_DEPTH * self._slots)
             )
         finally:
             self._claim_locally()

@@ -20,15 +20,15 @@ from sqlalchemy.schema import CreateIndex, CreateTable
 from redrive.domain.values import check_label, duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger.callers import (
-    await_it,
+    async_connection_error,
+    autocommit_error,
     check_django,
-    is_of,
-    kinds_of,
-    no_transaction,
-    not_async,
+    class_names,
+    is_from_package,
     postgres_autocommits,
-    session_of,
     sqlite_autocommits,
+    sync_connection_error,
+    unwrap_session,
 )
 from redrive.webhooks.signing import TOLERANCE_S
 
@@ -39,7 +39,7 @@ MAX_SOURCE: Final = 100
 MAX_ID: Final = 255
 PRUNE_EVERY: Final = 100
 """Number of new messages between deletions of expired IDs. A process also prunes on its first new message."""
-PRUNED: Final = 1000
+PRUNE_BATCH_SIZE: Final = 1000
 """Maximum number of expired IDs deleted at a time."""
 
 _CREATE_LOCK_KEY: Final = 0x72656472_696E626F
@@ -118,10 +118,10 @@ class Inbox:
         with _explain_missing_table():
             is_new = execute(insert.on_conflict_do_nothing()) == 1
             if is_new and next(self._insert_counter) % PRUNE_EVERY == 0:
-                execute(self._expired(vendor, now, PRUNED))
+                execute(self._expired(vendor, now, PRUNE_BATCH_SIZE))
         return is_new
 
-    def prune(self, connection: Any, limit: int = PRUNED) -> int:
+    def prune(self, connection: Any, limit: int = PRUNE_BATCH_SIZE) -> int:
         """Delete expired message IDs and return the number deleted. :meth:`record_if_new` also does this periodically.
 
         Args:
@@ -151,7 +151,7 @@ class Inbox:
         """Run :meth:`record_if_new` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
         return await _run_sync(connection, lambda sync: self.record_if_new(sync, message_id))
 
-    async def prune_async(self, connection: Any, limit: int = PRUNED) -> int:
+    async def prune_async(self, connection: Any, limit: int = PRUNE_BATCH_SIZE) -> int:
         """Run :meth:`prune` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
         return await _run_sync(connection, lambda sync: self.prune(sync, limit))
 
@@ -181,7 +181,7 @@ def _executor_for(connection: Any) -> tuple[str, Callable[[Any], int]]:
 
 
 def _is_django(connection: Any) -> bool:
-    return is_of("django", kinds_of(connection)) and hasattr(connection, "vendor")
+    return is_from_package("django", class_names(connection)) and hasattr(connection, "vendor")
 
 
 def _check_vendor(vendor: str) -> str:
@@ -199,12 +199,12 @@ def _execute_by_django(connection: Any, statement: Any) -> int:
 
 def _sqlalchemy_connection(connection: Any) -> Any:
     """Return the underlying SQLAlchemy connection, after checking that it is not in autocommit mode."""
-    connection = session_of(connection)
+    connection = unwrap_session(connection)
     if hasattr(connection, "run_sync"):
-        raise await_it()
+        raise async_connection_error()
     if hasattr(connection, "get_bind"):  # a Session
         connection = connection.connection()
-    if not is_of("sqlalchemy", kinds_of(connection)) or not hasattr(connection, "exec_driver_sql"):
+    if not is_from_package("sqlalchemy", class_names(connection)) or not hasattr(connection, "exec_driver_sql"):
         raise InvalidInput(
             f"a {type(connection).__name__} is not a connection that the inbox can use",
             param="connection",
@@ -220,14 +220,16 @@ def _sqlalchemy_connection(connection: Any) -> Any:
         else postgres_autocommits(driver.dbapi_connection)
     )
     if is_autocommit:
-        raise no_transaction("use a transactional connection; autocommit would record the ID even if processing fails")
+        raise autocommit_error(
+            "use a transactional connection; autocommit would record the ID even if processing fails"
+        )
     return connection
 
 
 async def _run_sync(connection: Any, work: Callable[[Any], T]) -> T:
-    connection = session_of(connection)
+    connection = unwrap_session(connection)
     if not hasattr(connection, "run_sync"):
-        raise not_async()
+        raise sync_connection_error()
     result: T = await connection.run_sync(work)
     return result
 
@@ -238,9 +240,9 @@ def _explain_missing_table() -> Iterator[None]:
     try:
         yield
     except Exception as exc:
-        from redrive.ledger.postgres.connect import state_of
+        from redrive.ledger.postgres.connect import get_sqlstate
 
-        if state_of(exc) == "42P01" or f"no such table: {TABLE}" in str(exc):
+        if get_sqlstate(exc) == "42P01" or f"no such table: {TABLE}" in str(exc):
             exc.add_note(
                 f"hint: create {TABLE} with inbox.create(connection), with your own tables by Inbox(metadata=...), or "
                 'in Django with "redrive.receiver.django" in INSTALLED_APPS and `manage.py migrate`'

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from redrive.access.lookup import sees_replay
+from redrive.access.lookup import can_view_replay
 from redrive.errors import Conflict, Forbidden
 from redrive.worker.context import HANDLER
 
-sees_redrive = sees_replay  # the released name
+sees_redrive = can_view_replay  # the released name
 
 
 def check_person() -> None:
@@ -21,7 +21,7 @@ def check_person() -> None:
         )
 
 
-def check_mended(returning: int, unmended: Callable[[], Sequence[str]]) -> None:
+def check_fixed(returning: int, unmended: Callable[[], Sequence[str]]) -> None:
     """Raise :class:`Conflict` if deliveries failed in an earlier replay and there is no evidence of a fix.
 
     This stops a script from replaying the same failures repeatedly. ``returning`` is the number of such deliveries. If

@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, operation
-from redrive.domain.actor import Role, role_of, sees_all
+from redrive.domain.actor import Role, is_unrestricted_actor, role_of
 from redrive.domain.delivery import Disposition
 from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.gates import Breaker, Gate, GateKind, Rate
@@ -23,14 +23,14 @@ from redrive.errors import Conflict, Forbidden
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits import gate_names, gates
-from redrive.ledger.queries.ambiguity import verdicts
+from redrive.ledger.queries.ambiguity import assess_effects
 from redrive.ledger.queries.criteria import DeliveryFilter
-from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.bulk_report import BulkReport
 from redrive.recovery.bulk_selection import BulkCandidate, Deliveries, batches, describe, load, validate
-from redrive.recovery.plans import RATE
+from redrive.recovery.plans import DEFAULT_RATE
 
 _SAMPLE_SIZE: Final = 5
 
@@ -113,7 +113,7 @@ class Bulk:
         return _BulkRun(self._ledger, deliveries, actor, reason=reason).report(seen)
 
     def _rate(self, requested_rate: Rate | str | None, actor: str) -> Rate:
-        rate = Rate.parse(requested_rate) if isinstance(requested_rate, str) else requested_rate or RATE
+        rate = Rate.parse(requested_rate) if isinstance(requested_rate, str) else requested_rate or DEFAULT_RATE
         role_limit = self._rules.ceiling(role_of(actor))
         if role_limit is None or rate.interval_ns >= role_limit.rate.interval_ns:
             return rate
@@ -142,7 +142,7 @@ class _BulkRun:
         check_label(actor, "actor")
         self._ledger, self._deliveries = ledger, validate(deliveries)
         if isinstance(filters := self._deliveries, DeliveryFilter):
-            self._deliveries = ledger.read_sync(lambda tx: lookup.narrow(tx, actor, filters))
+            self._deliveries = ledger.read_sync(lambda tx: lookup.restrict_filters(tx, actor, filters))
         self._actor, self._rate, self._reason = actor, rate, reason
         self._next_slot_ns = self._as_of = 0
         self._ids = None if isinstance(self._deliveries, DeliveryFilter) else set(self._deliveries)
@@ -207,7 +207,7 @@ class _BulkRun:
                 yield self._ledger.transact_sync(partial(self._change_one, seq=seq))
 
     def _change_unlocked(self, tx: Tx, now: int, seqs: Sequence[int]) -> tuple[_Batch, list[int]]:
-        steady(tx)
+        prefer_index_scans(tx)
         locked = {seq for (seq,) in tx.rows(sql("bulk_lock"), (int_array(tx, seqs),))}
         return self._change(tx, now, sorted(locked)), [seq for seq in seqs if seq not in locked]
 
@@ -246,7 +246,7 @@ class _BulkRun:
     def _plan_batch(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
         rows = [row for row in load(tx, seqs, self._actor) if self._was_selected(row)]
         batch = _Batch(max(self._next_slot_ns, now * 1000))
-        if sees_all(self._actor):
+        if is_unrestricted_actor(self._actor):
             batch.skipped["finished"] = len(seqs) - len(rows)  # deleted by ledger retention
         scopes = _scope_lookup(tx, now)
         for row in rows:
@@ -276,7 +276,7 @@ class _BulkRun:
         if skip_reason := _skip_reason(row, scopes, now):
             return skip_reason
         # Tenants share a job destination's circuit breaker, but a webhook destination belongs to one tenant.
-        if scopes and (sees_all(self._actor) or has_registered_destinations(row.handler)):
+        if scopes and (is_unrestricted_actor(self._actor) or has_registered_destinations(row.handler)):
             batch.breakers.update(scope.name for scope in scopes if scope.breaker == Breaker.OPEN.label)
         if row.available_at <= now:
             return "due"
@@ -297,8 +297,8 @@ class _BulkRun:
     def _check_names(self, tx: Tx) -> None:
         """Raise :class:`NotFound` for a misspelled name, unless that would reveal other tenants' names."""
         selection = self._deliveries
-        if isinstance(selection, DeliveryFilter) and sees_all(self._actor):
-            error = gate_names.unknown(
+        if isinstance(selection, DeliveryFilter) and is_unrestricted_actor(self._actor):
+            error = gate_names.unknown_name_error(
                 tx, destination=selection.destination, handler=selection.handler, tenant=selection.tenant
             )
             if error:
@@ -307,9 +307,9 @@ class _BulkRun:
 
 def _count_effects(tx: Tx, rows: Sequence[BulkCandidate]) -> Counter[str]:
     """Count deliveries by their :class:`Ambiguity`, or by their :class:`EffectVerdict` if it is certain."""
-    steady(tx)
+    prefer_index_scans(tx)
     return Counter(
-        judgement.ambiguity or judgement.verdict for judgement in verdicts(tx, [row.seq for row in rows]).values()
+        judgement.ambiguity or judgement.verdict for judgement in assess_effects(tx, [row.seq for row in rows]).values()
     )
 
 
@@ -317,13 +317,13 @@ def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str], list[gates.Gate
     """Return a cached function from handler, destination and tenant to their paused, blocked or failing scopes."""
     blocked_scopes = {
         scope.gate: scope
-        for scope in gates.every(tx, now)
+        for scope in gates.list_gates(tx, now)
         if scope.paused or scope.blocked_until_at or scope.breaker == Breaker.OPEN.label
     }
 
     @cache
     def scopes(handler: str, destination: str, tenant: str) -> list[gates.GateView]:
-        names = gates.names(tx, handler, destination, tenant) if blocked_scopes else []
+        names = gates.delivery_scopes(tx, handler, destination, tenant) if blocked_scopes else []
         return [blocked_scopes[name] for name in names if name in blocked_scopes]
 
     return scopes

@@ -8,20 +8,20 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from redrive.access import lookup
-from redrive.domain.actor import sees
+from redrive.domain.actor import can_access
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text, to_text
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries.criteria import (
-    CHOOSING,
     NO_DESTINATION,
-    NOWHERE,
+    NO_DESTINATION_LABEL,
+    SELECTION_FIELDS,
     DeadLetterFilter,
     DeliveryFilter,
     refuse_empty,
 )
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx, int_array
 
 Deliveries = DeliveryFilter | Sequence[str]
@@ -63,9 +63,9 @@ class BulkCandidate(NamedTuple):
 
 def load(tx: Tx, seqs: Sequence[int], actor: str) -> list[BulkCandidate]:
     """Read deliveries, omitting those that the actor may not access and those deleted by ledger retention."""
-    steady(tx)
+    prefer_index_scans(tx)
     rows = map(BulkCandidate._make, tx.rows(sql("bulk_rows"), (int_array(tx, seqs),)))
-    return [row for row in rows if sees(actor, row.tenant, row.event_type)]
+    return [row for row in rows if can_access(actor, row.tenant, row.event_type)]
 
 
 def validate(deliveries: Deliveries) -> Deliveries:
@@ -75,14 +75,18 @@ def validate(deliveries: Deliveries) -> Deliveries:
     if not isinstance(deliveries, DeliveryFilter):
         ids = [deliveries] if isinstance(deliveries, str) else deliveries
         return list(dict.fromkeys(to_text("dlv", from_text("dlv", delivery_id)) for delivery_id in ids))
-    refuse_empty({name: getattr(deliveries, name) for name in CHOOSING})
+    refuse_empty({name: getattr(deliveries, name) for name in SELECTION_FIELDS})
     if deliveries.dispositions is not None and set(deliveries.dispositions).isdisjoint(_UNFINISHED):
         raise InvalidInput(
             "only unfinished deliveries can be retried or cancelled",
             param="state",
             hint="for dead letters, use redrive replay or redrive dead discard",
         )
-    return replace(deliveries, destination=NO_DESTINATION) if deliveries.destination == NOWHERE else deliveries
+    return (
+        replace(deliveries, destination=NO_DESTINATION)
+        if deliveries.destination == NO_DESTINATION_LABEL
+        else deliveries
+    )
 
 
 def describe(deliveries: Deliveries) -> dict[str, Any]:
@@ -94,16 +98,18 @@ def describe(deliveries: Deliveries) -> dict[str, Any]:
     return {name: value for name, value in values.items() if value is not None}
 
 
-def still_waiting(dead: DeadLetterFilter) -> DeliveryFilter:
+def to_waiting_filter(dead: DeadLetterFilter) -> DeliveryFilter:
     """Return a filter for the waiting deliveries that match the conditions of a dead letter filter."""
-    conditions = {name: getattr(dead, name) for name in (*CHOOSING, "event_types")}
+    conditions = {name: getattr(dead, name) for name in (*SELECTION_FIELDS, "event_types")}
     return DeliveryFilter(**conditions, dispositions=(Disposition.WAITING,))
 
 
 def batches(ledger: Ledger, deliveries: Deliveries, actor: str, as_of: int) -> Iterator[Sequence[int]]:
     """Yield the seqs of a selection, oldest first. A filter matches only deliveries accepted by the time ``as_of``."""
     if not isinstance(deliveries, DeliveryFilter):
-        yield from _split(sorted(ledger.read_sync(partial(lookup.deliveries, actor=actor, delivery_ids=deliveries))))
+        yield from _split(
+            sorted(ledger.read_sync(partial(lookup.resolve_deliveries, actor=actor, delivery_ids=deliveries)))
+        )
         return
     from redrive.ledger.queries.builder import oldest_seqs
 

@@ -11,7 +11,7 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from redrive.access.declaration import BY_EVENT_TYPE, operation
-from redrive.domain.actor import Role, permit_work
+from redrive.domain.actor import Role, require_work_permission
 from redrive.domain.delivery import AcceptResult, DeadLetterState, EnqueueResult
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import to_text
@@ -26,10 +26,17 @@ from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.policies import policy_of
-from redrive.ledger.tables.redrives import lock_letters
+from redrive.ledger.tables.policies import load_policy
+from redrive.ledger.tables.redrives import lock_dead_letters
 from redrive.ledger.tx import Tx
-from redrive.recovery.preview import Selection, check_names, chosen, digest_of, in_scope, not_dead
+from redrive.recovery.preview import (
+    Selection,
+    check_names,
+    non_dead_deliveries,
+    restrict_selection,
+    selected_pages,
+    selection_digest,
+)
 
 DISCARDED: Final = "discarded"
 CORRECTED: Final = "corrected"
@@ -177,10 +184,10 @@ class DeadLetters:
         def close(tx: Tx, now: int, part: Sequence[int]) -> int:
             unchanged = [
                 row.letter
-                for row in lock_letters(tx, part)
+                for row in lock_dead_letters(tx, part)
                 if (row.letter, to_text("dlv", bytes(row.delivery_id))) in dead_letters
             ]
-            count = close_letters(tx, unchanged, (kind, now, None, str(actor), reason))
+            count = close_dead_letters(tx, unchanged, (kind, now, None, str(actor), reason))
             if count:
                 after = json.dumps({"dead_letters": count, "asked": selection.as_dict()})
                 append_audit(tx, now, actor, f"dead.{kind}", target, reason, None, after)
@@ -218,15 +225,15 @@ class DeadLetters:
 
         def write(tx: Tx, now: int) -> str:
             (number,) = _preview(tx, selection, actor).numbers
-            seq = timeline.find(tx, delivery_id)
+            seq = timeline.resolve_seq(tx, delivery_id)
             if foreign_letters.find(tx, [seq]):
                 raise Conflict(
                     "an imported message cannot be corrected",
                     param="id",
                     hint="replay it unchanged, or discard it and send a new message",
                 )
-            view = timeline.show(tx, seq)
-            permit_work(actor, view.handler)  # a new payload needs the same permission as a new job
+            view = timeline.load_delivery(tx, seq)
+            require_work_permission(actor, view.handler)  # a new payload needs the same permission as a new job
             applied = view.effect == EffectVerdict.APPLIED
             if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
                 close_hint = f"close it: redrive dead discard {view.id} --resolved applied --reason ..."
@@ -237,7 +244,7 @@ class DeadLetters:
                     + (close_hint if applied else "check with the receiver first, then pass --allow-in-doubt"),
                 )
             new_delivery_id = self._enqueue_correction(tx, now, view, payload)
-            if not close_letters(tx, [number], (CORRECTED, now, new_delivery_id, str(actor), reason)):
+            if not close_dead_letters(tx, [number], (CORRECTED, now, new_delivery_id, str(actor), reason)):
                 raise Conflict(f"delivery {view.id} was replayed or closed by another request", param="id")
             append_audit(
                 tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": new_delivery_id})
@@ -247,12 +254,12 @@ class DeadLetters:
         return self._ledger.transact_sync(write, "enqueue")
 
     def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any) -> str:
-        request = self._build_correction(view, payload, policy_of(tx, int(view.policy_version)))
+        request = self._build_correction(view, payload, load_policy(tx, int(view.policy_version)))
         results: Sequence[EnqueueResult]
         if isinstance(request, EnqueueRequest):
-            results = self._ledger.take_own(tx, now, request)
+            results = self._ledger.submit_own(tx, now, request)
         else:
-            results = self._ledger.take_own(tx, now, request)[0].deliveries
+            results = self._ledger.submit_own(tx, now, request)[0].deliveries
         if len(results) != 1 or results[0].decided is not AcceptResult.CREATED:
             raise Conflict(
                 f"the destination no longer accepts {view.event_type or view.handler}",
@@ -263,16 +270,18 @@ class DeadLetters:
 
 
 def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
-    selection, tenants = in_scope(tx, selection, actor), Counter[str]()
+    selection, tenants = restrict_selection(tx, selection, actor), Counter[str]()
     numbers_by_seq: dict[int, int] = {}
     digest_entries: list[tuple[str, int, bool]] = []
-    for page in chosen(tx, selection, actor):
+    for page in selected_pages(tx, selection, actor):
         for seq, dead_letter in page:
             tenants[dead_letter.tenant] += 1
             numbers_by_seq[seq] = dead_letter.number
             digest_entries.append((dead_letter.delivery, dead_letter.generation, dead_letter.ambiguous))
     if selection.deliveries and not numbers_by_seq:
-        reason_counts = Counter(reason.value.replace("_", " ") for reason, _ in not_dead(tx, selection, numbers_by_seq))
+        reason_counts = Counter(
+            reason.value.replace("_", " ") for reason, _ in non_dead_deliveries(tx, selection, numbers_by_seq)
+        )
         raise NotFound(
             "no listed delivery is a dead letter: "
             f"{', '.join(f'{count:,} {label}' for label, count in reason_counts.items())}",
@@ -284,16 +293,16 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
     delivery_ids = tuple(delivery_id for delivery_id, _, _ in digest_entries)
     return DiscardPreview(
         len(numbers_by_seq),
-        digest_of(digest_entries),
+        selection_digest(digest_entries),
         tuple(numbers_by_seq.values()),
         tenants=dict(tenants.most_common()),
         deliveries=delivery_ids,
     )
 
 
-def close_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:
+def close_dead_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:
     """Close the dead letters that are still open, add ``entry`` to their timelines, and return the count."""
-    still_open = [row.letter for row in lock_letters(tx, letters) if row.letter_state == DeadLetterState.OPEN]
+    still_open = [row.letter for row in lock_dead_letters(tx, letters) if row.letter_state == DeadLetterState.OPEN]
     tx.many(sql("letters_close"), [(number,) for number in still_open])
     tx.many(sql("letters_note"), [(number, *entry) for number in still_open])
     return len(still_open)

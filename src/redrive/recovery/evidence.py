@@ -13,7 +13,7 @@ from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import ListedWorker
 from redrive.ledger.tables import destinations, foreign_letters
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.times import span, utc
+from redrive.ledger.times import format_span, format_utc
 from redrive.ledger.tx import Tx
 
 RESTARTED: Final = "restarted"
@@ -45,9 +45,9 @@ class FailureBaseline(NamedTuple):
     """For each handler, the application versions in which its deliveries last failed."""
 
 
-def evidence(tx: Tx, now: int, died: Iterable[FailureBaseline]) -> Iterator[PreflightResult]:
+def collect_evidence(tx: Tx, now: int, died: Iterable[FailureBaseline]) -> Iterator[PreflightResult]:
     """Yield each destination's changes, tests and deployments since its newest dead letter."""
-    workers = [worker for worker in fleet.workers(tx, now) if not worker.silent]
+    workers = [worker for worker in fleet.list_workers(tx, now) if not worker.silent]
     queues = foreign_letters.queues(tx)
     for destination, name, since, failed_in in died:
         if destination in queues and set(failed_in) == {QUEUE_PREFIX + destination}:
@@ -59,14 +59,14 @@ def evidence(tx: Tx, now: int, died: Iterable[FailureBaseline]) -> Iterator[Pref
         last_test = destinations.last_test(tx, destination, since)
         if is_registered and changes:
             changed_at = changes[0][0]
-            text = f"destination {name} was changed at {utc(changed_at)}"
+            text = f"destination {name} was changed at {format_utc(changed_at)}"
             yield PreflightResult(
                 "changed", last_test is None or last_test.works or changed_at > last_test.at, text, name
             )
         if last_test is not None:
             result_text = "succeeded" if last_test.works else "failed"
             yield PreflightResult(
-                "tested", last_test.works, f"a test of {name} at {utc(last_test.at)} {result_text}", name
+                "tested", last_test.works, f"a test of {name} at {format_utc(last_test.at)} {result_text}", name
             )
         if not is_registered:
             checks = [
@@ -87,7 +87,7 @@ def without_change(destinations: Iterable[str], found: Iterable[PreflightResult]
     return sorted(set(destinations) - changed)
 
 
-def unmended(tx: Tx, now: int, view: RedriveView) -> list[str]:
+def unchanged_destinations(tx: Tx, now: int, view: RedriveView) -> list[str]:
     """Return a replay's destinations that have not changed since their newest dead letter.
 
     If the replay halted automatically, only changes after the halt count, since earlier ones evidently did not help.
@@ -96,7 +96,7 @@ def unmended(tx: Tx, now: int, view: RedriveView) -> list[str]:
     failures = [FailureBaseline(*row) for row in view.shown.get("died", ())]
     adjusted_failures = [failure._replace(newest_at=max(failure.newest_at, halted_at)) for failure in failures]
     return without_change(
-        view.shown.get("destinations", ()), evidence(tx, now, adjusted_failures), restart_counts=False
+        view.shown.get("destinations", ()), collect_evidence(tx, now, adjusted_failures), restart_counts=False
     )
 
 
@@ -104,8 +104,8 @@ def _origin_depth(queue: foreign_letters.ImportedQueue, name: str) -> PreflightR
     """Report an origin queue's backlog, behind which a replayed message could outwait its watch."""
     waiting = "an unknown number of" if queue.depth is None else f"{queue.depth:,}"
     text = (
-        f"queue {name} had {waiting} waiting messages at {utc(queue.checked_at)}; "
-        f"a failure is detected only within {span(queue.watch_us)} of publishing"
+        f"queue {name} had {waiting} waiting messages at {format_utc(queue.checked_at)}; "
+        f"a failure is detected only within {format_span(queue.watch_us)} of publishing"
     )
     return PreflightResult(ORIGIN_DEPTH, queue.depth == 0, text, name)
 
@@ -132,5 +132,5 @@ def _check_deployment(
     started = max((worker.started_at for worker in handler_workers), default=0)
     if started <= since:
         return None
-    text = f"a worker that executes {handler} started at {utc(started)}, possibly with newer code"
+    text = f"a worker that executes {handler} started at {format_utc(started)}, possibly with newer code"
     return PreflightResult(RESTARTED, True, text)

@@ -10,15 +10,15 @@ from typing import Final, NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.ports import LIVE_US
-from redrive.domain.release import AHEAD_S
+from redrive.domain.release import MAX_QUEUED_S
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.load import WORKERS
+from redrive.ledger.stats.load import MAX_WORKERS
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.times import utc
+from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
 _PAGE: Final = 200
@@ -72,22 +72,22 @@ class ReleaseCandidate(NamedTuple):
     original: str | None = None
 
 
-def waiting(tx: Tx, view: RedriveView) -> list[QueuedGroup]:
+def count_queued(tx: Tx, view: RedriveView) -> list[QueuedGroup]:
     """Count a replay's queued deliveries, except those that an operator holds."""
     return [QueuedGroup._make(row) for row in tx.rows(sql("redrive_waiting"), (view.number, view.decided_at or 0))]
 
 
-def blocked(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup]:
+def blocked_groups(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup]:
     """Yield each group of queued deliveries that cannot start, with the widest scope that blocks it."""
-    groups = waiting(tx, view)
-    limits = {gate_view.gate: gate_view for gate_view in gates.every(tx, now)} if groups else {}
+    groups = count_queued(tx, view)
+    limits = {gate_view.gate: gate_view for gate_view in gates.list_gates(tx, now)} if groups else {}
     has_credentials = any(gate.kind is GateKind.CREDENTIAL for gate in limits)
     for group in groups:
         destination_gate = Gate(GateKind.DESTINATION, group.destination)
         scope_limits = [(gate, limits.get(gate)) for gate in (Gate(GateKind.ALL), *_scopes(group))]
         if has_credentials and (credential := gates.credential_of(tx, group.handler, group.destination)):
             scope_limits.append((destination_gate, limits.get(Gate(GateKind.CREDENTIAL, credential))))
-        has_backlog = group.unstarted >= view.pace.per_second * AHEAD_S / 2 / len(groups)
+        has_backlog = group.unstarted >= view.pace.per_second * MAX_QUEUED_S / 2 / len(groups)
         causes = (
             BlockedGroup(group, gate, *restriction)
             for gate, limit in scope_limits
@@ -112,7 +112,7 @@ def _block_cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
     if limit.paused:
         return "paused", "is paused"
     if limit.blocked_until_at is not None:
-        return "blocked", f"is rate limiting us until {utc(limit.blocked_until_at)}"
+        return "blocked", f"is rate limiting us until {format_utc(limit.blocked_until_at)}"
     if limit.breaker != Breaker.CLOSED.label:
         return "breaker_open", "has an open circuit breaker"
     if has_backlog and (limit.full or limit.next_token_at is not None):
@@ -122,19 +122,19 @@ def _block_cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
 
 def describe(tx: Tx, now: int, view: RedriveView) -> list[Obstacle]:
     """Return everything that keeps a running replay from proceeding at its rate."""
-    fleet = tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
+    fleet = tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
     served_routes = {tuple(route) for routes, _ in fleet for route in json.loads(routes)}
     texts = ["no worker is running to send this replay; start one: redrive worker"]
     if fleet:
         texts = [
             f"no running worker supports handler {group.handler}; start one: redrive worker --app MODULE:APP"
-            for group in waiting(tx, view)
+            for group in count_queued(tx, view)
             if (group.handler, group.envelope_version) not in served_routes
         ]
     obstacles, names = [Obstacle("no_worker", text) for text in texts], ScopeFormatter(tx)
     # Naming a destination's tenant would reveal to a restricted user that another tenant uses the same name.
     qualify = len(view.shown.get("tenants", ())) > 1
-    for block in blocked(tx, now, view):
+    for block in blocked_groups(tx, now, view):
         scope = names.gate(block.gate)
         scope = scope if qualify else scope.removesuffix(f" of tenant {block.waiting.tenant}")
         obstacles.append(Obstacle(block.code, f"{scope} {block.state}"))

@@ -16,26 +16,33 @@ from redrive.domain.actor import Role, role_of
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
-from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, ExclusionReason
+from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, ExclusionReason
 from redrive.domain.recovery_rules import RecoveryRules, is_same_person
-from redrive.domain.release import CANARY, HALT_PERCENT, ReplayState
+from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayState
 from redrive.domain.units import HOUR
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
-from redrive.ledger.records import Record, iso
+from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import redrives, resends
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
 from redrive.ledger.tx import Row, Tx
 from redrive.recovery import resend, rules
-from redrive.recovery.access import check_mended, check_person
-from redrive.recovery.preview import PlanPreview, Selection, check_names, digest_of, in_scope, survey
+from redrive.recovery.access import check_fixed, check_person
+from redrive.recovery.preview import (
+    PlanPreview,
+    Selection,
+    build_preview,
+    check_names,
+    restrict_selection,
+    selection_digest,
+)
 from redrive.recovery.resend import Resend, ResendPlanPreview
 
-RATE: Final = Rate(10, 1_000_000)
+DEFAULT_RATE: Final = Rate(10, 1_000_000)
 """Default replay rate of 10 per second, low enough not to overload a receiver that has just recovered."""
 _CHUNK_SIZE: Final = 2000
 """Number of items written per transaction, so that other writers are not blocked for long."""
@@ -50,12 +57,12 @@ _MIN_DIGEST_LENGTH: Final = 4
 class Pacing:
     """The rate and safety settings of a replay. The default rate is 10 deliveries per second."""
 
-    rate: Rate = RATE
-    canary: int = CANARY
+    rate: Rate = DEFAULT_RATE
+    canary: int = DEFAULT_CANARY_SIZE
     """Size of the canary batch, which must finish before the rest is sent. From 0 (no canary) to 10,000."""
     halt_percent: int = HALT_PERCENT
     """Halt automatically if more than this percentage of finished deliveries fail again."""
-    attempts: int = ATTEMPTS
+    attempts: int = DEFAULT_REPLAY_ATTEMPTS
     """Maximum attempts per replayed delivery, from 1 to 100. A lower limit in the retry policy takes precedence."""
 
     def __post_init__(self) -> None:
@@ -112,7 +119,7 @@ class Plans:
     @operation(Role.VIEWER, "view the replay rules")
     def rules(self, *, actor: str = "library") -> RecoveryRules:
         """Return the effective replay rules. An approval threshold in the ledger overrides the configured one."""
-        return self._ledger.read_sync(lambda tx: rules.in_force(tx, self._rules))
+        return self._ledger.read_sync(lambda tx: rules.effective_rules(tx, self._rules))
 
     @operation(Role.ADMIN, "change the approval threshold")
     def set_approval_threshold(
@@ -148,8 +155,8 @@ class Plans:
         """
         if isinstance(selection, Resend):
             now = self._ledger.estimate()
-            return self._ledger.read_sync(lambda tx: resend.survey(tx, now, selection, actor, unpaused=unpaused))
-        preview = survey(self._ledger, selection, actor, unpaused=unpaused)
+            return self._ledger.read_sync(lambda tx: resend.build_preview(tx, now, selection, actor, unpaused=unpaused))
+        preview = build_preview(self._ledger, selection, actor, unpaused=unpaused)
         if not preview.left_out and not preview.selected:
             self._ledger.read_sync(lambda tx: check_names(tx, selection, actor))
         return preview
@@ -189,16 +196,16 @@ class Plans:
         pacing = pacing or Pacing()
         selection = self._ledger.read_sync(partial(_in_scope, selection=selection, actor=actor))
         preview = seen or self.preview(selection, actor=actor)
-        if not lookup.covers(actor, preview.tenants, preview.event_types) and preview.selected:
+        if not lookup.is_in_scope(actor, preview.tenants, preview.event_types) and preview.selected:
             raise InvalidInput("seen must be a preview of the same selection", param="seen")
         self._check_plan(selection, preview, pacing, actor)
         if start and not attended:
-            check_mended(preview.returning, lambda: preview.without_change(restart_counts=False))
+            check_fixed(preview.returning, lambda: preview.without_change(restart_counts=False))
         redrive_id = to_text("rdr", secrets.token_bytes(16))
 
         def begin(tx: Tx, now: int) -> int:
             tx.run(sql("redrive_abandon"), (now - _ABANDONED_AFTER_US,))
-            needs_approval = rules.in_force(tx, self._rules).needs_second(preview.selected)
+            needs_approval = rules.effective_rules(tx, self._rules).needs_second(preview.selected)
             selection_json = json.dumps(selection.as_dict())
             plan_columns = (
                 redrive_id,
@@ -223,7 +230,7 @@ class Plans:
         for first in range(0, preview.selected, _CHUNK_SIZE):
             chunk = slice(first, first + _CHUNK_SIZE)
             if isinstance(preview, ResendPlanPreview):
-                store_items = partial(resend.freeze, number=number, copies=preview.copies[chunk], after=first)
+                store_items = partial(resend.store_items, number=number, copies=preview.copies[chunk], after=first)
             else:
                 store_items = partial(_store_items, number=number, letters=preview.letters[chunk])
             self._ledger.transact_sync(store_items, "operator")
@@ -235,11 +242,11 @@ class Plans:
                 digest=preview.digest, selected=preview.selected, rate=pacing.rate, canary=pacing.canary
             )
             append_audit(tx, now, actor, "redrive.plan", redrive_id, reason, None, after)
-            view = redrives.found(tx, redrive_id)
+            view = redrives.get_replay(tx, redrive_id)
             if not start or view.needs_approval:
                 return view
             begin_release(tx, now, view, actor)
-            return redrives.found(tx, redrive_id)
+            return redrives.get_replay(tx, redrive_id)
 
         return self._ledger.transact_sync(finish, "operator")
 
@@ -296,10 +303,10 @@ class Plans:
 
         def query(tx: Tx) -> Sequence[RedriveView]:
             visible_replays: list[RedriveView] = []
-            last_number = before if after is None else lookup.replay(tx, actor, after).number
-            while len(visible_replays) < limit and (page := redrives.listed(tx, None, last_number, limit)):
+            last_number = before if after is None else lookup.resolve_replay(tx, actor, after).number
+            while len(visible_replays) < limit and (page := redrives.list_replays(tx, None, last_number, limit)):
                 last_number = page[-1].number
-                visible_replays += [view for view in page if lookup.sees_replay(actor, view)]
+                visible_replays += [view for view in page if lookup.can_view_replay(actor, view)]
             return visible_replays[:limit]
 
         return self._ledger.read_sync(query)
@@ -315,7 +322,7 @@ class Plans:
         Raises:
             NotFound: The replay does not exist, or the actor may not access it.
         """
-        return self._ledger.read_sync(lambda tx: lookup.replay(tx, actor, redrive_id))
+        return self._ledger.read_sync(lambda tx: lookup.resolve_replay(tx, actor, redrive_id))
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def items(
@@ -380,7 +387,7 @@ class Plans:
         """
         if (plan := self.show(redrive_id, actor=actor)).is_resend:
             now_at = self._ledger.estimate()
-            return PlanDiff(*self._ledger.read_sync(lambda tx: resend.changes(tx, now_at, plan, actor)))
+            return PlanDiff(*self._ledger.read_sync(lambda tx: resend.diff_plan(tx, now_at, plan, actor)))
         planned_letters: set[tuple[int, int]] = set()
         ineligible_counts: Counter[str] = Counter()
         delivery_ids: list[str] = []
@@ -388,18 +395,18 @@ class Plans:
         def read_plan(tx: Tx) -> RedriveView:
             for collection in (planned_letters, ineligible_counts, delivery_ids):
                 collection.clear()
-            view = redrives.found(tx, redrive_id)
+            view = redrives.get_replay(tx, redrive_id)
             for items in redrives.planned_items(tx, view.number, _CHUNK_SIZE):
                 planned_letters.update((item.letter, item.seq) for item in items)
                 pending = [(item.letter, item.seq) for item in items if item.state == "to_go"]
                 states_by_item = {
                     (state.letter, state.seq): state
-                    for state in redrives.standing(tx, [dead_letter for dead_letter, _ in pending])
+                    for state in redrives.dead_letter_states(tx, [dead_letter for dead_letter, _ in pending])
                 }
                 states = [states_by_item.get(item) for item in pending]
-                ineligible_counts.update(reason for state in states if (reason := why_not_again(state)) is not None)
+                ineligible_counts.update(reason for state in states if (reason := find_skip_reason(state)) is not None)
                 if "deliveries" in view.selection:
-                    eligible = [state for state in states if state is not None and why_not_again(state) is None]
+                    eligible = [state for state in states if state is not None and find_skip_reason(state) is None]
                     delivery_ids.extend(to_text("dlv", bytes(state.delivery_id)) for state in eligible)
             return view
 
@@ -407,7 +414,7 @@ class Plans:
         selection = Selection.of(view.selection, delivery_ids)
         if selection is None:
             return PlanDiff(dict(ineligible_counts), {}, 0)
-        current_preview = survey(self._ledger, selection, actor, view.number)
+        current_preview = build_preview(self._ledger, selection, actor, view.number)
         new_count = sum((dead_letter, seq) not in planned_letters for dead_letter, seq, _ in current_preview.letters)
         return PlanDiff(dict(ineligible_counts), current_preview.left_out, new_count)
 
@@ -442,10 +449,10 @@ class Plans:
                 raise Conflict(f"{view.approver} has already approved this plan", param="id")
             tx.run(sql("redrive_approve"), (view.number, str(actor), now, reason, view.digest))
             approved_terms = audit_facts(
-                digest=view.digest, selected=view.selected, rate=view.rate, expires_at=iso(view.expires_at)
+                digest=view.digest, selected=view.selected, rate=view.rate, expires_at=format_iso(view.expires_at)
             )
             append_audit(tx, now, actor, "redrive.approve", view.id, reason, None, approved_terms)
-            return redrives.found(tx, redrive_id)
+            return redrives.get_replay(tx, redrive_id)
 
         return self._ledger.transact_sync(write, "operator")
 
@@ -469,12 +476,12 @@ class Plans:
             tx.run(sql("redrive_decide"), (view.number, ReplayState.REJECTED, now, str(actor), reason))
             tx.run(sql("redrive_end"), (view.number, ReplayState.REJECTED, now))
             append_audit(tx, now, actor, "redrive.reject", view.id, reason, None, audit_facts(digest=view.digest))
-            return redrives.found(tx, redrive_id)
+            return redrives.get_replay(tx, redrive_id)
 
         return self._ledger.transact_sync(write, "operator")
 
     def _lock_planned(self, tx: Tx, now: int, redrive_id: str, actor: str) -> RedriveView:
-        view = lookup.replay(tx, actor, redrive_id, lock=True)
+        view = lookup.resolve_replay(tx, actor, redrive_id, lock=True)
         if view.standing(now) is not ReplayState.PLANNED:
             raise Conflict(
                 f"cannot approve or reject: the plan is {view.standing(now)}",
@@ -485,11 +492,15 @@ class Plans:
 
 
 def _in_scope(tx: Tx, selection: Selection | Resend, actor: str) -> Selection | Resend:
-    return resend.in_scope(selection, actor) if isinstance(selection, Resend) else in_scope(tx, selection, actor)
+    return (
+        resend.restrict_selection(selection, actor)
+        if isinstance(selection, Resend)
+        else restrict_selection(tx, selection, actor)
+    )
 
 
 def _store_items(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, bool]]) -> None:
-    if redrives.others(tx, now, number, (seq for _, seq, _ in letters)):  # planned since the preview
+    if redrives.other_replays(tx, now, number, (seq for _, seq, _ in letters)):  # planned since the preview
         raise Conflict(
             "some of the selected deliveries are now in another replay",
             param="selection",
@@ -527,7 +538,7 @@ def _cursor_dead_letter(tx: Tx, number: int, delivery: str) -> int:
     if not delivery:
         return 0
     try:
-        rows = tx.rows(sql("redrive_item_of"), (number, timeline.find(tx, delivery)))
+        rows = tx.rows(sql("redrive_item_of"), (number, timeline.resolve_seq(tx, delivery)))
     except (InvalidInput, NotFound):
         rows = []
     if not rows:
@@ -557,17 +568,17 @@ def _matches_digest(tx: Tx, view: RedriveView) -> bool:
     triggers prevent changes to items, and the missing item is skipped.
     """
     if view.is_resend:
-        return resend.digest(copy for copy, _ in resends.planned(tx, view)) == view.digest
+        return resend.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest
     digest_entries: list[tuple[str, int, bool]] = []
     for items in redrives.planned_items(tx, view.number, 10_000):
         for item in items:
             if item.delivery_id is None or item.generation is None:
                 return True
             digest_entries.append((to_text("dlv", bytes(item.delivery_id)), item.generation, bool(item.in_doubt)))
-    return digest_of(digest_entries[::-1]) == view.digest
+    return selection_digest(digest_entries[::-1]) == view.digest
 
 
-def why_not_again(standing: DeadLetterStatus | None) -> str | None:
+def find_skip_reason(standing: DeadLetterStatus | None) -> str | None:
     """Return the reason to skip a planned dead letter, or None if it can be replayed.
 
     ``standing`` is None if ledger retention has deleted the dead letter.

@@ -9,21 +9,21 @@ from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final, Self
 
 from redrive.access import lookup
-from redrive.access.lookup import LISTED as LISTED
-from redrive.domain.actor import Actor, sees, sees_all, tenants_of
+from redrive.access.lookup import MAX_LISTED as MAX_LISTED
+from redrive.domain.actor import Actor, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.effect import Ambiguity
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
-from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, ReplayEligibility, left_out
+from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, ReplayEligibility, exclusion_reason
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names, pauses
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import (
-    CHOOSING,
     NO_DESTINATION,
-    NOWHERE,
+    NO_DESTINATION_LABEL,
+    SELECTION_FIELDS,
     DeadLetterFilter,
     ExplicitEmpty,
     refuse_empty,
@@ -33,13 +33,13 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import destinations, foreign_letters, redrives
 from redrive.ledger.tables.foreign_letters import ImportedDeadLetter
-from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx, int_array
-from redrive.recovery.evidence import FailureBaseline, PreflightResult, evidence, without_change
+from redrive.recovery.evidence import FailureBaseline, PreflightResult, collect_evidence, without_change
 
-MOST: Final = 1_000_000
+MAX_PLAN_SIZE: Final = 1_000_000
 """Maximum number of dead letters in a plan."""
-NAMED: Final = 20
+MAX_LISTED_APPLIED: Final = 20
 """Maximum number of already applied deliveries that a preview lists by ID, so that an operator can close them."""
 _PAGE_SIZE: Final = 1000
 _WHY_NOT_DEAD: Final = {
@@ -71,8 +71,8 @@ class Selection:
     generations: int = MAX_GENERATIONS
 
     def __post_init__(self) -> None:
-        refuse_empty({name: getattr(self.filter, name) for name in CHOOSING})
-        if self.filter.destination == NOWHERE:
+        refuse_empty({name: getattr(self.filter, name) for name in SELECTION_FIELDS})
+        if self.filter.destination == NO_DESTINATION_LABEL:
             object.__setattr__(self, "filter", replace(self.filter, destination=NO_DESTINATION))
         if self.deliveries is not None:
             if not self.deliveries:
@@ -176,7 +176,7 @@ class PlanPreview(Record):
         return {**summary, "left_out": dict(self.left_out), "selected": self.selected, "in_doubt": self.in_doubt}
 
 
-def digest_of(letters: Iterable[tuple[str, int, bool]]) -> str:
+def selection_digest(letters: Iterable[tuple[str, int, bool]]) -> str:
     """Hash a list of dead letters, given newest first.
 
     The hash covers each delivery's ID, its generation and whether it may have taken effect. The generation keeps an
@@ -187,7 +187,7 @@ def digest_of(letters: Iterable[tuple[str, int, bool]]) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def survey(
+def build_preview(
     ledger: Ledger, selection: Selection, actor: str, besides: int = 0, *, unpaused: bool = False
 ) -> PlanPreview:
     """Build the replay preview for a selection.
@@ -196,35 +196,37 @@ def survey(
 
     Raises:
         NotFound: A listed delivery never existed, or is outside the actor's scope.
-        InvalidInput: More than :data:`MOST` dead letters are eligible.
+        InvalidInput: More than :data:`MAX_PLAN_SIZE` dead letters are eligible.
         Forbidden: The selection names a tenant or event type outside the actor's scope.
     """
-    return ledger.read_sync(lambda tx: _PreviewBuilder(ledger, tx, selection, actor, besides, unpaused).survey())
+    return ledger.read_sync(lambda tx: _PreviewBuilder(ledger, tx, selection, actor, besides, unpaused).build())
 
 
-def in_scope(tx: Tx, selection: Selection, actor: str) -> Selection:
+def restrict_selection(tx: Tx, selection: Selection, actor: str) -> Selection:
     """Confine a selection to the actor's scope. Raises :class:`NotFound` for a listed delivery outside it."""
     if selection.deliveries and selection.filter.tenant is not None:
-        lookup.deliveries(tx, actor, selection.deliveries, selection.filter.tenant)
-    return replace(selection, filter=lookup.narrow(tx, actor, selection.filter))
+        lookup.resolve_deliveries(tx, actor, selection.deliveries, selection.filter.tenant)
+    return replace(selection, filter=lookup.restrict_filters(tx, actor, selection.filter))
 
 
-def chosen(tx: Tx, selection: Selection, actor: str) -> Iterator[list[tuple[int, DeadLetterView]]]:
-    """Yield pages of (delivery seq, dead letter) for a result of :func:`in_scope`, newest first."""
+def selected_pages(tx: Tx, selection: Selection, actor: str) -> Iterator[list[tuple[int, DeadLetterView]]]:
+    """Yield pages of (delivery seq, dead letter) for a result of :func:`restrict_selection`, newest first."""
     from redrive.ledger.queries import search
 
     after: str | None = None
     while True:
-        page, after = search.numbered_dead(tx, selection.filter, after, _PAGE_SIZE)
+        page, after = search.search_dead_with_seqs(tx, selection.filter, after, _PAGE_SIZE)
         if page := [
-            (seq, dead_letter) for seq, dead_letter in page if sees(actor, dead_letter.tenant, dead_letter.event_type)
+            (seq, dead_letter)
+            for seq, dead_letter in page
+            if can_access(actor, dead_letter.tenant, dead_letter.event_type)
         ]:
             yield page
         if after is None:
             return
 
 
-def not_dead(
+def non_dead_deliveries(
     tx: Tx, selection: Selection, dead: Container[int]
 ) -> Iterator[tuple[ExclusionReason, DeliveryView | None]]:
     """Yield (exclusion reason, delivery) for each listed delivery whose seq is not in ``dead``.
@@ -233,10 +235,10 @@ def not_dead(
     """
     from redrive.ledger.queries import search
 
-    for seq in search.seqs(tx, selection.deliveries or ()):
+    for seq in search.resolve_seqs(tx, selection.deliveries or ()):
         if seq in dead:
             continue
-        view = timeline.show(tx, seq) if tx.rows(sql("stands"), (seq,)) else None
+        view = timeline.load_delivery(tx, seq) if tx.rows(sql("stands"), (seq,)) else None
         yield _WHY_NOT_DEAD.get("" if view is None else view.disposition, ExclusionReason.CLOSED), view
 
 
@@ -246,8 +248,10 @@ def check_names(tx: Tx, selection: Selection, actor: str) -> None:
     Restricted actors skip the check, which would reveal names outside their scope.
     """
     filters = selection.filter
-    if sees_all(actor) and (
-        error := gate_names.unknown(tx, destination=filters.destination, handler=filters.handler, tenant=filters.tenant)
+    if is_unrestricted_actor(actor) and (
+        error := gate_names.unknown_name_error(
+            tx, destination=filters.destination, handler=filters.handler, tenant=filters.tenant
+        )
     ):
         raise error
 
@@ -256,34 +260,39 @@ class _PreviewBuilder:
     """Builds a :class:`PlanPreview` in one pass over the selected dead letters."""
 
     def __init__(self, ledger: Ledger, tx: Tx, selection: Selection, actor: str, besides: int, unpaused: bool) -> None:
-        self.tx, self.selection, self.actor, self.besides = tx, in_scope(tx, selection, actor), actor, besides
+        self.tx, self.selection, self.actor, self.ignored_replay = (
+            tx,
+            restrict_selection(tx, selection, actor),
+            actor,
+            besides,
+        )
         self.now = ledger.estimate()
-        self.destinations = {row.destination_id: row for row in destinations.listed(tx, None)}
-        self.names = gate_names.labels(tx, None if sees_all(actor) else tenants_of(actor))
-        self.board = pauses.ActivePauses() if unpaused else pauses.board(tx, self.now)
-        self.workers = [worker for worker in fleet.workers(tx, self.now) if not worker.silent]
-        self.served = {route for worker in self.workers for route in worker.routes}
+        self.destinations = {row.destination_id: row for row in destinations.list_destinations(tx, None)}
+        self.names = gate_names.destination_labels(tx, None if is_unrestricted_actor(actor) else tenants_of(actor))
+        self.active_pauses = pauses.ActivePauses() if unpaused else pauses.load_active(tx, self.now)
+        self.workers = [worker for worker in fleet.list_workers(tx, self.now) if not worker.silent]
+        self.served_routes = {route for worker in self.workers for route in worker.routes}
         self.queues = foreign_letters.queues(tx)
         self.imported: dict[int, ImportedDeadLetter] = {}
         """The imported dead letters of the current page, by seq."""
         self.counts: dict[tuple[str, str], Counter[str]] = {}
-        self.why: Counter[ExclusionReason] = Counter()
+        self.exclusions: Counter[ExclusionReason] = Counter()
         self.ambiguities: Counter[str] = Counter()
         self.tenants: dict[str, None] = {}
         self.event_types: dict[str, None] = {}
         self.causes: dict[str, None] = {}
         self.handlers: dict[str, set[str]] = {}
         """Handlers of eligible deliveries, by destination."""
-        self.died: dict[str, int] = {}
+        self.last_dead_at: dict[str, int] = {}
         """Time of the newest eligible dead letter, by destination."""
         self.versioned = bool(tx.rows(sql("workers_versioned"))[0][0])
         self.failed_in: dict[str, set[str | None]] = {}
         """Versions of the application in which each handler's deliveries failed last."""
-        self.doubted: dict[str, int] = {}
+        self.ambiguous_counts: dict[str, int] = {}
         """Earliest enqueue time of an eligible delivery that may have taken effect, by destination."""
         self.seqs: set[int] = set()
         """Seqs of the explicitly listed deliveries that are dead letters."""
-        self.letters: list[tuple[int, int, bool]] = []
+        self.dead_letters: list[tuple[int, int, bool]] = []
         self.named: list[tuple[str, int, bool]] = []
         """The entries of ``letters``, identified by delivery ID and generation."""
         self.applied: list[str] = []
@@ -292,12 +301,12 @@ class _PreviewBuilder:
         self.first: DeadLetterView | None = None
         self.last: DeadLetterView | None = None
 
-    def survey(self) -> PlanPreview:
-        for page in chosen(self.tx, self.selection, self.actor):
+    def build(self) -> PlanPreview:
+        for page in selected_pages(self.tx, self.selection, self.actor):
             self._add_page(page)
-            if len(self.letters) > MOST:
+            if len(self.dead_letters) > MAX_PLAN_SIZE:
                 raise InvalidInput(
-                    f"the selection has more than {MOST:,} dead letters, the maximum for one plan",
+                    f"the selection has more than {MAX_PLAN_SIZE:,} dead letters, the maximum for one plan",
                     param="selection",
                     hint="narrow the selection, for example with --since",
                 )
@@ -306,7 +315,7 @@ class _PreviewBuilder:
 
     def _add_page(self, page: Sequence[tuple[int, DeadLetterView]]) -> None:
         seqs = [seq for seq, _ in page]
-        claimed_seqs = {row[0] for row in redrives.others(self.tx, self.now, self.besides, seqs)}
+        claimed_seqs = {row[0] for row in redrives.other_replays(self.tx, self.now, self.ignored_replay, seqs)}
         if self.selection.deliveries:
             self.seqs.update(seqs)
         if self.versioned:
@@ -339,8 +348,8 @@ class _PreviewBuilder:
 
     def _add_not_dead(self) -> None:
         """Count the explicitly listed deliveries that are not dead letters."""
-        for reason, view in not_dead(self.tx, self.selection, self.seqs):
-            self.why[reason] += 1
+        for reason, view in non_dead_deliveries(self.tx, self.selection, self.seqs):
+            self.exclusions[reason] += 1
             if view is not None:
                 self.tenants.setdefault(view.tenant)
                 self.event_types.setdefault(view.event_type or "")
@@ -353,8 +362,8 @@ class _PreviewBuilder:
         if not isinstance(self.actor, Actor) or self.actor.event_types is None:  # the data covers all event types
             deduplicating = {
                 destination
-                for destination, since in self.doubted.items()
-                if destinations.recognised(self.tx, destination, since)
+                for destination, since in self.ambiguous_counts.items()
+                if destinations.count_recognized_duplicates(self.tx, destination, since)
             }
         failures = tuple(self._failures_by_destination())
         return PlanPreview(
@@ -370,13 +379,13 @@ class _PreviewBuilder:
                 )
                 for (destination, category), counts in groups
             ),
-            left_out={reason.value: count for reason, count in self.why.most_common()},
-            tenants=tuple(self.tenants)[:LISTED],
+            left_out={reason.value: count for reason, count in self.exclusions.most_common()},
+            tenants=tuple(self.tenants)[:MAX_LISTED],
             oldest_at=None if self.last is None else self.last.died_at,
             newest_at=None if self.first is None else self.first.died_at,
             sample=tuple(dict.fromkeys(self.sample.values())),
-            digest=digest_of(self.named),
-            evidence=tuple(evidence(self.tx, self.now, failures)),
+            digest=selection_digest(self.named),
+            evidence=tuple(collect_evidence(self.tx, self.now, failures)),
             causes=tuple(self.causes),
             destinations=tuple(
                 sorted(
@@ -387,10 +396,10 @@ class _PreviewBuilder:
                     }
                 )
             ),
-            event_types=tuple(self.event_types)[:LISTED],
+            event_types=tuple(self.event_types)[:MAX_LISTED],
             returning=self.returning,
             applied=tuple(self.applied),
-            letters=tuple(self.letters),
+            letters=tuple(self.dead_letters),
             died=failures,
             ambiguities=dict(self.ambiguities),
         )
@@ -399,15 +408,17 @@ class _PreviewBuilder:
         """Count one dead letter as eligible or excluded."""
         self.tenants.setdefault(dead_letter.tenant)
         self.event_types.setdefault(dead_letter.event_type or "")
-        policy = policy_of(self.tx, int(dead_letter.policy_version))
+        policy = load_policy(self.tx, int(dead_letter.policy_version))
         destination = self.destinations.get(dead_letter.destination)
         facts = ReplayEligibility(
             effect=dead_letter.effect,
             generation=replay_count,
             elsewhere=elsewhere,
             disabled=destination is not None and not destination.enabled,
-            paused=bool(self.board.over(dead_letter.handler, dead_letter.destination, dead_letter.tenant)),
-            served=not self.served or (dead_letter.handler, dead_letter.envelope_version) in self.served,
+            paused=bool(
+                self.active_pauses.for_delivery(dead_letter.handler, dead_letter.destination, dead_letter.tenant)
+            ),
+            served=not self.served_routes or (dead_letter.handler, dead_letter.envelope_version) in self.served_routes,
             recognised=not runs_user_code(dead_letter.handler) or dead_letter.ambiguity == Ambiguity.IDEMPOTENT,
         )
         if destination is not None and destination.removed:
@@ -415,14 +426,14 @@ class _PreviewBuilder:
         imported = self.imported.get(seq)
         if imported is not None:
             facts = self._with_import(facts, dead_letter, imported)
-        exclusion = left_out(
+        exclusion = exclusion_reason(
             facts, policy, doubts_settled=self.selection.doubts_settled, most=self.selection.generations
         )
         group_counts = self.counts.setdefault((dead_letter.destination, dead_letter.category), Counter())
         group_counts["matches"] += 1
         if exclusion is not None:
-            self.why[exclusion] += 1
-            if exclusion is ExclusionReason.APPLIED and len(self.applied) < NAMED:
+            self.exclusions[exclusion] += 1
+            if exclusion is ExclusionReason.APPLIED and len(self.applied) < MAX_LISTED_APPLIED:
                 self.applied.append(dead_letter.delivery)
             return
         in_doubt = dead_letter.ambiguous
@@ -430,20 +441,22 @@ class _PreviewBuilder:
             self.ambiguities[str(dead_letter.ambiguity)] += 1
         group_counts["again"] += 1
         group_counts["in_doubt"] += in_doubt
-        self.letters.append((dead_letter.number, seq, in_doubt))
+        self.dead_letters.append((dead_letter.number, seq, in_doubt))
         self.named.append((dead_letter.delivery, dead_letter.generation, in_doubt))
         self.returning += dead_letter.generation > 0 or facts.generation > 0
         self.causes.setdefault(dead_letter.cause)
         self.handlers.setdefault(dead_letter.destination, set()).add(dead_letter.handler)
-        self.died[dead_letter.destination] = max(dead_letter.died_at, self.died.get(dead_letter.destination, 0))
+        self.last_dead_at[dead_letter.destination] = max(
+            dead_letter.died_at, self.last_dead_at.get(dead_letter.destination, 0)
+        )
         self.first = self.first or dead_letter
         self.last = dead_letter
         self.sample.setdefault("newest", dead_letter.delivery)
         self.sample["oldest"] = dead_letter.delivery
         if in_doubt:
             self.sample.setdefault("in doubt", dead_letter.delivery)
-            since = self.doubted.get(dead_letter.destination, dead_letter.first_queued_at)
-            self.doubted[dead_letter.destination] = min(since, dead_letter.first_queued_at)
+            since = self.ambiguous_counts.get(dead_letter.destination, dead_letter.first_queued_at)
+            self.ambiguous_counts[dead_letter.destination] = min(since, dead_letter.first_queued_at)
 
     def _with_import(
         self, facts: ReplayEligibility, dead_letter: DeadLetterView, imported: ImportedDeadLetter
@@ -462,7 +475,7 @@ class _PreviewBuilder:
         return facts._replace(generation=facts.generation + imported.replays, recognised=idempotent, obstacle=obstacle)
 
     def _failures_by_destination(self) -> Iterator[FailureBaseline]:
-        for destination, newest_at in sorted(self.died.items()):
+        for destination, newest_at in sorted(self.last_dead_at.items()):
             handlers = sorted(self.handlers[destination])
             failed_in = {handler: sorted(self.failed_in.get(handler, ()), key=str) for handler in handlers}
             yield FailureBaseline(destination, self._display_name(destination), newest_at, failed_in)

@@ -24,17 +24,17 @@ from redrive.errors import Conflict, Forbidden, LedgerBusy, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.records import Record
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.times import utc
+from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
-from redrive.recovery.access import check_mended, check_person
-from redrive.recovery.evidence import unmended
+from redrive.recovery.access import check_fixed, check_person
+from redrive.recovery.evidence import unchanged_destinations
 from redrive.recovery.obstacles import Obstacle, Scanner, describe
 from redrive.recovery.plans import audit_facts, begin_release
-from redrive.recovery.steps import LOOK_S, StepResult, halt, set_state, step, take_back
+from redrive.recovery.steps import POLL_INTERVAL_S, StepResult, advance_replay, halt, set_state, withdraw_unstarted
 
 _LOCK_WAIT_S: Final = 1.0
 """How long a halt waits for deliveries that other transactions have locked."""
@@ -96,7 +96,7 @@ class Releases:
                     hint=f"have another person run: redrive plan approve {view.id} --reason ...",
                 )
             begin_release(tx, now, view, actor)
-            return redrives.found(tx, redrive_id)
+            return redrives.get_replay(tx, redrive_id)
 
         return self._ledger.transact_sync(write, "operator")
 
@@ -117,7 +117,7 @@ class Releases:
         """
         check_reason(reason)
         self._withdraw_locked({redrive_id: self._stop(redrive_id, reason, actor)})
-        return self._ledger.read_sync(lambda tx: redrives.found(tx, redrive_id))
+        return self._ledger.read_sync(lambda tx: redrives.get_replay(tx, redrive_id))
 
     @operation(
         Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/halt", "halt_redrives", wrapper="Halted.halted")
@@ -149,7 +149,8 @@ class Releases:
         if busy_error is not None:
             raise busy_error
         if any(
-            lookup.shares_replay(actor, view) and not lookup.sees_replay(actor, view) for view in self.list_running()
+            lookup.shares_replay(actor, view) and not lookup.can_view_replay(actor, view)
+            for view in self.list_running()
         ):
             hint = "ask an unrestricted operator to halt it"
             if tenants := tenants_of(actor):
@@ -186,7 +187,7 @@ class Releases:
             time.sleep(_RETRY_S)
             for redrive_id, seqs in list(locked.items()):
                 locked[redrive_id] = seqs & self._ledger.transact_sync(
-                    partial(take_back, redrive_id=redrive_id), "operator"
+                    partial(withdraw_unstarted, redrive_id=redrive_id), "operator"
                 )
                 if not locked[redrive_id]:
                     del locked[redrive_id]
@@ -224,7 +225,7 @@ class Releases:
                 raise Conflict(f"cannot resume: the replay is {view.standing(now)}", param="id")
             if not view.may_resume(now):
                 raise Conflict(
-                    f"{view.approver}'s approval expired at {utc(view.expires_at)}",
+                    f"{view.approver}'s approval expired at {format_utc(view.expires_at)}",
                     param="id",
                     hint=f"end the replay, then create a new plan: redrive release end {view.id} --reason ...",
                 )
@@ -232,7 +233,7 @@ class Releases:
                 self._apply_rate(tx, view, rate)
             tx.run(sql("redrive_resumed"), (view.number,))
             set_state(tx, now, view, ReplayState.RELEASING, actor, reason, "redrive.resume", rate)
-            return redrives.found(tx, redrive_id)
+            return redrives.get_replay(tx, redrive_id)
 
         return self._ledger.transact_sync(write, "operator")
 
@@ -253,12 +254,12 @@ class Releases:
 
         def write(tx: Tx, now: int) -> RedriveView:
             view = self._lock_replay(tx, redrive_id, actor)
-            if view.standing(now).over:
+            if view.standing(now).is_final:
                 raise Conflict(f"cannot change the rate: the replay is {view.standing(now)}", param="id")
             self._apply_rate(tx, view, rate)
             before, after = (audit_facts(digest=view.digest, rate=pace) for pace in (view.pace, rate))
             append_audit(tx, now, actor, "redrive.rate", view.id, reason, before, after)
-            return redrives.found(tx, redrive_id)
+            return redrives.get_replay(tx, redrive_id)
 
         return self._ledger.transact_sync(write, "operator")
 
@@ -278,7 +279,7 @@ class Releases:
 
         def write(tx: Tx, now: int) -> set[int]:
             view = self._lock_replay(tx, redrive_id, actor)
-            if view.standing(now).over:
+            if view.standing(now).is_final:
                 raise Conflict(f"nothing to end: the replay is {view.standing(now)}", param="id")
             set_state(tx, now, view, ReplayState.ENDED, actor, reason, "redrive.end")
             locked_seqs = halting.withdraw(tx, now, view, ReplayState.ENDED, actor, reason)
@@ -286,7 +287,7 @@ class Releases:
             return locked_seqs
 
         self._withdraw_locked({redrive_id: self._ledger.transact_sync(write, "operator")})
-        return self._ledger.read_sync(lambda tx: redrives.found(tx, redrive_id))
+        return self._ledger.read_sync(lambda tx: redrives.get_replay(tx, redrive_id))
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def list_running(self, *, actor: str = "library") -> Sequence[RedriveView]:
@@ -296,8 +297,8 @@ class Releases:
             running_ids = [text_id for text_id, state in tx.rows(sql("redrive_live")) if state == ReplayState.RELEASING]
             return [
                 view
-                for view in (redrives.found(tx, text_id) for text_id in running_ids)
-                if lookup.sees_replay(actor, view)
+                for view in (redrives.get_replay(tx, text_id) for text_id in running_ids)
+                if lookup.can_view_replay(actor, view)
             ]
 
         return self._ledger.read_sync(query)
@@ -307,8 +308,8 @@ class Releases:
         """Count a replay's failed and skipped deliveries by reason, most frequent first."""
 
         def query(tx: Tx) -> list[ReplayReasonCount]:
-            steady(tx)
-            rows = tx.rows(sql("redrive_reasons"), (lookup.replay(tx, actor, redrive_id).number,))
+            prefer_index_scans(tx)
+            rows = tx.rows(sql("redrive_reasons"), (lookup.resolve_replay(tx, actor, redrive_id).number,))
             return [ReplayReasonCount(state, reason or "", count, at) for state, reason, count, at in rows]
 
         return self._ledger.read_sync(query)
@@ -326,7 +327,7 @@ class Releases:
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> list[Obstacle]:
-            view = lookup.replay(tx, actor, redrive_id)
+            view = lookup.resolve_replay(tx, actor, redrive_id)
             return describe(tx, now, view) if view.state is ReplayState.RELEASING else []
 
         return self._ledger.read_sync(query)
@@ -336,7 +337,7 @@ class Releases:
         """Count the deliveries in a replay's canary batch by state, such as ``delivered`` or ``failed``."""
 
         def query(tx: Tx) -> dict[str, int]:
-            view = lookup.replay(tx, actor, redrive_id)
+            view = lookup.resolve_replay(tx, actor, redrive_id)
             return dict(tx.rows(sql("redrive_canary"), (view.number, view.canary)))
 
         return self._ledger.read_sync(query)
@@ -345,16 +346,16 @@ class Releases:
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> None:
-            view = lookup.replay(tx, actor, redrive_id)
-            if not view.state.over:
-                check_mended(view.shown.get("returning", 0), lambda: unmended(tx, now, view))
+            view = lookup.resolve_replay(tx, actor, redrive_id)
+            if not view.state.is_final:
+                check_fixed(view.shown.get("returning", 0), lambda: unchanged_destinations(tx, now, view))
 
         if not attended:
             self._ledger.read_sync(query)
 
     def _lock_replay(self, tx: Tx, redrive_id: str, actor: str) -> RedriveView:
         check_label(actor, "actor")
-        return lookup.replay(tx, actor, redrive_id, lock=True)
+        return lookup.resolve_replay(tx, actor, redrive_id, lock=True)
 
     def _apply_rate(self, tx: Tx, view: RedriveView, rate: Rate) -> None:
         if rate.interval_ns < view.rate.interval_ns:
@@ -380,7 +381,7 @@ class Releases:
                 for redrive_id, state in active_replays
             }
             rests |= {key: self.step(key[0]) for key, remaining_s in rests.items() if remaining_s <= 0.0}
-            pause_s = min(LOOK_S, *rests.values())
+            pause_s = min(POLL_INTERVAL_S, *rests.values())
 
     def advance(self) -> bool:
         """Advance every active replay once, and return whether an idle worker should wait for more deliveries."""
@@ -415,23 +416,25 @@ class Releases:
             seen: Called with the replay's state after each step.
             actor: User whose permissions apply.
         """
-        self._ledger.peek_sync(lambda tx: lookup.replay(tx, actor, redrive_id))
+        self._ledger.peek_sync(lambda tx: lookup.resolve_replay(tx, actor, redrive_id))
         deadline = time.monotonic() + wait_s
         released = -1
         while True:
             pause_s = self.step(redrive_id)
-            view = self._ledger.peek_sync(lambda tx: redrives.found(tx, redrive_id))
+            view = self._ledger.peek_sync(lambda tx: redrives.get_replay(tx, redrive_id))
             seen(view)
             if view.released != released:
                 released, deadline = view.released, time.monotonic() + wait_s
-            is_settled = not view.progress.under_way and view.state is not ReplayState.RELEASING
+            is_settled = not view.progress.in_flight and view.state is not ReplayState.RELEASING
             if is_settled or stop.is_set() or time.monotonic() >= deadline:
                 return view
-            stop.wait(min(pause_s, LOOK_S, max(0.0, deadline - time.monotonic())))
+            stop.wait(min(pause_s, POLL_INTERVAL_S, max(0.0, deadline - time.monotonic())))
 
     def step(self, redrive_id: str) -> float:
         """Advance a replay by one transaction and return the seconds until the next step is due."""
         return self._step(redrive_id).pause_s
 
     def _step(self, redrive_id: str) -> StepResult:
-        return self._ledger.transact_sync(lambda tx, now: step(tx, now, redrive_id, self._scanner), "operator")
+        return self._ledger.transact_sync(
+            lambda tx, now: advance_replay(tx, now, redrive_id, self._scanner), "operator"
+        )

@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, NamedTuple
 
 from redrive.access import lookup
-from redrive.domain.actor import event_types_of, sees
+from redrive.domain.actor import can_access, event_types_of
 from redrive.domain.delivery import Disposition
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.event_filter import filter_matches
@@ -32,7 +32,7 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.resends import ResendItem, StoredEvent
 from redrive.ledger.tx import Tx
 from redrive.recovery.obstacles import ReleaseCandidate
-from redrive.recovery.preview import LISTED, MOST, PlanPreview, PreviewGroup, digest_of
+from redrive.recovery.preview import MAX_LISTED, MAX_PLAN_SIZE, PlanPreview, PreviewGroup, selection_digest
 
 FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
 OVERRIDES: Final = ("include_received", "doubts_settled")
@@ -132,7 +132,7 @@ class _Targets:
         self.rows: dict[str, DestinationRow] = {}
         self._filters: dict[str, list[str]] = {}
 
-    def refuses(self, copy: ResendItem, event_type: str) -> ExclusionReason | None:
+    def exclusion_reason(self, copy: ResendItem, event_type: str) -> ExclusionReason | None:
         """Load a destination into :attr:`rows`, and return the reason that it must not get an event, if any."""
         destination = copy.destination
         if destination not in self.rows:
@@ -163,30 +163,33 @@ class _Targets:
             return ExclusionReason.PAYLOAD_DELETED
         if copy.original is None and event.has_delivery:
             return ExclusionReason.ALREADY_SENT
-        return self.refuses(copy, event.event_type) or event
+        return self.exclusion_reason(copy, event.event_type) or event
 
 
 def digest(copies: Iterable[ResendItem]) -> str:
     """Hash a resend's events and destinations, given oldest first."""
-    return digest_of((f"{copy.event}>{copy.destination}", 0, False) for copy in copies)
+    return selection_digest((f"{copy.event}>{copy.destination}", 0, False) for copy in copies)
 
 
-def survey(
+def build_preview(
     tx: Tx, now: int, selection: Resend, actor: str, besides: int = 0, *, unpaused: bool = False
 ) -> ResendPlanPreview:
     """Preview a resend. The items of the resend numbered ``besides`` stay eligible, and ``unpaused`` ignores pauses."""
-    targets, board = _Targets(tx, selection.as_dict()), pauses.ActivePauses() if unpaused else pauses.board(tx, now)
+    targets, board = (
+        _Targets(tx, selection.as_dict()),
+        pauses.ActivePauses() if unpaused else pauses.load_active(tx, now),
+    )
     already_planned = set(map(tuple, tx.rows(sql("resend_planned"), (now, besides))))
 
     def exclusion(match: _Match) -> ExclusionReason | None:
         destination = match.copy.destination
-        if reason := match.excluded or targets.refuses(match.copy, match.event_type):
+        if reason := match.excluded or targets.exclusion_reason(match.copy, match.event_type):
             return reason
         if (match.copy.event, destination) in already_planned:
             return ExclusionReason.ELSEWHERE
         if not targets.rows[destination].enabled:
             return ExclusionReason.DESTINATION_DISABLED
-        return ExclusionReason.PAUSED if board.over(WEBHOOK, destination, match.tenant) else None
+        return ExclusionReason.PAUSED if board.for_delivery(WEBHOOK, destination, match.tenant) else None
 
     # Keyed by event and destination, so that an event that was resent before is still sent only once.
     eligible: dict[tuple[str, str], _Match] = {}
@@ -198,9 +201,9 @@ def survey(
             excluded[match.copy.destination, match.event_type] += 1
             continue
         eligible[match.copy.event, match.copy.destination] = match
-        if len(eligible) > MOST:
+        if len(eligible) > MAX_PLAN_SIZE:
             raise InvalidInput(
-                f"the selection has more than {MOST:,} events, the maximum for one plan",
+                f"the selection has more than {MAX_PLAN_SIZE:,} events, the maximum for one plan",
                 param="selection",
                 hint="narrow the selection, for example with --since",
             )
@@ -212,7 +215,7 @@ def survey(
             PreviewGroup(*key, count, excluded[key], included[key], 0) for key, count in matched.most_common()
         ),
         left_out=dict(reasons.most_common()),
-        tenants=tuple(sorted(tenants))[:LISTED],
+        tenants=tuple(sorted(tenants))[:MAX_LISTED],
         oldest_at=ordered[0].accepted_at if ordered else None,
         newest_at=ordered[-1].accepted_at if ordered else None,
         sample=(),
@@ -220,7 +223,7 @@ def survey(
         evidence=(),
         causes=(),
         destinations=tuple(sorted({targets.rows[destination].name for destination, _ in included})),
-        event_types=tuple(sorted({event_type for _, event_type in matched}))[:LISTED],
+        event_types=tuple(sorted({event_type for _, event_type in matched}))[:MAX_LISTED],
         copies=copies,
     )
 
@@ -231,12 +234,12 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
 
     if selection.deliveries:
         for delivery_id in dict.fromkeys(selection.deliveries):
-            yield _match_from_delivery(timeline.show(tx, lookup.delivery(tx, actor, delivery_id)))
+            yield _match_from_delivery(timeline.load_delivery(tx, lookup.resolve_delivery(tx, actor, delivery_id)))
         return
-    selection = in_scope(selection, actor)
+    selection = restrict_selection(selection, actor)
     target = None
     if selection.destination is not None:
-        target = lookup.destination(tx, actor, selection.destination, selection.tenant)
+        target = lookup.resolve_destination(tx, actor, selection.destination, selection.tenant)
     filters = DeliveryFilter(
         tenant=selection.tenant if target is None else target.tenant,
         destination=None if target is None else target.destination_id,
@@ -264,7 +267,7 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
     while True:
         page = search.search_deliveries(tx, filters, after, _PAGE_SIZE)
         for view in page.items:
-            if sees(actor, view.tenant, view.event_type):
+            if can_access(actor, view.tenant, view.event_type):
                 yield _match_from_delivery(view)
         if (after := page.next) is None:
             return
@@ -291,31 +294,31 @@ def _match_from_delivery(view: DeliveryView) -> _Match:
     )
 
 
-def in_scope(selection: Resend, actor: str) -> Resend:
+def restrict_selection(selection: Resend, actor: str) -> Resend:
     """Confine a selection's filters to the actor's scope."""
     if selection.event_type is not None:
         lookup.event_type(actor, selection.event_type)
-    allowed_tenants = lookup.tenants(actor, selection.tenant)
+    allowed_tenants = lookup.resolve_tenants(actor, selection.tenant)
     if selection.deliveries or allowed_tenants is None or len(allowed_tenants) != 1:
         return selection
     return replace(selection, tenant=min(allowed_tenants))
 
 
-def freeze(tx: Tx, now: int, *, number: int, copies: Sequence[ResendItem], after: int) -> None:
+def store_items(tx: Tx, now: int, *, number: int, copies: Sequence[ResendItem], after: int) -> None:
     """Store a batch of a plan's items, following the first ``after`` items."""
     items = [(position, *copy) for position, copy in enumerate(copies, after + 1)]
     tx.run(sql("resend_items_insert"), (number, json.dumps(items)))
 
 
-def changes(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[str, int], Mapping[str, int], int]:
+def diff_plan(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[str, int], Mapping[str, int], int]:
     """Compare a plan with the ledger, and return the fields of :class:`~redrive.recovery.plans.PlanDiff`."""
-    targets, planned = _Targets(tx, view.selection), dict(resends.planned(tx, view))
+    targets, planned = _Targets(tx, view.selection), dict(resends.planned_items(tx, view))
     check_results = (targets.check(copy) for copy, state in planned.items() if state == "to_go")
     ineligible_counts = dict(Counter(result.value for result in check_results if isinstance(result, ExclusionReason)))
     if "deliveries" in view.selection:
         return ineligible_counts, {}, 0
     selection = Resend(**{name: value for name, value in view.selection.items() if name != "resend"})
-    current = survey(tx, now, selection, actor, view.number)
+    current = build_preview(tx, now, selection, actor, view.number)
     return ineligible_counts, current.left_out, sum(copy not in planned for copy in current.copies)
 
 

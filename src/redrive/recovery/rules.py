@@ -20,7 +20,7 @@ RULES: Final = "recovery.rules"
 """Action and target of the audit entries that store the threshold."""
 
 
-def in_force(tx: Tx, configured: RecoveryRules) -> RecoveryRules:
+def effective_rules(tx: Tx, configured: RecoveryRules) -> RecoveryRules:
     """Return the configured rules with the ledger's approval threshold, if one is set."""
     newest = tx.rows(sql("audit_newest"), (RULES, RULES, 0))
     if not newest:
@@ -51,7 +51,7 @@ def approve_over(
     check_reason(reason)
     check_label(actor, "actor")
     tx.rows(sql("audit_lock"))  # before reading, so that a concurrent change is detected
-    before = in_force(tx, configured).approve_over
+    before = effective_rules(tx, configured).approve_over
     if seen is not None and seen.approve_over != before:
         raise Conflict(
             "the approval threshold was changed by another request",

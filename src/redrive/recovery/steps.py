@@ -15,24 +15,24 @@ from redrive.domain import gates
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.gates import GateKind, Rate
 from redrive.domain.identity import replay_id
-from redrive.domain.recovery import ExclusionReason, budget
-from redrive.domain.release import ReplayProgress, ReplayState, fails_too_often, may_go
+from redrive.domain.recovery import ExclusionReason, replay_budget
+from redrive.domain.release import ReplayProgress, ReplayState, exceeds_halt_threshold, releasable_count
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations, redrives
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery import obstacles, resend
 from redrive.recovery.obstacles import ReleaseCandidate, Scanner
-from redrive.recovery.plans import audit_facts, why_not_again
+from redrive.recovery.plans import audit_facts, find_skip_reason
 
-ENGINE: Final = "redrive"
+SYSTEM_ACTOR: Final = "redrive"
 """Actor name recorded for automatic actions, such as halting a failing replay."""
 _BATCH_SIZE: Final = 200
 """Maximum number of deliveries queued, and of outcomes recorded, per transaction."""
-LOOK_S: Final = 0.5
+POLL_INTERVAL_S: Final = 0.5
 """Seconds between checks for outcomes while deliveries remain to be queued."""
 _IDLE_POLL_S: Final = 5.0
 """Seconds between checks for outcomes after all deliveries are queued."""
@@ -49,16 +49,16 @@ class StepResult(NamedTuple):
     """Whether more deliveries can be queued without waiting for an outcome or a blocked destination."""
 
 
-def step(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> StepResult:
+def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> StepResult:
     """Advance a replay."""
-    view = redrives.locked(tx, redrive_id)
-    progress, resumed_from, reached, settled_count = redrives.settle(tx, now, view, _BATCH_SIZE)
+    view = redrives.lock_replay(tx, redrive_id)
+    progress, resumed_from, reached, settled_count = redrives.record_finished_items(tx, now, view, _BATCH_SIZE)
     since_resume = progress.since(*resumed_from)
     watched_imports = (
-        tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.under_way else 0
+        tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.in_flight else 0
     )
-    full_ns, pause_s, has_more = view.full_ns, LOOK_S if progress.to_go else _IDLE_POLL_S, False
-    if view.state is ReplayState.RELEASING and progress.to_go:
+    full_ns, pause_s, has_more = view.full_ns, POLL_INTERVAL_S if progress.remaining else _IDLE_POLL_S, False
+    if view.state is ReplayState.RELEASING and progress.remaining:
         progress, reached, full_ns, pause_s, has_more = _release_more(
             tx, now, view, progress, since_resume, reached, watched_imports, scanner
         )
@@ -66,8 +66,8 @@ def step(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> StepResult:
         counts = (progress.released, progress.skipped, progress.delivered, progress.failed)
         tx.run(sql("redrive_progress"), (view.number, full_ns, reached, *counts, *resumed_from))
     _complete_or_halt(tx, now, view, progress, since_resume, watched_imports)
-    if view.state in _STOPPED_STATES and progress.under_way and any(_count_unstarted(tx, view)):
-        take_back(tx, now, redrive_id=redrive_id)  # a worker returned a delivery unstarted after the halt
+    if view.state in _STOPPED_STATES and progress.in_flight and any(_count_unstarted(tx, view)):
+        withdraw_unstarted(tx, now, redrive_id=redrive_id)  # a worker returned a delivery unstarted after the halt
     return StepResult(0.0 if settled_count == _BATCH_SIZE else pause_s, progress, has_more)
 
 
@@ -94,18 +94,18 @@ def _release_more(
     scanner: Scanner,
 ) -> _ReleaseProgress:
     """Queue as many deliveries as the canary, the rate limit and the replay's backlog allow."""
-    full_ns, pause_s = view.full_ns, LOOK_S
+    full_ns, pause_s = view.full_ns, POLL_INTERVAL_S
     interval_ns, burst = view.pace.interval_ns, view.pace.default_burst
-    tokens = gates.tokens(full_ns, interval_ns, burst, now)
-    unstarted, held = _count_unstarted(tx, view) if progress.under_way else (0, 0)
-    all_blocked = obstacles.blocked(tx, now, view) if progress.under_way else ()
+    tokens = gates.available_tokens(full_ns, interval_ns, burst, now)
+    unstarted, held = _count_unstarted(tx, view) if progress.in_flight else (0, 0)
+    all_blocked = obstacles.blocked_groups(tx, now, view) if progress.in_flight else ()
     blocked = [block for block in all_blocked if block.gate.kind is not GateKind.ALL]
     # Held and blocked deliveries delay neither the canary batch, in which others replace them, nor other destinations.
     unblocked_progress = since_resume._replace(
         released=since_resume.released - held - sum(block.waiting.recent for block in blocked)
     )
     unstarted = max(0, unstarted - sum(block.waiting.unstarted for block in blocked))
-    allowed = may_go(
+    allowed = releasable_count(
         progress,
         unblocked_progress,
         view.canary,
@@ -115,7 +115,7 @@ def _release_more(
     )
     release_count = (
         0
-        if fails_too_often(since_resume, view.canary, view.halt_percent, watched_imports)
+        if exceeds_halt_threshold(since_resume, view.canary, view.halt_percent, watched_imports)
         else min(tokens, allowed, _BATCH_SIZE)
     )
     has_more = allowed > release_count
@@ -125,12 +125,12 @@ def _release_more(
         )
         has_more = not is_last and allowed > len(rows)
         released = (resend.release if view.is_resend else _reopen)(tx, now, view, rows) if rows else 0
-        full_ns = gates.spent(full_ns, interval_ns, now, released)
+        full_ns = gates.spend_tokens(full_ns, interval_ns, now, released)
         skipped = progress.skipped + len(rows) - released
         progress = progress._replace(released=progress.released + released, skipped=skipped)
     if has_more:
-        refill_at = gates.refilled_at(full_ns, interval_ns, burst, gates.chunk(interval_ns, burst))
-        pause_s = max(0.0, min((refill_at - now) / 1e6, LOOK_S))
+        refill_at = gates.refilled_at(full_ns, interval_ns, burst, gates.token_batch_size(interval_ns, burst))
+        pause_s = max(0.0, min((refill_at - now) / 1e6, POLL_INTERVAL_S))
     return _ReleaseProgress(progress, reached, full_ns, pause_s, has_more)
 
 
@@ -140,31 +140,31 @@ def _complete_or_halt(
     """Complete the replay if all its deliveries have finished, or halt it if too many have failed."""
     if view.state not in (ReplayState.RELEASING, ReplayState.HALTED):
         return
-    if not progress.to_go:
-        if not progress.under_way:
+    if not progress.remaining:
+        if not progress.in_flight:
             tx.run(sql("redrive_end"), (view.number, ReplayState.DONE, now))
             after = audit_facts(digest=view.digest, **_counts(progress))
-            append_audit(tx, now, ENGINE, "redrive.done", view.id, None, None, after)
-    elif view.state is ReplayState.RELEASING and fails_too_often(
+            append_audit(tx, now, SYSTEM_ACTOR, "redrive.done", view.id, None, None, after)
+    elif view.state is ReplayState.RELEASING and exceeds_halt_threshold(
         since_resume, view.canary, view.halt_percent, watched_imports
     ):
         reason = (
             f"{since_resume.failed:,} of {since_resume.ended + watched_imports:,} failed again, "
             f"more than {view.halt_percent}%"
         )
-        halt(tx, now, view, ENGINE, reason)
+        halt(tx, now, view, SYSTEM_ACTOR, reason)
 
 
 def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate]) -> int:
     """Requeue each dead letter that can still be replayed, with a new retry budget, and return the count."""
     states_by_item = {
         (letter_state.letter, letter_state.seq): letter_state
-        for letter_state in redrives.lock_letters(tx, [row.number for row in rows])
+        for letter_state in redrives.lock_dead_letters(tx, [row.number for row in rows])
     }
     # A halted replay keeps its claim on unsent deliveries. Between two running replays, the older one wins.
     claimed_seqs = {
         seq
-        for seq, other_number, state in redrives.others(tx, now, view.number, [row.seq for row in rows])
+        for seq, other_number, state in redrives.other_replays(tx, now, view.number, [row.seq for row in rows])
         if state == ReplayState.HALTED or (state == ReplayState.RELEASING and other_number < view.number)
     }
     destination_rows = (destinations.find(tx, destination) for destination in {row.destination for row in rows})
@@ -179,7 +179,9 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate
     reopened: dict[tuple[int, int, int], list[int]] = {}
     for letter_number, seq, was_in_doubt, _, destination, *_ in rows:
         dead_letter = states_by_item.get((letter_number, seq))
-        skip_reason = why_not_again(dead_letter) or (ExclusionReason.ELSEWHERE.value if seq in claimed_seqs else None)
+        skip_reason = find_skip_reason(dead_letter) or (
+            ExclusionReason.ELSEWHERE.value if seq in claimed_seqs else None
+        )
         if destination in removed_ids:
             skip_reason = ExclusionReason.DESTINATION_REMOVED.value
         letters_by_reason.setdefault(skip_reason, []).append(letter_number)
@@ -190,7 +192,7 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate
             dead_letter.generation,
             dead_letter.policy_version,
         )
-        attempts, deadline = budget(policy_of(tx, version), now, view.attempts)
+        attempts, deadline = replay_budget(load_policy(tx, version), now, view.attempts)
         next_generation = generation + 1
         replay = replay_id(delivery_id, next_generation)
         replays.append((delivery_id, next_generation, dead_letter.handler))
@@ -217,15 +219,15 @@ def _count_unstarted(tx: Tx, view: RedriveView) -> tuple[int, int]:
     return unstarted, held
 
 
-def take_back(tx: Tx, now: int, *, redrive_id: str) -> set[int]:
+def withdraw_unstarted(tx: Tx, now: int, *, redrive_id: str) -> set[int]:
     """Withdraw a halted or ended replay's deliveries that workers returned unstarted.
 
     Return the seqs of those that other transactions have locked.
     """
-    view = redrives.locked(tx, redrive_id)
+    view = redrives.lock_replay(tx, redrive_id)
     if view.state not in _STOPPED_STATES:
         return set()  # resumed in the meantime
-    return halting.withdraw(tx, now, view, view.state, view.decided_by or ENGINE, view.decided_why or "")
+    return halting.withdraw(tx, now, view, view.state, view.decided_by or SYSTEM_ACTOR, view.decided_why or "")
 
 
 def halt(tx: Tx, now: int, view: RedriveView, actor: str, reason: str) -> set[int]:

@@ -25,7 +25,7 @@ def delivery(rig: RehearsalHarness) -> Iterator[str]:
     """Register the destinations, start two workers and deliver one event."""
     pauses = rig.app.operations.pausing.active_pauses()
     for tenant in TENANTS:
-        for pause in pauses.over(WEBHOOK, rig.point(WORKING, tenant).destination_id, tenant):
+        for pause in pauses.for_delivery(WEBHOOK, rig.point(WORKING, tenant).destination_id, tenant):
             raise CheckFailed(f"{pause.actor} paused deliveries ({pause.reason}); rehearse after redrive resume")
     rig.start_workers(2)
     yield f"the receiver verified the signature of {rig.delivered(rig.publish('first')).id}"
@@ -92,7 +92,7 @@ def killed_worker(rig: RehearsalHarness) -> Iterator[str]:
     (successor,) = rig.start_workers(1)
 
     def is_reaped() -> bool:
-        rig.app.ledger.transact_sync(lambda tx, now: reap_lease(tx, now, timeline.find(tx, sent.id), now))
+        rig.app.ledger.transact_sync(lambda tx, now: reap_lease(tx, now, timeline.resolve_seq(tx, sent.id), now))
         return rig.app.operations.show(sent.id).worker != victim.name
 
     rig.wait("the lease to expire", is_reaped, every_s=0.25)

@@ -61,7 +61,9 @@ def _open_replays(app: Redrive) -> list[RedriveView]:
     """Return the unfinished replays that involve only the rehearsal's tenants."""
     now = app.ledger.estimate()
     return [
-        replay for replay in app.plans.list(actor=actor()) if not replay.standing(now).over or replay.progress.under_way
+        replay
+        for replay in app.plans.list(actor=actor())
+        if not replay.standing(now).is_final or replay.progress.in_flight
     ]
 
 
@@ -81,7 +83,7 @@ def _dead_letters(app: Redrive) -> list[str]:
 
 
 def _revoke_lease(delivery_id: str, tx: Tx, now: int) -> None:
-    reap_lease(tx, now, timeline.find(tx, delivery_id), FOREVER)
+    reap_lease(tx, now, timeline.resolve_seq(tx, delivery_id), FOREVER)
 
 
 def _park_destinations(app: Redrive, reason: str) -> None:

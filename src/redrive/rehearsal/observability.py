@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator
 
 from redrive.domain.handlers import WEBHOOK
-from redrive.insight.metrics import exposition
-from redrive.ledger.tables.counters import OTHER, PLACES
+from redrive.insight.metrics import render_metrics
+from redrive.ledger.tables.counters import MAX_DESTINATIONS, OTHER
 from redrive.rehearsal.names import TENANTS
 from redrive.rehearsal.receiver import WORKING
 from redrive.rehearsal.report import Inconclusive, require
@@ -29,7 +29,9 @@ def metrics(rig: RehearsalHarness) -> Iterator[str]:
     after = rig.wait("redrive_attempts_total to rise for both destinations", counts_if_risen, every_s=1.0)
     for name in TENANTS:
         if name not in after:
-            raise Inconclusive(f'only {PLACES} destinations get their own label; {name} is counted as "{OTHER}"')
+            raise Inconclusive(
+                f'only {MAX_DESTINATIONS} destinations get their own label; {name} is counted as "{OTHER}"'
+            )
         series = f'redrive_attempts_total{{destination="{name}",outcome="delivered"}}'
         yield f"{series} rose from {before[name]} to {after[name]}"
 
@@ -39,7 +41,7 @@ def _deliveries_counted(rig: RehearsalHarness) -> Counter[str]:
     labels = {name: f'handler="{WEBHOOK}",tenant="{name}",destination="{name}"' for name in TENANTS}
     labels[OTHER] = f'tenant="",destination="{OTHER}"'
     counts: Counter[str] = Counter()
-    for line in exposition(rig.app.ledger).splitlines():
+    for line in render_metrics(rig.app.ledger).splitlines():
         for name, text in labels.items():
             if line.startswith("redrive_attempts_total{") and f'{text},outcome="delivered"' in line:
                 counts[name] += int(line.rpartition(" ")[2])

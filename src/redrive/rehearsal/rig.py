@@ -13,16 +13,16 @@ from redrive.errors import NotFound
 from redrive.ledger.base import PublishRequest
 from redrive.ledger.records import DeliveryView
 from redrive.producer.producer import MIB
-from redrive.producer.results import publications_of
+from redrive.producer.results import to_publications
 from redrive.queues.url import DATABASE
 from redrive.rehearsal.names import ENVELOPE_VERSION, EVENT_TYPE, OPERATOR, TENANT, actor, administrator
 from redrive.rehearsal.processes import WorkerProcess
 from redrive.rehearsal.receiver import Behaviour, RehearsalReceiver, address_policy
 from redrive.rehearsal.report import require
 from redrive.rehearsal.worker import WorkerLaunch
-from redrive.webhooks.catalog import STALE_S, FanOut
+from redrive.webhooks.catalog import CACHE_TTL_S, FanOut
 from redrive.webhooks.destinations import Destination, Destinations
-from redrive.webhooks.publish import Event, fanning_out, prepare
+from redrive.webhooks.publish import Event, fan_out_callback, prepare_event
 from redrive.webhooks.sender import Timeouts
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
@@ -85,18 +85,18 @@ class RehearsalHarness:
             registry.enable(tenant, tenant=tenant, actor=actor(), reason=self.reason)
         self._destinations[tenant] = destination
         if self._running_workers:
-            self.sleep(2 * STALE_S)  # workers cache destinations
+            self.sleep(2 * CACHE_TTL_S)  # workers cache destinations
         return destination
 
     def publish(self, key: str, behaviour: Behaviour = Behaviour.ACCEPT, tenant: str = TENANT) -> RehearsalEvent:
         """Publish an event that only rehearsal workers can claim. Within a run, ``key`` is its idempotency key."""
         payload = {"key": key, "behaviour": behaviour.value, "secret": self.receiver.secrets.payload}
-        event = prepare(Event(EVENT_TYPE, payload, f"{self._run_id}-{key}", tenant), MIB)._replace(
+        event = prepare_event(Event(EVENT_TYPE, payload, f"{self._run_id}-{key}", tenant), MIB)._replace(
             envelope_version=ENVELOPE_VERSION,
             destination=self._destinations[tenant].destination_id,
         )
-        results = self.app.ledger.take(PublishRequest("cli", OPERATOR, [event], fanning_out(FanOut())), {})
-        deliveries = publications_of([event], results)[0].deliveries
+        results = self.app.ledger.submit(PublishRequest("cli", OPERATOR, [event], fan_out_callback(FanOut())), {})
+        deliveries = to_publications([event], results)[0].deliveries
         require(len(deliveries) == 1, f"publishing an event created {len(deliveries)} deliveries instead of 1")
         return RehearsalEvent(key, deliveries[0])
 

@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from redrive.domain.envelope import CURRENT
+from redrive.domain.envelope import CURRENT_VERSION
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import schedules
@@ -30,12 +30,12 @@ class BurstResult(Record):
     """Due deliveries for this worker's handlers that a pause, block, circuit breaker or rate limit delays."""
 
 
-def rest(app: Application, next_due_at: int | None, kept: Count) -> BurstResult:
+def build_burst_result(app: Application, next_due_at: int | None, kept: Count) -> BurstResult:
     """Build the result of a burst run, taking upcoming schedules into account."""
     now = app.ledger.estimate()
     runs = app.worker_settings.runs
     if served_schedules := {name: schedule for name, schedule in app.known_schedules.items() if runs(schedule.handler)}:
-        next_schedule_at = app.ledger.read_sync(lambda tx: schedules.next_at(tx, now, served_schedules))
+        next_schedule_at = app.ledger.read_sync(lambda tx: schedules.next_wakeup_at(tx, now, served_schedules))
         next_due_at = min((at for at in (next_due_at, next_schedule_at) if at is not None), default=None)
     next_due_us = None if next_due_at is None else max(0, next_due_at - now)
     return BurstResult(next_due_at, next_due_us, due_elsewhere(app), kept)
@@ -44,31 +44,33 @@ def rest(app: Application, next_due_at: int | None, kept: Count) -> BurstResult:
 def due_elsewhere(app: Application) -> Count:
     """Count due deliveries that this application has no handler for."""
     ledger = app.ledger
-    return ledger.read_sync(lambda tx: fleet.due_elsewhere(tx, ledger.estimate(), routes_of(app)))
+    return ledger.read_sync(lambda tx: fleet.due_elsewhere(tx, ledger.estimate(), worker_routes(app)))
 
 
-def kept_back(app: Application) -> tuple[Count, int | None]:
+def count_throttled(app: Application) -> tuple[Count, int | None]:
     """Return the count of this application's due but blocked deliveries, and when the first is unblocked."""
     ledger = app.ledger
-    return ledger.read_sync(lambda tx: fleet.kept_back(tx, ledger.estimate(), routes_of(app)))
+    return ledger.read_sync(lambda tx: fleet.count_throttled(tx, ledger.estimate(), worker_routes(app)))
 
 
 def is_idle(app: Application) -> bool:
     """Return whether this application's handlers have no waiting or running deliveries."""
-    return not asyncio.run(app.ledger.outstanding(routes_of(app)))
+    return not asyncio.run(app.ledger.outstanding(worker_routes(app)))
 
 
-def routes_of(app: Application) -> list[fleet.Route]:
+def worker_routes(app: Application) -> list[fleet.Route]:
     """Return the ``(handler, envelope version)`` pairs that this application's workers run."""
     routes = [(job.name, version) for job in app.job_handlers.values() for version in sorted(job.envelope_versions)]
     runs = app.worker_settings.runs
-    return [route for route in (*routes, (WebhookHandler.name, CURRENT)) if runs(route[0])]
+    return [route for route in (*routes, (WebhookHandler.name, CURRENT_VERSION)) if runs(route[0])]
 
 
 def next_due(app: Application) -> BurstResult:
     """Report when this application next has work to do."""
-    blocked_count, opens_at = kept_back(app)
+    blocked_count, opens_at = count_throttled(app)
     # Blocked deliveries are already due, so use their unblock time or the next future due time.
     after = app.ledger.estimate() if blocked_count.count else -1
-    next_due_at = asyncio.run(app.ledger.next_due(routes_of(app), after))
-    return rest(app, min((at for at in (next_due_at, opens_at) if at is not None), default=None), blocked_count)
+    next_due_at = asyncio.run(app.ledger.next_due(worker_routes(app), after))
+    return build_burst_result(
+        app, min((at for at in (next_due_at, opens_at) if at is not None), default=None), blocked_count
+    )

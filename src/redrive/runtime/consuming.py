@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.consumer import Consumer
 from redrive.bridge.incoming import read_job
-from redrive.producer.job_spec import JobSpec, prepare
+from redrive.producer.job_spec import JobSpec, prepare_job
 
 if TYPE_CHECKING:
     from redrive.bridge.broker import ReceivedMessage
@@ -56,7 +56,7 @@ class Consumers:
 
         def prepare_delivery(received: ReceivedMessage) -> NewDelivery:
             spec = JobSpec(handler.name, *read_job(queue, received, max_bytes))
-            return prepare(spec, handler, False, max_bytes, ledger.estimate)
+            return prepare_job(spec, handler, False, max_bytes, ledger.estimate)
 
         broker = open_broker(queue)
         return Consumer(
@@ -90,7 +90,7 @@ class Consumers:
                     task.cancel()
             await asyncio.wait(tasks, timeout=_FINISH_S)
 
-    async def more(self) -> bool:
+    async def has_more(self) -> bool:
         """Return whether an idle worker should continue. If not, stop, so that no job is enqueued as it exits."""
         if self._take_received_flag() or (self._has_more_work is not None and await self._has_more_work()):
             return True
@@ -107,7 +107,7 @@ class Consumers:
 
     def _take_received_flag(self) -> bool:
         """Return whether any message has arrived since the last call."""
-        has_received = any(consumer.found for consumer in self._consumers)
+        has_received = any(consumer.found_messages for consumer in self._consumers)
         for consumer in self._consumers:
-            consumer.found = False
+            consumer.found_messages = False
         return has_received

@@ -16,7 +16,7 @@ from redrive.queues.url import DATABASE
 from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.periodic import check_schedules, shared_jobs
 from redrive.runtime.relay_role import RelayRole
-from redrive.runtime.runner import SCHEDULE_S, enable_logs, prepare_ledger, run_loop, scheduler_of
+from redrive.runtime.runner import SCHEDULE_INTERVAL_S, create_scheduler, enable_logs, prepare_ledger, run_loop
 from redrive.runtime.selection import select_handlers
 from redrive.webhooks.disabling import AutoDisabler
 from redrive.worker.children import STOP_SIGNALS
@@ -121,11 +121,11 @@ def _maintenance_jobs(
             ledger,
             role.routes,
             closer,
-            heartbeat.lost_by,
+            heartbeat.loss_cutoff,
             app.random,
-            reaped=lambda reap_result: tally.counts.lost(reap_result.lost),
+            reaped=lambda reap_result: tally.counts.record_lost(reap_result.lost),
         )
-        if (report := tally.take()) is not None:
+        if (report := tally.drain_report()) is not None:
             await ledger.report(registration.number, report, rules)
 
     disabling = AutoDisabler(
@@ -134,6 +134,8 @@ def _maintenance_jobs(
     jobs = [MaintenanceTask("reaping", app.worker_settings.reap_s, reap_and_report), *shared_jobs(app, disabling)]
     if app.known_schedules:
         jobs.append(
-            MaintenanceTask("scheduling", SCHEDULE_S, in_thread(scheduler_of(app, lambda: registration.number).tick))
+            MaintenanceTask(
+                "scheduling", SCHEDULE_INTERVAL_S, in_thread(create_scheduler(app, lambda: registration.number).tick)
+            )
         )
     return jobs

@@ -7,12 +7,12 @@ import gc
 from collections.abc import Iterator
 from typing import Final
 
-YOUNG: Final = 10_000
+YOUNG_GC_THRESHOLD: Final = 10_000
 """Allocations between young collections. A threshold of 700, Python's traditional default, fires every few jobs."""
 
 
 @contextlib.contextmanager
-def collected_less_often() -> Iterator[None]:
+def reduce_gc_frequency() -> Iterator[None]:
     """Freeze long-lived startup objects and raise the collection threshold for the duration of the block.
 
     Do nothing if the application has disabled the collector or frozen objects itself.
@@ -23,7 +23,7 @@ def collected_less_often() -> Iterator[None]:
     old_thresholds = gc.get_threshold()
     gc.collect()  # frozen garbage would not be freed
     gc.freeze()
-    gc.set_threshold(max(old_thresholds[0], YOUNG), *old_thresholds[1:])
+    gc.set_threshold(max(old_thresholds[0], YOUNG_GC_THRESHOLD), *old_thresholds[1:])
     try:
         yield
     finally:

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.domain.identity import to_text
 from redrive.errors import RedriveError
-from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscribed
+from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscription
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.hooks import Hook
 from redrive.worker.django import fresh_async_connections, fresh_connections
 from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import is_async
 from redrive.worker.middleware import name_of
-from redrive.worker.registration import unless
+from redrive.worker.registration import run_unless_stopped
 
 if TYPE_CHECKING:
     from redrive.ledger.records import DeadLetterView
@@ -51,7 +51,7 @@ class HookRunner:
     async def running(self, stop: asyncio.Event) -> AsyncIterator[None]:
         """Call the start hooks, then dead-letter hooks during the block, then the stop hooks."""
         if self._hooks.start:
-            await unless(stop, self._start())
+            await run_unless_stopped(stop, self._start())
         stopped = asyncio.create_task(stop.wait())
         stopped.add_done_callback(lambda _: self._time_left())
         try:
@@ -83,7 +83,7 @@ class HookRunner:
     async def _dispatching(self) -> AsyncIterator[None]:
         dispatcher = asyncio.create_task(self._dispatch())
         try:
-            with subscribed(self._hooks, self._notify):
+            with subscription(self._hooks, self._notify):
                 yield
         finally:
             finished = asyncio.create_task(self._queue.join())
@@ -124,7 +124,7 @@ class HookRunner:
             try:
                 return await to_daemon_thread(self._find_dead_letter, committed)
             except Exception as exc:
-                await asyncio.sleep(failures.failed(exc))
+                await asyncio.sleep(failures.record_failure(exc))
 
     def _find_dead_letter(self, committed: DeadLetterRef) -> DeadLetterView | None:
         from redrive.ledger.queries.filters import DeadLetterFilter

@@ -16,7 +16,7 @@ from redrive.domain.ports import Handler, LeaseGuard
 from redrive.errors import ConfigError
 from redrive.process.threads import to_daemon_thread
 from redrive.runtime import main_guard
-from redrive.runtime.isolation import IDLE_S, NEEDED, START_S, launch_of, spec_of
+from redrive.runtime.isolation import IDLE_TIMEOUT_S, IMPORTABLE_APP_HINT, START_TIMEOUT_S, build_launch, locate_app
 from redrive.runtime.job_process import JobProcess
 from redrive.worker.context import Context
 from redrive.worker.jobs import JobHandler
@@ -42,12 +42,12 @@ async def isolated_handlers(
     """
     jobs = {name: job for name, job in jobs.items() if job.isolate and app.worker_settings.runs(name)}
     launch = None
-    if jobs and not app.is_sandboxed and (launch := launch_of(app, command, IDLE_S)) is None:
-        unsafe_reason = main_guard.repeats() if spec_of(app) else None
+    if jobs and not app.is_sandboxed and (launch := build_launch(app, command, IDLE_TIMEOUT_S)) is None:
+        unsafe_reason = main_guard.unsafe_import_reason() if locate_app(app) else None
         raise ConfigError(
             f"handler {min(jobs)!r} sets isolate=True, but a child process cannot import the application",
             param="isolate",
-            hint=f"{unsafe_reason}. {main_guard.GUARD}" if unsafe_reason else NEEDED,
+            hint=f"{unsafe_reason}. {main_guard.MAIN_GUARD_HINT}" if unsafe_reason else IMPORTABLE_APP_HINT,
         )
     pool = _Pool(partial(JobProcess, app, jobs, launch))
     try:
@@ -78,11 +78,11 @@ class _Pool:
         """Start a process and wait until it has loaded the application. Raises :class:`OSError` on failure."""
         process = self._start()
         try:
-            async with asyncio.timeout(START_S):
+            async with asyncio.timeout(START_TIMEOUT_S):
                 await process.channel.receive()
         except TimeoutError:
             self.stop(process)
-            raise ChildProcessError(f"it did not load the application within {START_S:g} s") from None
+            raise ChildProcessError(f"it did not load the application within {START_TIMEOUT_S:g} s") from None
         except ConnectionError:
             raise ChildProcessError(f"it exited with {await self.stop(process, _EXIT_S)}") from None
         except BaseException:
@@ -92,7 +92,7 @@ class _Pool:
 
     def release(self, process: JobProcess) -> None:
         """Keep a process for the next job."""
-        self._idle[process] = asyncio.get_running_loop().call_later(IDLE_S, self._retire, process)
+        self._idle[process] = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self._retire, process)
 
     def stop(self, process: JobProcess, grace_s: float = 0.0) -> asyncio.Future[str]:
         """Stop a process in the background. The future's result describes its exit."""

@@ -29,18 +29,18 @@ from redrive.runtime import main_guard
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
-IDLE_S: Final = 10.0
+IDLE_TIMEOUT_S: Final = 10.0
 """Idle seconds after which a child exits."""
 BURST_IDLE_S: Final = 1.0
 """Idle seconds after which a child exits in a burst run, which waits for its children."""
-START_S: Final = 60.0
+START_TIMEOUT_S: Final = 60.0
 """Seconds that a child may take to start before it is killed."""
-USELESS: Final = 3
+MAX_START_FAILURES: Final = 3
 """Consecutive startup failures after which only one child is tried per ``PAUSE_S``."""
 PAUSE_S: Final = 60.0
 READY: Final = b"r"
 WORKED: Final = b"w"
-NEEDED: Final = (
+IMPORTABLE_APP_HINT: Final = (
     "define it and its handlers at the top level of an importable module, or set "
     "WorkerSettings(solo_app='module:object')"
 )
@@ -69,32 +69,32 @@ class _IsolatedChild:
 
     def __init__(self, process: subprocess.Popen[bytes], sock: socket.socket, on_change: Callable[[], None]) -> None:
         self.process = process
-        self.joint = sock
+        self.socket = sock
         self.started = time.monotonic()
-        self.begun = False
+        self.is_ready = False
         """Whether the child has reported that it is ready."""
-        self.worked = False
+        self.has_worked = False
         """Whether the child has claimed a delivery, as shown by its report or by a crash."""
-        self.ended = False
+        self.has_exited = False
         self._on_change = on_change
         self.thread = threading.Thread(target=self._wait, name="redrive-solo", daemon=True)
         self.thread.start()
 
     def _wait(self) -> None:
         with contextlib.suppress(OSError):
-            self.begun = self.joint.recv(1) == READY
+            self.is_ready = self.socket.recv(1) == READY
             self._on_change()
-            self.worked = self.joint.recv(1) == WORKED
+            self.has_worked = self.socket.recv(1) == WORKED
             self._on_change()
         status = self.process.wait()
-        self.worked = self.worked or (self.begun and status != 0)
-        self.ended = True
+        self.has_worked = self.has_worked or (self.is_ready and status != 0)
+        self.has_exited = True
         self._on_change()
 
-    def let_go(self) -> None:
+    def release(self) -> None:
         """Shut down the socket, which makes the child drain and exit as if the parent had died."""
         with contextlib.suppress(OSError):
-            self.joint.shutdown(socket.SHUT_RDWR)
+            self.socket.shutdown(socket.SHUT_RDWR)
 
 
 class IsolatedProcessPool:
@@ -129,7 +129,7 @@ class IsolatedProcessPool:
         self.started = 0
         """Total number of children started."""
 
-    def wanted(self) -> bool | None:
+    def scale_to_demand(self) -> bool | None:
         """Start children as needed for due deliveries that require isolation.
 
         The pool doubles only after every child has claimed something. Until then, an existing child may be about to
@@ -144,7 +144,7 @@ class IsolatedProcessPool:
             return False
         if now < self._backoff_until:
             return None
-        if self._drain_at is None and all(child.worked for child in self._children):
+        if self._drain_at is None and all(child.has_worked for child in self._children):
             for _ in range(min(self._max_children - len(self._children), max(1, len(self._children)))):
                 self._start()
         return time.monotonic() >= self._retry_start_at
@@ -153,44 +153,44 @@ class IsolatedProcessPool:
         """Collect exited children and kill those stuck in startup. A crash during an attempt is expected."""
         now = time.monotonic()
         for child in self._children:
-            if child.ended:
+            if child.has_exited:
                 self._handle_exit(child)
-            elif child.begun:
+            elif child.is_ready:
                 self._start_failures = 0
-            elif now > child.started + START_S:
+            elif now > child.started + START_TIMEOUT_S:
                 child.process.kill()
-        previous_children, self._children = self._children, [child for child in self._children if not child.ended]
+        previous_children, self._children = self._children, [child for child in self._children if not child.has_exited]
         if previous_children and not self._children:
             self._empty_rounds = 0 if self._round_worked else self._empty_rounds + 1
             self._backoff_until = (
-                0.0 if self._round_worked else now + min(IDLE_S * 2 ** (self._empty_rounds - 1), PAUSE_S)
+                0.0 if self._round_worked else now + min(IDLE_TIMEOUT_S * 2 ** (self._empty_rounds - 1), PAUSE_S)
             )
             self._round_worked = False
 
     def _handle_exit(self, child: _IsolatedChild) -> None:
-        child.joint.close()
+        child.socket.close()
         status = child.process.returncode
-        if not child.begun:
+        if not child.is_ready:
             self._record_start_failure(f"the last one exited with status {status}")
             self._round_worked = True  # a startup failure does not mean that there was no work
             return
         self._start_failures = 0
-        self._round_worked = self._round_worked or child.worked
+        self._round_worked = self._round_worked or child.has_worked
         if status:
             exit_text = f"signal {signal.Signals(-status).name}" if status < 0 else f"status {status}"
             _log.warning("an isolated process exited with %s", exit_text)
 
     def _record_start_failure(self, reason: str) -> None:
         self._start_failures += 1
-        if self._start_failures < USELESS:
+        if self._start_failures < MAX_START_FAILURES:
             return
         self._retry_start_at = time.monotonic() + PAUSE_S
-        if self._start_failures == USELESS:
+        if self._start_failures == MAX_START_FAILURES:
             _log.error(
                 "cannot start isolated processes (%s): this worker will run deliveries that need isolation itself, "
                 "one at a time. To let a child process find the application, %s",
                 reason,
-                NEEDED,
+                IMPORTABLE_APP_HINT,
             )
 
     def _start(self) -> None:
@@ -231,7 +231,7 @@ class IsolatedProcessPool:
         if self._drain_at is None:
             self._drain_at = time.monotonic() + within_s
             for child in self._children:
-                child.let_go()
+                child.release()
 
     def close(self, within_s: float) -> None:
         """Drain the children, wait for them, and kill any that miss the deadline."""
@@ -242,7 +242,7 @@ class IsolatedProcessPool:
             if child.thread.is_alive():
                 child.process.kill()
                 child.thread.join()
-            child.joint.close()
+            child.socket.close()
         self._children = []
 
 
@@ -253,7 +253,7 @@ class AppLocation:
         self.module, self.file, self.name = module, file, name
 
 
-def module_of(name: str) -> tuple[str | None, str | None]:
+def locate_module(name: str) -> tuple[str | None, str | None]:
     """Return ``(module, None)`` or ``(None, script path)`` for importing a module in another process.
 
     Return ``(None, None)`` if that is impossible. The import skips code under ``if __name__ == "__main__"``.
@@ -268,7 +268,7 @@ def module_of(name: str) -> tuple[str | None, str | None]:
     return None, None if file is None else os.path.realpath(file)
 
 
-def spec_of(application: object) -> AppLocation | None:
+def locate_app(application: object) -> AppLocation | None:
     """Find the module global that holds ``application``, or return None.
 
     ``sys.modules`` is ordered by import completion, so the defining module precedes its importers, which may have side
@@ -278,14 +278,14 @@ def spec_of(application: object) -> AppLocation | None:
     for module, module_object in list(sys.modules.items()):
         # sys.modules can contain arbitrary objects.
         for name, value in list(getattr(module_object, "__dict__", {}).items()):
-            if value is application and module_of(module) != (None, None):
-                location = AppLocation(*module_of(module), name)
+            if value is application and locate_module(module) != (None, None):
+                location = AppLocation(*locate_module(module), name)
                 if module not in _MAIN_MODULES:
                     return location
     return location
 
 
-def children_of(
+def create_pool(
     app: Application, command: Sequence[str] | None, told: Callable[[], None], idle_s: float
 ) -> IsolatedProcessPool | None:
     """Create the pool of isolated processes.
@@ -293,14 +293,14 @@ def children_of(
     Return None if they are disabled, could not import the application, or would repeat the main script's side effects.
     """
     max_children = app.worker_settings.children
-    if max_children == 0 or (launch := launch_of(app, command, idle_s)) is None:
+    if max_children == 0 or (launch := build_launch(app, command, idle_s)) is None:
         return None
     return IsolatedProcessPool(
         launch.command, max_children, environment=launch.environment, hello=launch.hello, told=told
     )
 
 
-def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) -> ChildLaunch | None:
+def build_launch(app: Application, command: Sequence[str] | None, idle_s: float) -> ChildLaunch | None:
     """Return how to start a child, or None if it could not safely import the application."""
     if command is not None:
         return ChildLaunch(lambda fd: [*command, "--parent-pipe", str(fd)], {})
@@ -314,14 +314,14 @@ def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) ->
     )
     module_names = {str(getattr(function, "__module__", "")) for function in functions} & sys.modules.keys()
     if settings.solo_app is None:
-        location = spec_of(app)
+        location = locate_app(app)
     else:
         module, _, name = settings.solo_app.partition(":")
         location, module_names = AppLocation(module, None, name), set()
     if location is None or not sys.executable:
         return None
-    modules = [module_of(name) for name in sorted(module_names)]
-    if module_of("__main__") in [(location.module, location.file), *modules] and main_guard.repeats():
+    modules = [locate_module(name) for name in sorted(module_names)]
+    if locate_module("__main__") in [(location.module, location.file), *modules] and main_guard.unsafe_import_reason():
         return None
     path = [os.path.realpath(path) for path in sys.path]
     handshake = {
@@ -344,7 +344,7 @@ def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) ->
     )
 
 
-def no_children(app: Application) -> Callable[[], bool]:
+def warn_isolation_unavailable(app: Application) -> Callable[[], bool]:
     """Return an ``on_solo`` callback that warns once that isolated processes are unavailable."""
     has_warned = False
 
@@ -352,26 +352,26 @@ def no_children(app: Application) -> Callable[[], bool]:
         nonlocal has_warned
         if not has_warned:
             has_warned = True
-            unsafe_reason = main_guard.repeats() if spec_of(app) else None
+            unsafe_reason = main_guard.unsafe_import_reason() if locate_app(app) else None
             _log.warning(
                 "a delivery needs an isolated process, but a child process cannot %s. This worker will run such "
                 "deliveries itself, one at a time. %s",
                 f"import the application, since {unsafe_reason}" if unsafe_reason else "find the application",
-                main_guard.GUARD if unsafe_reason else f"To fix this, {NEEDED}",
+                main_guard.MAIN_GUARD_HINT if unsafe_reason else f"To fix this, {IMPORTABLE_APP_HINT}",
             )
         return False
 
     return warn_once
 
 
-def be_a_child(hello: bytes = b"") -> None:
+def mark_as_child(hello: bytes = b"") -> None:
     """Mark this process as an isolated child, which received ``hello`` on the descriptor that ends its command line."""
     global _own_launch
     _own_launch = ChildLaunch(lambda fd: [sys.executable, *sys.orig_argv[1:-1], str(fd)], {}, hello)
     _child.set()
 
 
-def check_no_child() -> None:
+def check_not_in_child() -> None:
     """Raise :class:`ConfigError` in an isolated child, where importing the application must not start a worker."""
     if _child.is_set():
         raise ConfigError(

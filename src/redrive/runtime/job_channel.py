@@ -27,7 +27,7 @@ class JobChannel:
         self._socket = sock
         sock.setblocking(False)
         sock.set_inheritable(False)
-        fork.in_child(sock, fork.detach)  # a forked copy would hide this process's exit from the other
+        fork.register_after_fork(sock, fork.detach)  # a forked copy would hide this process's exit from the other
 
     async def send(self, message: object) -> None:
         """Send one message."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from redrive.domain.delivery import CompletionStatus, Lease, lease_key
 from redrive.domain.outcome import Outcome
-from redrive.ledger.lifecycle.close import closing_in, recorded_outcome
+from redrive.ledger.lifecycle.close import completion_operation, recorded_outcome
 from redrive.ledger.limits import gates
 from redrive.ledger.tx import Tx
 
@@ -38,10 +38,10 @@ class JobLedger:
         """Return whether the lease's handler, destination or tenant is paused or blocked. Queries the ledger."""
         ledger = self._ledger()
         scope_names = (lease.handler, lease.destination, lease.tenant)
-        scopes = ledger.read_sync(lambda tx: gates.over(tx, ledger.estimate(), *scope_names))
+        scopes = ledger.read_sync(lambda tx: gates.gates_for_delivery(tx, ledger.estimate(), *scope_names))
         return any(gate.paused or gate.blocked_until_at is not None for gate in scopes)
 
     def _close_operation(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], CompletionStatus]:
         ledger = self._ledger()
         duration_us = max(0, ledger.estimate() - lease.started_at)
-        return closing_in(lease, outcome, self._random(), duration_us)
+        return completion_operation(lease, outcome, self._random(), duration_us)

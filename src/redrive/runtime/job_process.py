@@ -50,7 +50,7 @@ class JobProcess:
 
             def connect() -> tuple[socket.socket, socket.socket]:
                 parent_end, child_end = socket.socketpair()
-                fork.in_child(parent_end, fork.detach)
+                fork.register_after_fork(parent_end, fork.detach)
                 return parent_resources.enter_context(parent_end), child_resources.enter_context(child_end)
 
             self._lifeline, killer_stdin = connect()
@@ -150,7 +150,7 @@ async def serve(app: Application, jobs: Mapping[str, JobHandler], sock: socket.s
 
 async def _run_attempt(app: Application, job: JobHandler, lease: Lease, channel: JobChannel) -> None:
     job.timeout_s = None  # the worker enforces it
-    logs.begin(lease)
+    logs.set_log_context(lease)
     outcome = await job.execute(lease, _ChildLeaseGuard(app, lease))
     with contextlib.suppress(OSError, ValueError):
         sys.stdout.flush()  # this process may be killed during its next job

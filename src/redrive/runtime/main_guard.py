@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
-GUARD: Final = 'Move code that must run only once under if __name__ == "__main__"'
+MAIN_GUARD_HINT: Final = 'Move code that must run only once under if __name__ == "__main__"'
 _SETUP_CALL_PATTERNS: Final = (
     *("logging.*", "warnings.*", "sys.path.*", "os.environ.*"),
     *("*.init", "*.setup", "*load_dotenv", "*.handler(*)", "*.schedule(*)", "*.confirm(*)", "*.task", "*.task(*)"),
@@ -20,7 +20,7 @@ _SIDE_EFFECT_PREFIXES: Final = ("enqueue", "publish", "run")
 """Prefixes of method names that count as side effects even in an assignment."""
 
 
-def repeats() -> str | None:
+def unsafe_import_reason() -> str | None:
     """Explain why the main script is unsafe to import, or return None if it is safe."""
     file = getattr(sys.modules["__main__"], "__file__", None) or "<stdin>"
     name = Path(file).name

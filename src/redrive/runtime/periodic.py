@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     from redrive.ledger.tables.retention import RetentionRules
     from redrive.runtime.application import Application
 
-ARCHIVES_S: Final = 10.0
-CLEANUP_S: Final = 10.0
-DISABLING_S: Final = 10.0
-RECONCILE_S: Final = 60.0
-REDRIVE_S: Final = 3.0
-RETENTION_S: Final = 300.0
+ARCHIVE_INTERVAL_S: Final = 10.0
+CLEANUP_INTERVAL_S: Final = 10.0
+AUTO_DISABLE_INTERVAL_S: Final = 10.0
+RECONCILE_INTERVAL_S: Final = 60.0
+REPLAY_INTERVAL_S: Final = 3.0
+RETENTION_INTERVAL_S: Final = 300.0
 RETENTION_TURN_S: Final = 3600.0
 
 
@@ -40,7 +40,10 @@ def background_jobs(app: Application, worker: Worker, disabling: AutoDisabler, *
     if not child and CLEANUP in app.job_handlers:  # in every worker, because a relay may lack the policies and handlers
         jobs.append(
             MaintenanceTask(
-                "maintaining sweep archives", ARCHIVES_S, in_thread(app.cleanup_policies.upkeep), per_worker=True
+                "maintaining sweep archives",
+                ARCHIVE_INTERVAL_S,
+                in_thread(app.cleanup_policies.upkeep),
+                per_worker=True,
             )
         )
     return jobs if child else [*jobs, *shared_jobs(app, disabling)]
@@ -49,14 +52,14 @@ def background_jobs(app: Application, worker: Worker, disabling: AutoDisabler, *
 def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTask]:
     """Return the maintenance tasks that any one process can run for all workers."""
     jobs = [
-        MaintenanceTask("cleaning up pauses and limits", CLEANUP_S, in_thread(partial(clean_up, app.ledger))),
-        MaintenanceTask("checking disabled destinations", DISABLING_S, in_thread(disabling.look)),
-        MaintenanceTask("reconciling held deliveries", RECONCILE_S, in_thread(app.destinations.reconcile)),
-        MaintenanceTask("running replays", REDRIVE_S, in_thread(partial(_advance_replays, app))),
+        MaintenanceTask("cleaning up pauses and limits", CLEANUP_INTERVAL_S, in_thread(partial(clean_up, app.ledger))),
+        MaintenanceTask("checking disabled destinations", AUTO_DISABLE_INTERVAL_S, in_thread(disabling.run_once)),
+        MaintenanceTask("reconciling held deliveries", RECONCILE_INTERVAL_S, in_thread(app.destinations.reconcile)),
+        MaintenanceTask("running replays", REPLAY_INTERVAL_S, in_thread(partial(_advance_replays, app))),
     ]
     if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):
         retain = in_thread(partial(_run_retention, app.ledger, app.retention))
-        jobs.append(MaintenanceTask("retention", RETENTION_S, retain, turn_s=RETENTION_TURN_S))
+        jobs.append(MaintenanceTask("retention", RETENTION_INTERVAL_S, retain, turn_s=RETENTION_TURN_S))
     if app.queues:
         from redrive.bridge.letters.background import import_jobs
 

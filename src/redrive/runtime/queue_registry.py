@@ -14,7 +14,7 @@ from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, InvalidInput, UnknownHandler
 from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.producer.job_spec import JobSpec
-from redrive.producer.results import Job, jobs_of
+from redrive.producer.results import Job, to_jobs
 from redrive.runtime.registry import HandlerRegistry
 
 if TYPE_CHECKING:
@@ -97,13 +97,13 @@ class QueueRegistry(HandlerRegistry):
         """
         spec = JobSpec(queue, body, key, tenant, scope, "", delay, at, priority, policy)
         request = self._message_request(spec, headers, group, connection)
-        return jobs_of(request.items, self._submit(request, connection))[0]
+        return to_jobs(request.items, self._submit(request, connection))[0]
 
     async def send_async(self, queue: str, body: Any, *, connection: Any = None, **arguments: Any) -> Job:
         """Send a message without blocking the event loop. Takes the same arguments as :meth:`send`."""
         headers, group = arguments.pop("headers", None), arguments.pop("group", None)
         request = self._message_request(JobSpec(queue, body, **arguments), headers, group, connection)
-        return jobs_of(request.items, await self._submit_async(request, connection))[0]
+        return to_jobs(request.items, await self._submit_async(request, connection))[0]
 
     def _message_request(
         self, spec: JobSpec, headers: Mapping[str, Any] | None, group: str | None, connection: Any

@@ -10,7 +10,7 @@ from datetime import timedelta
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
-from redrive.domain.envelope import CURRENT, Decoder, Decoders
+from redrive.domain.envelope import CURRENT_VERSION, Decoder, Decoders
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
@@ -103,7 +103,7 @@ class HandlerRegistry(Producer):
         confirm: ConfirmFunction | None = None,
         outcomes: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] | None = None,
         decoders: dict[int, Decoder] | None = None,
-        envelope_version: int = CURRENT,
+        envelope_version: int = CURRENT_VERSION,
         idempotent: bool = False,
         store_error_message: bool = False,
         store_result: bool = False,

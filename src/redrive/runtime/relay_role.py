@@ -11,12 +11,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from redrive.errors import RedriveError
-from redrive.ledger.maintenance.election import give_up_turn, take_turn
+from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
 from redrive.process.threads import to_daemon_thread
 from redrive.queues.broker import TicketBroker
 from redrive.queues.relay import Relay
 from redrive.queues.tickets import subscribe
-from redrive.runtime.backlog import routes_of
+from redrive.runtime.backlog import worker_routes
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ class RelayRole:
         self._ledger = app.ledger
         self._random = app.random
         self._broker = broker
-        self.routes = sorted(routes_of(app))
+        self.routes = sorted(worker_routes(app))
         schedules = sorted((schedule.name, str(schedule.timing)) for schedule in app.known_schedules.values())
         fingerprint = (broker.where, self.routes, schedules, str(app.retention))
         self._name = f"relay {hashlib.sha256(repr(fingerprint).encode()).hexdigest()[:16]}"
@@ -47,7 +47,7 @@ class RelayRole:
 
     async def acquire(self, unless_renewed_s: float) -> bool:
         """Take or renew the role, unless it was renewed in the last ``unless_renewed_s`` seconds."""
-        self.is_held = await to_daemon_thread(take_turn, self._ledger, self._name, unless_renewed_s)
+        self.is_held = await to_daemon_thread(try_acquire_turn, self._ledger, self._name, unless_renewed_s)
         return self.is_held
 
     async def serve(self, jobs: Sequence[MaintenanceTask], *, dedicated: bool = False) -> None:
@@ -55,7 +55,7 @@ class RelayRole:
         _log.debug("this process is now the relay for %s", self._broker.where)
         jobs = [*jobs, MaintenanceTask("sending tickets", _STEP_S, self._relay.step)]
         unsubscribe = subscribe(self._ledger, self._relay.hint)
-        serve_task = asyncio.create_task(Maintenance(jobs, self._random, partial(take_turn, self._ledger)).run())
+        serve_task = asyncio.create_task(Maintenance(jobs, self._random, partial(try_acquire_turn, self._ledger)).run())
         try:
             while self.is_held or dedicated:
                 await asyncio.sleep(RENEW_S / 2 if dedicated else RENEW_S)
@@ -74,6 +74,6 @@ class RelayRole:
         with contextlib.suppress(RedriveError, TimeoutError):
             async with asyncio.timeout(1.0):
                 if self.is_held:
-                    await to_daemon_thread(give_up_turn, self._ledger, self._name)
+                    await to_daemon_thread(release_turn, self._ledger, self._name)
                 if self.is_held or not await self._broker.depth():
                     await self._broker.send(1)

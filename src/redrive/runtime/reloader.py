@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from redrive.errors import ConfigError
-from redrive.runtime.supervisor import INTERRUPTED
+from redrive.runtime.supervisor import EXIT_INTERRUPTED
 from redrive.worker.children import STOP_SIGNALS
 
 _TICK_MS: Final = 100
@@ -70,7 +70,7 @@ def run_with_reload(command: Command, config: str | None, report: Callable[[str]
                 break
             if is_outdated:
                 child, is_outdated = _ReloadableWorker(command), False
-    return INTERRUPTED if len(signals) > 1 else 0
+    return EXIT_INTERRUPTED if len(signals) > 1 else 0
 
 
 def _watch_changes(config: Path) -> Generator[set[str], None, None]:

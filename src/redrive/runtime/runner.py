@@ -23,25 +23,25 @@ from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.ports import ClaimResult, Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
-from redrive.ledger.maintenance.election import take_turn
+from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import is_postgres
-from redrive.process.fork import forked
+from redrive.process.fork import is_forked_child
 from redrive.process.threads import LoopThreads, to_daemon_thread
-from redrive.producer.job_spec import scheduled
+from redrive.producer.job_spec import prepare_scheduled_job
 from redrive.queues.database import DatabaseMechanism
 from redrive.queues.url import DATABASE
 from redrive.runtime import isolation, open_files
 from redrive.runtime.backlog import BurstResult as BurstResult  # re-exported for compatibility with 0.3.0
-from redrive.runtime.backlog import kept_back, rest
+from redrive.runtime.backlog import build_burst_result, count_throttled
 from redrive.runtime.consuming import Consumers
-from redrive.runtime.gc_tuning import collected_less_often
+from redrive.runtime.gc_tuning import reduce_gc_frequency
 from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.isolated_jobs import isolated_handlers
 from redrive.runtime.job_process import inherited_channel, serve
 from redrive.runtime.periodic import background_jobs, check_schedules, finishing_replays, finishing_sweeps
 from redrive.runtime.selection import select_handlers
-from redrive.runtime.supervisor import LEAVE_S, end_within
+from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
 from redrive.scheduling.scheduler import Scheduler
 from redrive.webhooks.catalog import DestinationCache
@@ -50,10 +50,10 @@ from redrive.webhooks.handler import WebhookHandler, wall_us
 from redrive.webhooks.sender import Sender
 from redrive.worker.children import STOP_SIGNALS, original_signals, restore_signals
 from redrive.worker.engine import Worker
-from redrive.worker.loop_watchdog import UNBOUNDED_S
+from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S
 from redrive.worker.maintenance import Maintenance, MaintenanceTask, in_thread
 from redrive.worker.middleware import with_middleware
-from redrive.worker.registration import unless
+from redrive.worker.registration import run_unless_stopped
 from redrive.worker.siblings import Siblings
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _log = logging.getLogger("redrive.worker")
-SCHEDULE_S: Final = 1.0
+SCHEDULE_INTERVAL_S: Final = 1.0
 """Seconds between checks for due schedules."""
 
 
@@ -100,7 +100,7 @@ def run(
     Set ``owned`` if the process runs only this worker. After a signal it then exits soon after draining, even if
     handlers have left threads running.
     """
-    signals_are_forwarded = supervised or forked() or parent_process() is not None
+    signals_are_forwarded = supervised or is_forked_child() or parent_process() is not None
     drain_s = app.worker_settings.drain_s
     received_signals: list[signal.Signals] = []
 
@@ -141,14 +141,14 @@ def run(
             # Outcomes have been recorded where possible. Leftover handler threads get the remaining drain time.
             threads.patience_s = max(0.0, min(drain_s, drain_deadline - time.monotonic()))
             if owned and stop.is_set():
-                end_within(threads.patience_s + LEAVE_S)
+                force_exit_after(threads.patience_s + EXIT_TIMEOUT_S)
 
     if solo is None:
-        isolation.check_no_child()
+        isolation.check_not_in_child()
     # The worker owns this process, so it may change interpreter settings (docs/decisions/0012).
     sys.setswitchinterval(0.0005)
     open_files.raise_limit(app.worker_settings)
-    with collected_less_often(), original_signals():
+    with reduce_gc_frequency(), original_signals():
         try:
             return run_loop(main())
         finally:
@@ -204,9 +204,9 @@ async def work(
     select_handlers(app)
     linger_s = _linger_s(linger, until_idle=until_idle, burst=burst)
     if solo is None:
-        isolation.check_no_child()
+        isolation.check_not_in_child()
     elif not burst:
-        linger_s = isolation.IDLE_S
+        linger_s = isolation.IDLE_TIMEOUT_S
     hooks = HookRunner(app)
     async with hooks.running(stop or asyncio.Event()):
         if stop is not None and stop.is_set():
@@ -246,9 +246,11 @@ async def _work(
         with contextlib.suppress(RuntimeError):
             loop.call_soon_threadsafe(mechanism.hint)
 
-    idle_s = isolation.BURST_IDLE_S if burst else isolation.IDLE_S
-    children = isolation.children_of(app, solo_command, wake_worker, idle_s) if solo is None else None
-    on_solo = isolation.no_children(app) if children is None and settings.children and solo is None else None
+    idle_s = isolation.BURST_IDLE_S if burst else isolation.IDLE_TIMEOUT_S
+    children = isolation.create_pool(app, solo_command, wake_worker, idle_s) if solo is None else None
+    on_solo = (
+        isolation.warn_isolation_unavailable(app) if children is None and settings.children and solo is None else None
+    )
     breaker_rules = app.worker_settings.breaker
     disabling = AutoDisabler(
         ledger,
@@ -264,8 +266,8 @@ async def _work(
     ):
         handlers: dict[str, Handler] = {**wrapped_jobs, **isolated, **outboxes}
         handlers[WebhookHandler.name] = _webhook_handler(app, catalog, sender, disabling)
-        scheduler = scheduler_of(app, lambda: worker.number) if solo is None and app.known_schedules else None
-        check_schedules_due = None if scheduler is None else partial(to_daemon_thread, scheduler.look)
+        scheduler = create_scheduler(app, lambda: worker.number) if solo is None and app.known_schedules else None
+        check_schedules_due = None if scheduler is None else partial(to_daemon_thread, scheduler.tick_now)
         has_more_work = (
             finishing_replays(app, check_schedules_due) if until_idle and solo is None else check_schedules_due
         )
@@ -286,9 +288,9 @@ async def _work(
             sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
             grants=[job.grant for job in app.job_handlers.values()],
             solo=solo is not None,
-            on_solo=on_solo if children is None else children.wanted,
-            held_s=max((job.timeout_s or UNBOUNDED_S for job in app.job_handlers.values()), default=0.0),
-            more=consumers.more,
+            on_solo=on_solo if children is None else children.scale_to_demand,
+            held_s=max((job.timeout_s or DEFAULT_BLOCK_LIMIT_S for job in app.job_handlers.values()), default=0.0),
+            more=consumers.has_more,
             prepare=prepare,
             webhook_slots=webhook_slots,
             siblings=Siblings.inherited(),
@@ -299,9 +301,9 @@ async def _work(
         )
         jobs = background_jobs(app, worker, disabling, child=solo is not None)
         if scheduler is not None:
-            jobs.append(MaintenanceTask("scheduling", SCHEDULE_S, in_thread(scheduler.tick)))
+            jobs.append(MaintenanceTask("scheduling", SCHEDULE_INTERVAL_S, in_thread(scheduler.tick)))
         jobs = jobs if tickets is None else tickets.jobs(jobs, scheduler)
-        maintenance = Maintenance(jobs, app.random, partial(take_turn, ledger))
+        maintenance = Maintenance(jobs, app.random, partial(try_acquire_turn, ledger))
         side_tasks = []
         if stop is not None:
             side_tasks.append(asyncio.create_task(_stop_when(stop, worker, children, settings.drain_s + 1.0)))
@@ -312,7 +314,7 @@ async def _work(
             idle_limit_s = linger_s if burst or solo is not None else None
             async with consumers.running(stop):
                 await worker.run(maintenance, until_idle=until_idle, linger_s=idle_limit_s)
-            if worker.burst.spent and children is not None:
+            if worker.burst.is_finished and children is not None:
                 # The children's attempts are part of the burst run, so wait for them without a timeout.
                 joined = asyncio.ensure_future(to_daemon_thread(children.join))
                 await asyncio.wait({joined, *side_tasks}, return_when=asyncio.FIRST_COMPLETED)
@@ -324,13 +326,13 @@ async def _work(
                 task.cancel()
             await asyncio.gather(*side_tasks, return_exceptions=True)
             if tickets is not None:
-                await tickets.close(ran_out=worker.burst.spent)
+                await tickets.close(ran_out=worker.burst.is_finished)
             if not worker.retired:
                 app.hurry()
-    if not worker.burst.spent:
+    if not worker.burst.is_finished:
         return None
-    blocked_count, _ = await to_daemon_thread(kept_back, app)
-    return await to_daemon_thread(rest, app, worker.burst.next_due_at, blocked_count)
+    blocked_count, _ = await to_daemon_thread(count_throttled, app)
+    return await to_daemon_thread(build_burst_result, app, worker.burst.next_due_at, blocked_count)
 
 
 def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool) -> float:
@@ -346,9 +348,9 @@ def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool)
 async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
     """Finish interrupted enabling or disabling of destinations, and apply the configured limits."""
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
-        await unless(stopping, to_daemon_thread(app.destinations.reconcile))
+        await run_unless_stopped(stopping, to_daemon_thread(app.destinations.reconcile))
     if app.configured_limits is not None:
-        await unless(stopping, to_daemon_thread(app.limits.apply))
+        await run_unless_stopped(stopping, to_daemon_thread(app.limits.apply))
 
 
 def _webhook_handler(
@@ -359,21 +361,21 @@ def _webhook_handler(
 
     async def on_gone(destination_id: str) -> None:
         await to_daemon_thread(app.destinations.disable_gone, destination_id, breaker_rules.probe_us)
-        catalog.forget()
+        catalog.invalidate()
 
     async def on_trial_result(destination_id: str, seq: int, delivered: bool) -> None:
-        await to_daemon_thread(disabling.tried, destination_id, seq, delivered=delivered)
-        catalog.forget()
+        await to_daemon_thread(disabling.record_probe, destination_id, seq, delivered=delivered)
+        catalog.invalidate()
 
     # SQLite ledger time can stay ahead after the host clock is corrected, so use the host clock.
     clock = app.ledger.estimate if is_postgres(app.url) else wall_us
     return WebhookHandler(catalog, sender, app.confirms, on_gone, on_trial_result, clock)
 
 
-def scheduler_of(app: Application, number: Callable[[], int]) -> Scheduler:
+def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
     """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
     check_schedules(app)
-    enqueue = partial(scheduled, app.job_handlers, app.max_payload_bytes)
+    enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
     return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number)
 
 

@@ -21,22 +21,22 @@ from typing import Final
 
 from redrive.worker.siblings import LoadTable
 
-FIRST_PAUSE_S: Final = 0.5
-LAST_PAUSE_S: Final = 30.0
-STARTS: Final = 6
+MIN_RESTART_DELAY_S: Final = 0.5
+MAX_RESTART_DELAY_S: Final = 30.0
+MAX_SPAWN_FAILURES: Final = 6
 """Consecutive spawn failures after which a supervisor with no running children exits.
 
 A deploy may have removed the executable, in which case the service manager must start the new one.
 """
-STEADY_S: Final = 60.0
+STABLE_UPTIME_S: Final = 60.0
 """Seconds of uptime after which a child's restart backoff resets."""
-LINGER_S: Final = 10.0
+KILL_GRACE_S: Final = 10.0
 """Seconds after the drain timeout before a child is killed."""
-LEAVE_S: Final = 3.0
+EXIT_TIMEOUT_S: Final = 3.0
 """Seconds that a process may take to exit after its worker stops."""
-REFUSED: Final = frozenset({2, 4})
+FATAL_EXIT_CODES: Final = frozenset({2, 4})
 """Exit codes that a restart cannot fix: invalid settings or an environment mismatch."""
-INTERRUPTED: Final = 130
+EXIT_INTERRUPTED: Final = 130
 _log = logging.getLogger("redrive.worker")
 
 
@@ -58,8 +58,8 @@ class Supervisor:
 
     ``command(fd)`` returns a child's command line. ``fd`` is a pipe that closes when the supervisor exits, which the
     child passes to :func:`stop_with_parent`. Children are restarted with exponential backoff up to
-    :data:`LAST_PAUSE_S`, unless none is running and none can be spawned. With ``until_idle``, a child that exits with
-    status 0 is not restarted. ``report`` receives status messages.
+    :data:`MAX_RESTART_DELAY_S`, unless none is running and none can be spawned. With ``until_idle``, a child that exits
+    with status 0 is not restarted. ``report`` receives status messages.
     """
 
     def __init__(
@@ -70,8 +70,8 @@ class Supervisor:
         drain_s: float,
         until_idle: bool = False,
         report: Callable[[str], None],
-        first_pause_s: float = FIRST_PAUSE_S,
-        linger_s: float = LINGER_S,
+        first_pause_s: float = MIN_RESTART_DELAY_S,
+        linger_s: float = KILL_GRACE_S,
     ) -> None:
         self._command = command
         self._children = [_SupervisedWorker(number + 1) for number in range(count)]
@@ -113,7 +113,7 @@ class Supervisor:
             if self._loads is not None:
                 self._loads.close()
         if self._signal_count > 1:
-            return INTERRUPTED
+            return EXIT_INTERRUPTED
         return max((child.status for child in self._children), default=0)
 
     @contextlib.contextmanager
@@ -213,8 +213,8 @@ class Supervisor:
         waiting = [child for child in self._children if child.restart_at is not None]
         if not waiting or any(child.process for child in self._children):
             return
-        if all(child.refused_starts >= STARTS for child in waiting):
-            self._report(f"exiting: no worker is running, and starting one failed {STARTS} times in a row")
+        if all(child.refused_starts >= MAX_SPAWN_FAILURES for child in waiting):
+            self._report(f"exiting: no worker is running, and starting one failed {MAX_SPAWN_FAILURES} times in a row")
             for child in waiting:
                 child.restart_at = None
                 child.status = max(child.status, 1)
@@ -237,7 +237,7 @@ class Supervisor:
                     child.status = 0  # terminated before it started working
                 continue
             exit_text = _describe_exit(returncode)
-            if child.status in REFUSED:
+            if child.status in FATAL_EXIT_CODES:
                 self._report(f"worker {child.number} (pid {pid}) could not start; stopping all")
                 self._startup_refused = True
                 self._stop()
@@ -248,8 +248,8 @@ class Supervisor:
 
     def _schedule_restart(self, child: _SupervisedWorker, reason: str) -> None:
         now = time.monotonic()
-        child.failures = 1 if now - child.started > STEADY_S else child.failures + 1
-        delay_s = min(self._first_pause_s * 2 ** min(child.failures - 1, 10), LAST_PAUSE_S)
+        child.failures = 1 if now - child.started > STABLE_UPTIME_S else child.failures + 1
+        delay_s = min(self._first_pause_s * 2 ** min(child.failures - 1, 10), MAX_RESTART_DELAY_S)
         child.restart_at = now + delay_s
         self._report(f"worker {child.number} {reason}; starting it again in {delay_s:g} s")
 
@@ -278,7 +278,7 @@ def _describe_exit(code: int) -> str:
     return f"was ended by signal {-code}"
 
 
-def end_within(seconds: float) -> None:
+def force_exit_after(seconds: float) -> None:
     """Force the process to exit after ``seconds``, because Python would wait for all non-daemon threads."""
 
     def force_exit() -> None:
@@ -305,7 +305,7 @@ def stop_with_parent(fd: int, drain_s: Callable[[], float]) -> threading.Thread:
             while os.read(fd, 1):
                 pass
         os.kill(os.getpid(), signal.SIGTERM)
-        time.sleep(drain_s() + LINGER_S)
+        time.sleep(drain_s() + KILL_GRACE_S)
         os._exit(1)
 
     thread = threading.Thread(target=watch, name="redrive-parent", daemon=True)

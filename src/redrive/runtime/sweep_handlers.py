@@ -10,7 +10,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.cleanup.admission import HANDLER, SweepPartition
-from redrive.cleanup.cleaner import UnknownPolicy, not_here
+from redrive.cleanup.cleaner import UnknownPolicy, defer_to_other_worker
 from redrive.cleanup.options import parse_policies
 from redrive.cleanup.outbox_relay import JobQueue
 from redrive.cleanup.policy import RetentionPolicy, with_shared_sources
@@ -22,15 +22,15 @@ from redrive.domain.handlers import OWN_RETENTION, SWEEP
 from redrive.domain.policy import Policy
 from redrive.domain.signals import Retry
 from redrive.errors import InvalidInput, NotFound
-from redrive.ledger.maintenance.election import take_turn
+from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.purge import purge
-from redrive.producer.job_spec import JobSpec, prepare
+from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.worker.context import Context
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
-PATIENT: Final = Policy(max_age="365d")
+SWEEP_RETRY_POLICY: Final = Policy(max_age="365d")
 """Retry policy for sweeps, which can take months if they are large, rate limited or paused.
 
 A failing partition still exhausts its attempts in about a day.
@@ -40,8 +40,8 @@ _log = logging.getLogger("redrive.cleanup")
 
 def _retry_policy(policy: RetentionPolicy) -> Policy:
     """Return the retry policy of a cleanup policy's partitions."""
-    max_age_us = PATIENT.max_age if policy.max_age_us is None else policy.max_age_us
-    return Policy(policy.max_attempts or PATIENT.max_attempts, timedelta(microseconds=max_age_us))
+    max_age_us = SWEEP_RETRY_POLICY.max_age if policy.max_age_us is None else policy.max_age_us
+    return Policy(policy.max_attempts or SWEEP_RETRY_POLICY.max_attempts, timedelta(microseconds=max_age_us))
 
 
 class RetentionNotSet(Retry):
@@ -76,19 +76,19 @@ class CleanupPolicies:
             _retry_policy(policy)  # raises ConfigError now instead of in the first sweep
         if parsed and not self._policies:
             self.serve_schedules()
-            self._app.handler(HANDLER, policy=PATIENT)(self.sweeps.cleaner.clean)
+            self._app.handler(HANDLER, policy=SWEEP_RETRY_POLICY)(self.sweeps.cleaner.clean)
         self._policies.update(parsed)
         self._policies.update(with_shared_sources(self._policies))
 
     def serve_schedules(self) -> None:
         """Register the ``sweep`` handler that schedules use."""
         if not self._has_sweep_handler:
-            self._app.handler(SWEEP, policy=PATIENT)(self._start_sweep)
+            self._app.handler(SWEEP, policy=SWEEP_RETRY_POLICY)(self._start_sweep)
             self._has_sweep_handler = True
 
     def target(self, policy: str) -> SweptDatabase:
         """Return the database that a policy deletes from."""
-        return self._targets.of(self.sweeps.policy(policy))
+        return self._targets.for_policy(self.sweeps.policy(policy))
 
     def close(self) -> None:
         """Close the connections to swept databases."""
@@ -122,7 +122,9 @@ class CleanupPolicies:
             self._run_retention(context)
             return
         if payload["policy"] not in self._policies:
-            raise not_here(self._app.ledger, context, UnknownPolicy(), f"this worker has no policy {payload['policy']}")
+            raise defer_to_other_worker(
+                self._app.ledger, context, UnknownPolicy(), f"this worker has no policy {payload['policy']}"
+            )
         due = payload.get("due")
         view = self.sweeps.run(payload["policy"], None if due is None else datetime.fromisoformat(due))
         forecast = self.sweeps.forecast(view.policy)
@@ -138,14 +140,16 @@ class CleanupPolicies:
 
         rules = self._app.retention
         if rules is None or rules.shortest is None:
-            raise not_here(self._app.ledger, context, RetentionNotSet(), "this worker has no ledger retention setting")
-        take_turn(self._app.ledger, "retention", 0)  # records the time of this run
+            raise defer_to_other_worker(
+                self._app.ledger, context, RetentionNotSet(), "this worker has no ledger retention setting"
+            )
+        try_acquire_turn(self._app.ledger, "retention", 0)  # records the time of this run
         purge(self._app.ledger, rules, between=sleep_between_batches)
 
     def _prepare(self, handler: str, payload: Any, key: str, tenant: str) -> NewDelivery:
         """Build the delivery of an ``after_delete`` job."""
         app, spec = self._app, JobSpec(handler, payload, key, tenant)
-        return prepare(spec, app.job_handlers[handler], False, app.max_payload_bytes, app.ledger.estimate)
+        return prepare_job(spec, app.job_handlers[handler], False, app.max_payload_bytes, app.ledger.estimate)
 
     def _queue(self, partitions: Sequence[SweepPartition]) -> None:
         """Enqueue a sweep's partitions. They differ only in key and tenant, so the job is prepared once."""
@@ -160,7 +164,7 @@ class CleanupPolicies:
             destination=first_partition.policy,
             policy=retry_policy,
         )
-        template = prepare(spec, app.job_handlers[HANDLER], False, app.max_payload_bytes, app.ledger.estimate)
+        template = prepare_job(spec, app.job_handlers[HANDLER], False, app.max_payload_bytes, app.ledger.estimate)
         app.accept(
             [
                 template._replace(delivery_id=partition.id, tenant=partition.label, key_text=partition.key)

@@ -10,7 +10,7 @@ from redrive.errors import ConfigError
 from redrive.runtime.registry import HandlerRegistry
 from redrive.tasks.names import default_name
 from redrive.tasks.options import check_options
-from redrive.tasks.task import Task, handler_of
+from redrive.tasks.task import Task, build_handler
 from redrive.worker.context import Context
 from redrive.worker.jobs import HandlerOptions
 
@@ -78,7 +78,7 @@ class TaskRegistry(HandlerRegistry):
             task: Task[..., Any] = Task(self, default_name(function) if name is None else name, function, results)
             existing = self.job_handlers.get(task.name)
             if existing is None or not _is_imported_twice(existing.function, function):
-                self.handler(task.name, **options)(handler_of(task))
+                self.handler(task.name, **options)(build_handler(task))
                 self.job_handlers[task.name].dump_result = task._returns.dump
             return task
 

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final
 
 from redrive.domain.delivery import NewDelivery
-from redrive.domain.schedule import DueDecision, Overlap, Schedule, come, decide_due_times, starts_at
+from redrive.domain.schedule import DueDecision, Overlap, Schedule, decide_due_times, elapsed_due_times, starts_at
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import schedules
@@ -25,9 +25,9 @@ from redrive.ledger.tables.schedules import ScheduleState
 from redrive.ledger.tx import Tx
 
 _log = logging.getLogger("redrive.worker")
-LOOK_US: Final = 2_000_000
+POLL_INTERVAL_US: Final = 2_000_000
 """Interval between polls for requested runs and for the end of a previous run."""
-CHUNK: Final = 1000
+CHUNK_SIZE: Final = 1000
 """Maximum number of due times processed in one transaction."""
 
 
@@ -50,7 +50,7 @@ class Scheduler:
         self._worker_number = worker
         self._next_poll_at = 0
 
-    def look(self) -> bool:
+    def tick_now(self) -> bool:
         """Run :meth:`tick` immediately, before a worker exits. Returns whether any schedule had work."""
         self._next_poll_at = 0
         try:
@@ -62,7 +62,7 @@ class Scheduler:
 
     def declare(self, stop: threading.Event) -> None:
         """Record this worker's schedules, so that leaving them to a relay is not mistaken for removing them. Blocks."""
-        self.look()  # first skip the due times of any period in which they really were removed
+        self.tick_now()  # first skip the due times of any period in which they really were removed
         names = [schedule.name for schedule in self._schedules]
         self._ledger.transact_sync(lambda tx, now: schedules.declare(tx, now, names), "maintenance")
 
@@ -74,7 +74,7 @@ class Scheduler:
         now = self._ledger.estimate()
         if now < self._next_poll_at:
             return
-        states = {state.name: state for state in self._ledger.peek_sync(lambda tx: schedules.every(tx, now))}
+        states = {state.name: state for state in self._ledger.peek_sync(lambda tx: schedules.list_schedules(tx, now))}
         had_work, failures = False, list[Exception]()
         for schedule in self._schedules:
             if self._has_work(schedule, states.get(schedule.name), now):
@@ -92,7 +92,7 @@ class Scheduler:
             for definition in self._schedules
             if definition.name in states and states[definition.name].next_at > now
         ]
-        self._next_poll_at = 0 if had_work else min([now + LOOK_US, *next_due_times])
+        self._next_poll_at = 0 if had_work else min([now + POLL_INTERVAL_US, *next_due_times])
         if failures:
             raise failures[0]
 
@@ -118,7 +118,7 @@ class Scheduler:
         state = schedules.lock(tx, now, schedule.name)
         if state is None:
             first = next(schedule.timing.after(now))
-            schedules.begin(
+            schedules.insert_schedule(
                 tx, now, schedule.name, str(schedule.timing), schedule.handler, self._worker_number(), first
             )
             return False
@@ -126,13 +126,13 @@ class Scheduler:
             return not self._is_overruled(state) and self._switch_timing(schedule, state, tx, now)
         paused = state.paused_at is not None
         if state.next_at <= now and not state.live:
-            until = schedules.left_out_until(tx, state, self._worker_number())
+            until = schedules.last_undeclared_at(tx, state, self._worker_number())
             if until is not None and until > state.decided_at:
                 self._skip_removed_period(schedule, state, until, tx, now)
                 return True
-        due_times, has_more = come(schedule.timing, state.decided_at, now, CHUNK)
+        due_times, has_more = elapsed_due_times(schedule.timing, state.decided_at, now, CHUNK_SIZE)
         decisions = decide_due_times(schedule, due_times, now, more=has_more, paused=paused, busy=state.busy)
-        existing_runs = schedules.taken(tx, schedule.name, due_times)
+        existing_runs = schedules.handled_due_times(tx, schedule.name, due_times)
         runs = {
             at: starts_at(schedule, at)
             for at, decision in decisions
@@ -152,27 +152,27 @@ class Scheduler:
             next_at=next(schedule.timing.after(reached)),
             run_seq=enqueued[-1].seq if enqueued else state.run_seq,
         )
-        schedules.move(tx, state)
+        schedules.save_progress(tx, state)
         return has_more and bool(decisions)
 
     @staticmethod
     def _skip_removed_period(schedule: Schedule, state: ScheduleState, until: int, tx: Tx, now: int) -> None:
         """Skip the due times from a period in which the application ran without this schedule."""
-        due_times, has_more = come(schedule.timing, state.decided_at, until, CHUNK)
+        due_times, has_more = elapsed_due_times(schedule.timing, state.decided_at, until, CHUNK_SIZE)
         schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due_times])
         reached = due_times[-1] if has_more else until
-        schedules.move(tx, state._replace(decided_at=reached, next_at=next(schedule.timing.after(reached))))
+        schedules.save_progress(tx, state._replace(decided_at=reached, next_at=next(schedule.timing.after(reached))))
 
     def _startable_requests(self, schedule: Schedule, tx: Tx, *, busy: bool) -> list[int]:
         """Return the requested runs that can start now: all if overlap is allowed, otherwise at most one."""
         if schedule.overlap is Overlap.ALLOW:
-            return schedules.requested(tx, schedule.name, CHUNK)
-        return [] if busy else schedules.requested(tx, schedule.name, 1)
+            return schedules.requested_due_times(tx, schedule.name, CHUNK_SIZE)
+        return [] if busy else schedules.requested_due_times(tx, schedule.name, 1)
 
     def _switch_timing(self, schedule: Schedule, state: ScheduleState, tx: Tx, now: int) -> bool:
         """Switch to this worker's timing, and skip the unprocessed due times of the old timing."""
         try:
-            due_times, has_more = come(read_timing(state.timing), state.decided_at, now, CHUNK)
+            due_times, has_more = elapsed_due_times(read_timing(state.timing), state.decided_at, now, CHUNK_SIZE)
         except InvalidInput as exc:  # written by another release, or in a time zone unknown to this host
             due_times, has_more = [at for at in (state.next_at,) if at <= now], False
             if due_times:
@@ -193,5 +193,5 @@ class Scheduler:
                 decided_at=since,
                 next_at=next(schedule.timing.after(since)),
             )
-        schedules.move(tx, state)
+        schedules.save_progress(tx, state)
         return has_more

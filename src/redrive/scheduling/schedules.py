@@ -10,19 +10,19 @@ from itertools import islice
 from typing import Final
 
 from redrive.access.declaration import BY_TENANT, get, operation, post
-from redrive.domain.actor import Role, is_confined, permit, permit_work, sees
+from redrive.domain.actor import Role, can_access, has_limited_scope, require_permission, require_work_permission
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import SWEEP, SWEEPS
 from redrive.domain.identity import to_text
 from redrive.domain.schedule import (
-    LONGEST_WAIT,
-    ON_TIME,
+    MAX_START_DELAY,
+    MAX_WAIT,
     DueDecision,
     Overlap,
     Schedule,
-    come,
     decide_due_times,
-    instant,
+    elapsed_due_times,
+    format_due_time,
 )
 from redrive.domain.timing import Timing
 from redrive.domain.units import SECOND
@@ -37,7 +37,7 @@ from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tables.schedules import Occurrence, ScheduleState
 from redrive.ledger.tx import Tx
 
-MOST: Final = 1000
+MAX_DUE_TIMES: Final = 1000
 """Maximum number of due times that one call can request or list."""
 _MAX_TIMESTAMP: Final = 2**62
 
@@ -85,8 +85,8 @@ class ScheduleView(Record):
         if self.sweep_problem is not None:
             return self.sweep_problem
         if self.running:
-            return "late: the previous run is unfinished" if self.next_at < now - LONGEST_WAIT else None
-        if self.next_at < now - ON_TIME:
+            return "late: the previous run is unfinished" if self.next_at < now - MAX_WAIT else None
+        if self.next_at < now - MAX_START_DELAY:
             return "late" if self.live else "late: no worker defines this schedule"
         return "the last run is a dead letter" if self.last is not None and self.last.disposition == "dead" else None
 
@@ -117,7 +117,7 @@ class Schedules:
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> list[ScheduleView]:
-            views = {state.name: _schedule_view(tx, state) for state in schedules.every(tx, now)}
+            views = {state.name: _schedule_view(tx, state) for state in schedules.list_schedules(tx, now)}
             for definition in self._definitions.values():
                 views.setdefault(definition.name, _schedule_view(tx, _initial_state(definition, now)))
             return [views[name] for name in sorted(views)]
@@ -136,12 +136,15 @@ class Schedules:
         """Describe a run that has failed to start its sweep and is being retried, which can go on for a day."""
         if run is None or (delivery_id := run.delivery) is None or run.disposition not in ("waiting", "leased"):
             return None
-        delivery = self._ledger.read_sync(lambda tx: timeline.show(tx, timeline.find(tx, delivery_id)))
+        delivery = self._ledger.read_sync(lambda tx: timeline.load_delivery(tx, timeline.resolve_seq(tx, delivery_id)))
         failed_attempts = delivery.attempt if delivery.disposition == "waiting" else delivery.attempt - 1
         if failed_attempts < 1:
             return None
         error = delivery.last_error or delivery.last_category
-        return f"the sweep for {instant(run.due_at)} failed to start ({error}); run: redrive retention check {policy}"
+        return (
+            f"the sweep for {format_due_time(run.due_at)} failed to start ({error}); "
+            f"run: redrive retention check {policy}"
+        )
 
     def rules(self, name: str) -> Schedule | None:
         """Return this application's definition of the named schedule, or None if it has none."""
@@ -155,7 +158,7 @@ class Schedules:
             name: The schedule's name.
             count: Number of times to return. Defaults to 10 and is capped at 1,000.
         """
-        return list(islice(self.timing(name).after(self._ledger.estimate()), min(count, MOST)))
+        return list(islice(self.timing(name).after(self._ledger.estimate()), min(count, MAX_DUE_TIMES)))
 
     @operation(Role.VIEWER, "view schedules")
     def timing(self, name: str, *, actor: str = "library") -> Timing:
@@ -165,7 +168,7 @@ class Schedules:
         return read_timing(self._stored_state(name).timing)
 
     def _stored_state(self, name: str) -> ScheduleState:
-        states = self._ledger.read_sync(lambda tx: schedules.every(tx, 0, name))
+        states = self._ledger.read_sync(lambda tx: schedules.list_schedules(tx, 0, name))
         if not states:
             raise _not_found_error(name)
         return states[0]
@@ -198,9 +201,9 @@ class Schedules:
             _MAX_TIMESTAMP if before is None else before,
         )
         occurrences = self._ledger.read_sync(
-            lambda tx: schedules.history(tx, name, end, decision_filter, min(limit, MOST))
+            lambda tx: schedules.history(tx, name, end, decision_filter, min(limit, MAX_DUE_TIMES))
         )
-        if not occurrences and name not in self._ledger.read_sync(schedules.with_history):
+        if not occurrences and name not in self._ledger.read_sync(schedules.names_with_history):
             self.timing(name)  # raises NotFound for an unknown schedule
         return [_occurrence_view(name, occurrence) for occurrence in occurrences]
 
@@ -237,7 +240,9 @@ class Schedules:
             due = (now if requested_at is None else requested_at) // SECOND * SECOND
             if due > now:
                 raise InvalidInput(
-                    f"{instant(due)} is in the future", param="at", hint="use a past time, or omit it to run now"
+                    f"{format_due_time(due)} is in the future",
+                    param="at",
+                    hint="use a past time, or omit it to run now",
                 )
             self._request_runs(tx, now, name, [due], reason, actor)
             (occurrence,) = schedules.history(tx, name, due + 1, None, 1)
@@ -275,10 +280,10 @@ class Schedules:
         begin, end, timing = utc_us(since, "since"), utc_us(until, "until"), self.timing(name)
 
         def write(tx: Tx, now: int) -> int:
-            due_times, has_more = come(timing, begin - 1, min(end - 1, now), MOST)
+            due_times, has_more = elapsed_due_times(timing, begin - 1, min(end - 1, now), MAX_DUE_TIMES)
             if has_more:
                 raise InvalidInput(
-                    f"the range contains more than {MOST:,} due times",
+                    f"the range contains more than {MAX_DUE_TIMES:,} due times",
                     param="until",
                     hint="split the backfill into shorter ranges",
                 )
@@ -383,8 +388,8 @@ class Schedules:
         Times at which the application ran without this schedule are excluded.
         """
         since = state.paused_at or 0
-        removed_until = None if state.live else schedules.left_out_until(tx, state)
-        occurrences = reversed(schedules.history(tx, state.name, since, DueDecision.PAUSED, MOST))
+        removed_until = None if state.live else schedules.last_undeclared_at(tx, state)
+        occurrences = reversed(schedules.history(tx, state.name, since, DueDecision.PAUSED, MAX_DUE_TIMES))
         due_times = [
             occurrence.due_at
             for occurrence in occurrences
@@ -403,10 +408,10 @@ class Schedules:
         """
         definition = self._definitions.get(name)
         tenant = None if definition is None or definition.handler in SWEEPS else definition.tenant
-        permit(actor, Role.OPERATOR, "manage schedules", tenant)
-        if tenant is not None and not sees(actor, tenant, None):  # the actor has selected another tenant
+        require_permission(actor, Role.OPERATOR, "manage schedules", tenant)
+        if tenant is not None and not can_access(actor, tenant, None):  # the actor has selected another tenant
             raise _not_found_error(name)
-        if tenant is None and is_confined(actor) and (runs or definition is None):
+        if tenant is None and has_limited_scope(actor) and (runs or definition is None):
             hint = (
                 "pass --app so that its tenant is known, or --all-tenants"
                 if definition is None
@@ -414,14 +419,15 @@ class Schedules:
             )
             raise Forbidden(f"schedule {name} may affect tenants other than the selected one", param="name", hint=hint)
         if runs:
-            permit_work(actor, (definition or self._stored_state(name)).handler)
+            require_work_permission(actor, (definition or self._stored_state(name)).handler)
 
     def _request_runs(self, tx: Tx, now: int, name: str, due: Sequence[int], reason: str | None, actor: str) -> int:
         self._lock(tx, now, name)
         requested_count = schedules.request(tx, now, name, due, check_label(actor, "actor"))
         if requested_count:
             details = json.dumps(
-                {"runs": requested_count, "first": instant(due[0]), "last": instant(due[-1])}, sort_keys=True
+                {"runs": requested_count, "first": format_due_time(due[0]), "last": format_due_time(due[-1])},
+                sort_keys=True,
             )
             append_audit(tx, now, actor, "schedule.triggered", f"schedule {name}", reason, None, details)
         return requested_count
@@ -433,7 +439,7 @@ class Schedules:
             if name not in self._definitions:
                 raise _not_found_error(name)
             state = _initial_state(self._definitions[name], now)
-            schedules.begin(tx, now, name, state.timing, state.handler, 0, state.next_at)
+            schedules.insert_schedule(tx, now, name, state.timing, state.handler, 0, state.next_at)
         return state
 
 
@@ -441,11 +447,11 @@ def _skip_paused_times(tx: Tx, now: int, state: ScheduleState) -> None:
     """Record all unprocessed due times as skipped by the pause."""
     timing, has_more = read_timing(state.timing), True
     while has_more:
-        due_times, has_more = come(timing, state.decided_at, now, MOST)
+        due_times, has_more = elapsed_due_times(timing, state.decided_at, now, MAX_DUE_TIMES)
         schedules.record(tx, now, state.name, [(at, DueDecision.PAUSED, None) for at in due_times])
         reached = due_times[-1] if due_times else state.decided_at
         state = state._replace(decided_at=reached, next_at=next(timing.after(reached)))
-    schedules.move(tx, state)
+    schedules.save_progress(tx, state)
 
 
 def _initial_state(schedule: Schedule, now: int) -> ScheduleState:

@@ -22,9 +22,9 @@ class Bucket:
 
     def tokens(self, now: int) -> int:
         """Return the number of available tokens."""
-        return gates.tokens(self._full_at_ns, self._interval_ns, self._burst, now)
+        return gates.available_tokens(self._full_at_ns, self._interval_ns, self._burst, now)
 
     def spend(self, now: int) -> None:
         """Use one token."""
-        self._full_at_ns = gates.spent(self._full_at_ns, self._interval_ns, now, 1)
+        self._full_at_ns = gates.spend_tokens(self._full_at_ns, self._interval_ns, now, 1)
         self.next_token_at = gates.refilled_at(self._full_at_ns, self._interval_ns, self._burst, 1)

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.domain.units import SECOND
 from redrive.insight.capacity import rate_text
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 from redrive.simulation import report, summary
-from redrive.simulation.report import COLOURS, INK, LINE, SOFT, Html
+from redrive.simulation.report import COLOURS, GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR, Html
 from redrive.simulation.result import SimulationResult, lowest_rate, minimum_drain, usable_slots
 from redrive.simulation.scenario import Scenario
 
@@ -26,7 +26,7 @@ _SCALES: Final = (0.25, 0.5, 1, 2, 4)
 
 def render(scenario: Scenario, results: Sequence[SimulationResult]) -> Html:
     """Return the report as a self-contained HTML document."""
-    introduction = f"{scenario.description} {summary.setup(scenario)}".strip()
+    introduction = f"{scenario.description} {summary.describe_scenario(scenario)}".strip()
     return report.page(f"Simulation: {scenario.name}", introduction, _sections(scenario, results))
 
 
@@ -58,8 +58,9 @@ def _sections(scenario: Scenario, results: Sequence[SimulationResult]) -> Iterat
     for cold_results in other_fleets:
         yield report.chart(
             "Warm fleet against scale from zero",
-            f"A new worker takes {span(scenario.workers.startup)} to start. When scaling from zero, a worker stops "
-            f"after {span(scenario.workers.linger)} without work.",
+            f"A new worker takes {format_span(scenario.workers.startup)} to start. "
+            "When scaling from zero, a worker stops "
+            f"after {format_span(scenario.workers.linger)} without work.",
             partial(_draw_fleets, main_results, cold_results),
             height=1.1 + 0.55 * len(main_results),
         )
@@ -142,11 +143,11 @@ def _draw_timeline(scenario: Scenario, results: Sequence[SimulationResult], figu
     for axes, title in ((backlog, "Unfinished deliveries"), (attempts, "Total attempts")):
         for number, outage in enumerate(scenario.outages):
             period = (outage.at / SECOND, (outage.at + outage.duration) / SECOND)
-            axes.axvspan(*period, color=LINE, alpha=0.6, lw=0, label=None if number else "outage")
+            axes.axvspan(*period, color=GRID_COLOUR, alpha=0.6, lw=0, label=None if number else "outage")
         for number, kill in enumerate(scenario.terminations):
-            axes.axvline(kill.at / SECOND, color=SOFT, lw=1, ls=":", label=None if number else "workers killed")
+            axes.axvline(kill.at / SECOND, color=MUTED_COLOUR, lw=1, ls=":", label=None if number else "workers killed")
         axes.set_title(title)
-        axes.set_xlabel("Time" if axis_end == end else f"Time (the last delivery ends at {span(end)})")
+        axes.set_xlabel("Time" if axis_end == end else f"Time (the last delivery ends at {format_span(end)})")
         axes.set_xlim(min(group.at for group in scenario.arrivals) / SECOND, axis_end / SECOND)
         axes.set_ylim(0, max(1, axes.get_ylim()[1]))
         axes.locator_params("y", integer=True, nbins=6)
@@ -163,11 +164,11 @@ def _draw_fleets(warm: Sequence[SimulationResult], cold: Sequence[SimulationResu
     }
     panels = figure.subplots(1, len(measures), sharey=True)
     for axes, (title, measure) in zip(panels, measures.items(), strict=True):
-        for results, offset, colour in ((warm, -0.2, SOFT), (cold, 0.2, "#b4bcc4")):
+        for results, offset, colour in ((warm, -0.2, MUTED_COLOUR), (cold, 0.2, "#b4bcc4")):
             values = [measure(result) or 0 for result in results]
             rows, label = [row + offset for row in range(len(results))], summary.FLEET_TITLES[results[0].fleet]
             bars = axes.barh(rows, [value / SECOND for value in values], 0.38, color=colour, label=label)
-            axes.bar_label(bars, [span(value) if value else "-" for value in values], padding=4, fontsize=9)
+            axes.bar_label(bars, [format_span(value) if value else "-" for value in values], padding=4, fontsize=9)
         axes.set(title=title, xticks=[], xlim=(0, 1.4 * axes.get_xlim()[1]))
         axes.grid(visible=False)
         axes.tick_params(length=0)
@@ -190,8 +191,10 @@ def _draw_capacity(scenario: Scenario, result: SimulationResult, figure: Figure)
     axes.pcolormesh(shades, cmap="Blues", vmin=low - 0.3, vmax=2 * high - low, edgecolors="white", linewidth=2)
     for y, row in enumerate(grid):
         for x, cell in enumerate(row):
-            axes.text(x + 0.5, y + 0.5, span(cell), ha="center", va="center")
-    axes.bar(columns.index(slots) + 0.5, 1, 1, scales.index(1), fill=False, edgecolor=INK, lw=1.5, clip_on=False)
+            axes.text(x + 0.5, y + 0.5, format_span(cell), ha="center", va="center")
+    axes.bar(
+        columns.index(slots) + 0.5, 1, 1, scales.index(1), fill=False, edgecolor=TEXT_COLOUR, lw=1.5, clip_on=False
+    )
     axes.set_xticks([x + 0.5 for x in range(len(columns))], [f"{count:,}" for count in columns])
     rates = [rate_text(rate * scale) if rate else "unlimited" for scale in scales]
     axes.set_yticks([y + 0.5 for y in range(len(scales))], rates)

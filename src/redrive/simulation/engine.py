@@ -11,7 +11,7 @@ from typing import Final
 from redrive.domain.decide import decide
 from redrive.domain.delivery import DeadLetterCause, DeliverySnapshot, Disposition
 from redrive.domain.gates import FOREVER
-from redrive.domain.outcome import SUCCESS, WORKER_LOST, Outcome, OutcomeKind, confirmed, ruled_out
+from redrive.domain.outcome import SUCCESS, WORKER_LOST, Outcome, OutcomeKind, mark_no_effect, outcome_from_confirmation
 from redrive.domain.policy import OnUnknown
 from redrive.errors import InvalidInput
 from redrive.simulation.clock import SimulationClock
@@ -152,7 +152,7 @@ class _SimulationRun:
                 return
             elif not self._fleet.available:
                 if self._fleet.unstarted:
-                    self._fleet.scale_up(min(len(first_attempts) + len(retries), self._throttle.room()))
+                    self._fleet.scale_up(min(len(first_attempts) + len(retries), self._throttle.available_capacity()))
                 return
             elif retries and (not first_attempts or self._lanes.wants(1).retry):
                 self._start(retries.popleft())
@@ -176,10 +176,10 @@ class _SimulationRun:
     def _confirm_then_send(self, number: int, draws: RandomDraws) -> tuple[Outcome, int]:
         """Check for an earlier effect, which takes as long as a request, and send only if there was none."""
         now, check_us = self._clock.now, min(draws.latency, self._scenario.destination.timeout)
-        if confirmed_outcome := confirmed(self._receiver.confirm(number, now, draws)):
+        if confirmed_outcome := outcome_from_confirmation(self._receiver.confirm(number, now, draws)):
             return confirmed_outcome, check_us
         outcome, duration = self._receiver.respond(number, now, draws)
-        return ruled_out(outcome), check_us + duration
+        return mark_no_effect(outcome), check_us + duration
 
     def _finish(self, attempt: tuple[_Delivery, SimulatedWorker]) -> None:
         delivery, worker = attempt

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NewType
 
 from redrive.errors import ConfigError, InvalidInput
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 
 if TYPE_CHECKING:
     from matplotlib.axis import Axis
@@ -29,18 +29,18 @@ Html = NewType("Html", str)
 
 COLOURS: Final = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#332288", "#555555")
 """Series colours. The first six are from Okabe and Ito's palette for colour-blind readers."""
-INK: Final = "#16191c"
-SOFT: Final = "#545d66"
-LINE: Final = "#dde0e3"
+TEXT_COLOUR: Final = "#16191c"
+MUTED_COLOUR: Final = "#545d66"
+GRID_COLOUR: Final = "#dde0e3"
 _STYLE: Final[dict[Any, Any]] = {
     "svg.fonttype": "none",
     "font.sans-serif": ["DejaVu Sans"],
     "font.size": 9.5,
-    "text.color": INK,
+    "text.color": TEXT_COLOUR,
     "text.parse_math": False,
     "axes.prop_cycle": f"cycler(color={list(COLOURS)})",
     "axes.edgecolor": "#868e96",
-    "axes.labelcolor": SOFT,
+    "axes.labelcolor": MUTED_COLOUR,
     "axes.spines.top": False,
     "axes.spines.right": False,
     "axes.grid": True,
@@ -48,10 +48,10 @@ _STYLE: Final[dict[Any, Any]] = {
     "axes.titlelocation": "left",
     "axes.titlesize": 10,
     "axes.titleweight": "bold",
-    "grid.color": LINE,
+    "grid.color": GRID_COLOUR,
     "grid.linewidth": 0.6,
-    "xtick.color": SOFT,
-    "ytick.color": SOFT,
+    "xtick.color": MUTED_COLOUR,
+    "ytick.color": MUTED_COLOUR,
     "lines.linewidth": 1.8,
     "legend.frameon": False,
 }
@@ -183,5 +183,5 @@ def duration_axis(axis: Axis, most: int = 7) -> None:
     if len(ticks) < 2:
         step = next((step for step in _ROUND_SECONDS if step * most >= high - low), _ROUND_SECONDS[-1])
         ticks = [step * n for n in range(math.ceil(max(low, 0) / step), math.floor(high / step) + 1)]
-    axis.set_ticks(ticks, [span(round(tick * 1e6)) if tick else "0" for tick in ticks])
+    axis.set_ticks(ticks, [format_span(round(tick * 1e6)) if tick else "0" for tick in ticks])
     axis.set_ticks([], minor=True)

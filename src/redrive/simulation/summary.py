@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from redrive.insight.capacity import rate_text
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 from redrive.simulation.fleet import Scaling
 from redrive.simulation.result import SimulationResult
 from redrive.simulation.scenario import Scenario
@@ -15,7 +15,7 @@ FLEET_TITLES: Final = {Scaling.WARM: "Warm fleet", Scaling.FROM_ZERO: "Scale fro
 
 
 def _format_duration(us: int | None) -> str:
-    return "-" if us is None else span(us)
+    return "-" if us is None else format_span(us)
 
 
 def _format_throughput(result: SimulationResult) -> str:
@@ -33,15 +33,15 @@ _ROWS: Final[dict[str, Callable[[SimulationResult], int | str]]] = {
     "Unknown outcomes": lambda result: result.unknown_outcomes,
     "Duplicates": lambda result: result.duplicates,
     "Breaker openings": lambda result: result.breaker_openings,
-    "Worker time": lambda result: span(result.worker_time_us),
+    "Worker time": lambda result: format_span(result.worker_time_us),
     "Cold starts": lambda result: result.cold_starts,
-    "Drain time": lambda result: span(result.drain_us),
-    "Minimum drain time": lambda result: span(result.minimum_drain_us),
+    "Drain time": lambda result: format_span(result.drain_us),
+    "Minimum drain time": lambda result: format_span(result.minimum_drain_us),
     "Maximum throughput": _format_throughput,
 }
 
 
-def setup(scenario: Scenario) -> str:
+def describe_scenario(scenario: Scenario) -> str:
     """Describe the size of a scenario in one line."""
     workers = scenario.workers
     return (

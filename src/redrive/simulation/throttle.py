@@ -9,14 +9,29 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from redrive.domain.breaker import BreakerRules, BreakerState, BreakerWindow, LatestAttempts, judge_breaker, speaks
-from redrive.domain.gates import FOREVER, UNSAID_US, Breaker, Limit, blocked_until, blocks, paced
+from redrive.domain.breaker import (
+    BreakerRules,
+    BreakerState,
+    BreakerWindow,
+    LatestAttempts,
+    evaluate_breaker,
+    health_signal,
+)
+from redrive.domain.gates import (
+    DEFAULT_BLOCK_US,
+    FOREVER,
+    Breaker,
+    Limit,
+    blocked_until,
+    blocks_destination,
+    next_adaptive_rate,
+)
 from redrive.domain.outcome import DELIVERED, Outcome
 from redrive.domain.units import SECOND
 from redrive.ledger.limits.adaptive_rate import QUIET_US, STEP_US
 from redrive.simulation.bucket import Bucket
 from redrive.simulation.clock import SimulationClock
-from redrive.worker.tally import ASKS, INTERVAL_S
+from redrive.worker.tally import FOLLOW_UP_REPORTS, INTERVAL_S
 
 _REPORT_US: Final = int(INTERVAL_S * SECOND)
 
@@ -64,7 +79,7 @@ class Throttle:
         at = self._blocked_until if self._blocked_until > self._open_until else self._open_until  # faster than max()
         return self._bucket.next_token_at if self._bucket and self._bucket.next_token_at > at else at
 
-    def room(self) -> int:
+    def available_capacity(self) -> int:
         """Return how many attempts may start now, provided that :meth:`opens_at` has passed."""
         if self._state.opens:
             return 1
@@ -84,17 +99,17 @@ class Throttle:
     def finish(self, outcome: Outcome, duration: int, jitter: float) -> None:
         """Count the end of an attempt."""
         self._permits += 1
-        tally, healthy = self._tally, outcome is DELIVERED or speaks(outcome)
+        tally, healthy = self._tally, outcome is DELIVERED or health_signal(outcome)
         if healthy is not None:
             tally.succeeded += healthy
             tally.failed += not healthy
             if duration > tally.longest:
                 tally.longest = duration
-        elif blocks(outcome):
+        elif blocks_destination(outcome):
             self.throttled += 1
             tally.throttled += not outcome.retry_after_us
             if outcome.retry_after_us or not (self._is_adaptive and self._bucket):
-                wait = min(outcome.retry_after_us or UNSAID_US, self._retry_after_cap)
+                wait = min(outcome.retry_after_us or DEFAULT_BLOCK_US, self._retry_after_cap)
                 self._blocked_until = max(self._blocked_until, blocked_until(self._clock.now, wait, jitter))
         if not self._reports_left:
             self._reports_left = 1
@@ -103,7 +118,7 @@ class Throttle:
     def finish_probe(self, outcome: Outcome, lease_end: int) -> None:
         """Close or reopen the circuit breaker. After an inconclusive probe, the next one starts at ``lease_end``."""
         self._open_until = lease_end
-        healthy, started = speaks(outcome), self._state.since
+        healthy, started = health_signal(outcome), self._state.since
         if healthy is not None:
             self._update_breaker(
                 BreakerWindow(0, 0), LatestAttempts(started, None) if healthy else LatestAttempts(None, started)
@@ -129,13 +144,13 @@ class Throttle:
                     BreakerWindow(self._window_succeeded, self._window_failed, since), LatestAttempts()
                 )
                 if tally.failed:
-                    self._reports_left = ASKS  # the breaker may still open without further results
+                    self._reports_left = FOLLOW_UP_REPORTS  # the breaker may still open without further results
         tally.succeeded = tally.failed = tally.throttled = tally.longest = 0
         if self._reports_left:
             self._schedule_report()
 
     def _update_breaker(self, window: BreakerWindow, probe_results: LatestAttempts) -> None:
-        if transition := judge_breaker(self._rules, self._clock.now, self._state, window, probe_results):
+        if transition := evaluate_breaker(self._rules, self._clock.now, self._state, window, probe_results):
             self.openings += self._state.breaker is Breaker.CLOSED
             self._state = BreakerState(transition.breaker, self._clock.now, transition.opens)
             self._open_until = transition.until
@@ -145,11 +160,11 @@ class Throttle:
         """Update the adaptive rate limit, which follows 429 responses without Retry-After."""
         now, bucket = self._clock.now, self._bucket
         if bucket is None:
-            rate = paced(None, tally.succeeded, tally.throttled)
+            rate = next_adaptive_rate(None, tally.succeeded, tally.throttled)
         elif now >= self._adapted_at + QUIET_US:
             rate = None
         elif now >= self._adapted_at + STEP_US and (tally.succeeded or tally.throttled):
-            rate = paced(bucket.rate, tally.succeeded, tally.throttled)
+            rate = next_adaptive_rate(bucket.rate, tally.succeeded, tally.throttled)
         else:
             return
         self._adapted_at = now

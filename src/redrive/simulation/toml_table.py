@@ -11,7 +11,7 @@ from redrive.domain.spelling import did_you_mean
 from redrive.domain.units import TEN_YEARS
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 
 T = TypeVar("T")
 
@@ -97,7 +97,11 @@ class TomlTable:
         fix = f'for example {key} = "30s"; the units are ms, s, m, h and d'
         value: int = self._read(key, None, duration_us, fix)
         if not least <= value <= most:
-            self.fail(key, f"must be at least {span(least)}" if value < least else f"must be at most {span(most)}", fix)
+            self.fail(
+                key,
+                f"must be at least {format_span(least)}" if value < least else f"must be at most {format_span(most)}",
+                fix,
+            )
         return value
 
     def rate(self, key: str) -> Rate | None:

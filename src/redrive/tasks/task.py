@@ -124,7 +124,7 @@ class Task(Generic[P, R]):
             raise AttributeError(f"a redrive task has no attribute {name!r}{advice}")
 
 
-def handler_of(task: Task[..., Any]) -> Function:
+def build_handler(task: Task[..., Any]) -> Function:
     """Return the handler ``(context, payload)`` that restores a job's arguments and calls the task's function."""
     arguments = task._arguments
 

@@ -43,7 +43,7 @@ from redrive.testing.evidence import (
     read_ledger,
     read_lines,
 )
-from redrive.testing.rules import WORDS, GuaranteeRules
+from redrive.testing.rules import STATE_NAMES, GuaranteeRules
 
 RULES: Final = (
     "lost",
@@ -163,7 +163,7 @@ def check(
         "requests": len(request_lines),
         "handler_calls": sum(step["step"] == "start" for step in steps),
     }
-    names = ("attempts", *WORDS, "held", "unknown", "late", "recovered", "duplicates_explained")
+    names = ("attempts", *STATE_NAMES, "held", "unknown", "late", "recovered", "duplicates_explained")
     return CheckerReport({**totals, **{name: counts[name] for name in names}}, tuple(problems))
 
 
@@ -183,7 +183,7 @@ def _check_lost(ledger: LedgerSnapshot, delivery_id: str) -> Iterator[str]:
     case = ledger.cases.get(delivery_id)
     if case is None or delivery_id not in ledger.identities:
         yield "acknowledged but not on the ledger"
-    elif case.facts["disposition"] not in range(len(WORDS)):
+    elif case.facts["disposition"] not in range(len(STATE_NAMES)):
         yield "acknowledged but has no valid state"
 
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.testing.evidence import DeliveryEvidence, LedgerRow, LedgerSnapshot, ObservedAttempt
 
-WORDS: Final = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
+STATE_NAMES: Final = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 """State names, indexed by their stored number."""
 
 _FINAL_STATES: Final = {
@@ -79,7 +79,7 @@ class GuaranteeRules:
     def counts(self) -> Counter[str]:
         counts: Counter[str] = Counter()
         counts["attempts"] = len(self.case.attempts) + (self.facts["leased_by"] is not None)
-        counts[WORDS[self.facts["disposition"]]] = 1
+        counts[STATE_NAMES[self.facts["disposition"]]] = 1
         counts["held"] = int(self.facts["disposition"] == 0 and self.facts["hold"] != 0)
         unknown = [attempt for attempt in self.case.attempts if attempt["outcome"] == "unknown"]
         counts["unknown"] = len(unknown)
@@ -365,7 +365,7 @@ class GuaranteeRules:
                 yield f"{column.removeprefix('state_')} is {self.facts[column]}, the entries add up to {value}"
 
     def overdue(self, now: int, drained: bool, grace_us: int) -> Iterator[str]:
-        state = WORDS[self.facts["disposition"]]
+        state = STATE_NAMES[self.facts["disposition"]]
         held = self.facts["hold"] != 0
         if drained and state in ("waiting", "leased") and not held:
             yield f"it is still {state} after the drain"

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from redrive.ledger.tx import Tx
 
 ENVIRONMENT: Final = "testing"
-MOST: Final = 1000
+MAX_ITEMS: Final = 1000
 """The maximum number of rows per query, and of clock advances per drain."""
 
 
@@ -150,7 +150,7 @@ class Sandbox:
         """Run :meth:`drain` on the current event loop."""
         already_dead = {dead_letter.delivery for dead_letter in await asyncio.to_thread(self.dead_letters)}
         with _ExceptionRecorder() as raised:
-            for _ in range(MOST):
+            for _ in range(MAX_ITEMS):
                 burst_result = await self.app.work(burst=True)
                 if stuck := await asyncio.to_thread(self._stuck_handlers):
                     raise AssertionError(f"handlers are still running after their timeout: {', '.join(stuck)}")
@@ -158,7 +158,7 @@ class Sandbox:
                     break
                 self.clock.advance_to(burst_result.next_due_at)
             else:
-                raise AssertionError(f"there is still work after the clock has moved {MOST} times")
+                raise AssertionError(f"there is still work after the clock has moved {MAX_ITEMS} times")
         new_dead_letters = [
             dead_letter
             for dead_letter in await asyncio.to_thread(self.dead_letters)
@@ -187,7 +187,7 @@ class Sandbox:
     def _stuck_handlers(self) -> list[str]:
         """Name the handlers with a timeout whose attempts outlived the worker."""
         leased = DeliveryFilter(dispositions=[Disposition.LEASED])
-        views = self.app.ledger.read_sync(lambda tx: search_deliveries(tx, leased, None, MOST)).items
+        views = self.app.ledger.read_sync(lambda tx: search_deliveries(tx, leased, None, MAX_ITEMS)).items
         timeout_handlers = {name for name, job in self.app.job_handlers.items() if job.timeout_s is not None}
         return sorted(timeout_handlers & {view.handler for view in views})
 
@@ -195,7 +195,7 @@ class Sandbox:
 
     def dead_letters(self) -> Sequence[DeadLetterView]:
         """Return up to 1,000 dead letters, newest first."""
-        return self.app.operations.dead_letters(limit=MOST).items
+        return self.app.operations.dead_letters(limit=MAX_ITEMS).items
 
     def deliveries(self, name: str | Task[..., Any] | None = None, *, connection: Any = None) -> list[SandboxDelivery]:
         """Return the accepted deliveries, oldest first. Only the newest 1,000 are considered.
@@ -208,7 +208,7 @@ class Sandbox:
             name = name.name
 
         def query(tx: Tx, now: int = 0) -> list[SandboxDelivery]:
-            views = search_deliveries(tx, DeliveryFilter(), None, MOST).items
+            views = search_deliveries(tx, DeliveryFilter(), None, MAX_ITEMS).items
             return [_load_work(tx, view) for view in reversed(views) if name in (None, view.handler, view.event_type)]
 
         ledger = self.app.ledger
@@ -303,7 +303,7 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
 
 
 def _load_work(tx: Tx, view: DeliveryView) -> SandboxDelivery:
-    content_type, body = tx.rows(sql("payload"), (timeline.find(tx, view.id),))[0]
+    content_type, body = tx.rows(sql("payload"), (timeline.resolve_seq(tx, view.id),))[0]
     message = decode(bytes(body), content_type)
     is_json = message.properties.get("content_type") == "application/json"
     return SandboxDelivery(view, json.loads(message.body) if is_json else message.body)

@@ -18,9 +18,9 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
+from redrive.webhooks.compiled import CACHE_TTL_S as CACHE_TTL_S
+from redrive.webhooks.compiled import PER_REQUEST_HEADERS as PER_REQUEST_HEADERS
 from redrive.webhooks.compiled import SIGNATURE as SIGNATURE
-from redrive.webhooks.compiled import STALE_S as STALE_S
-from redrive.webhooks.compiled import VARYING as VARYING
 from redrive.webhooks.compiled import CompiledDestination as CompiledDestination
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.model import DestinationRecord, read_records
@@ -64,7 +64,7 @@ class FanOut:
         return subscribers
 
     def _match(self, tx: Tx, tenant: str, event_type: str) -> list[Subscriber]:
-        rows = sorted(destinations.listed(tx, tenant), key=lambda row: row.destination_id)
+        rows = sorted(destinations.list_destinations(tx, tenant), key=lambda row: row.destination_id)
         return [
             Subscriber(row.destination_id, row.scope, policy_of(row.settings), bool(row.enabled))
             for row in rows
@@ -103,8 +103,8 @@ class _RegistryUpdate(NamedTuple):
 class DestinationCache:
     """A worker's cache of event schemas and of the ``limit`` most recently used destinations.
 
-    Every change to the registry sets a new revision, which is checked at most once per :data:`STALE_S`. After a change,
-    a destination's record is read again on its next use, and it is compiled again only if the record differs.
+    Every change to the registry sets a new revision, which is checked at most once per :data:`CACHE_TTL_S`. After a
+    change, a destination's record is read again on its next use, and it is compiled again only if the record differs.
 
     Workers call :meth:`load`, which does not block the event loop. :meth:`destination` and :meth:`schemas` block.
     """
@@ -131,7 +131,7 @@ class DestinationCache:
         self._failure: LedgerError | None = None
         self._retry_at = 0.0
 
-    def forget(self) -> None:
+    def invalidate(self) -> None:
         """Force a check for registry changes on the next lookup."""
         self._checked_at = float("-inf")
         self._forgotten_at = self._clock()
@@ -181,7 +181,7 @@ class DestinationCache:
         return cached[1]
 
     def _is_stale(self) -> bool:
-        return self._clock() - self._checked_at >= STALE_S
+        return self._clock() - self._checked_at >= CACHE_TTL_S
 
     def _current_entry(self, destination_id: str) -> _CacheEntry | None:
         """Return a destination's entry if it can be used without querying the ledger."""
@@ -260,8 +260,8 @@ class DestinationCache:
     def _reading(self) -> Iterator[float]:
         """Wrap a read of the ledger, and yield its start time.
 
-        A failure is repeated without a query for :data:`STALE_S` or the time it took to fail, whichever is longer, so
-        that an unresponsive database does not make every caller wait.
+        A failure is repeated without a query for :data:`CACHE_TTL_S` or the time it took to fail, whichever is longer,
+        so that an unresponsive database does not make every caller wait.
         """
         failure, started_at = self._failure, self._clock()
         if failure is not None and started_at < self._retry_at:
@@ -270,7 +270,7 @@ class DestinationCache:
             yield started_at
         except LedgerError as exc:
             failed_at = self._clock()
-            self._failure, self._retry_at = exc, failed_at + max(STALE_S, failed_at - started_at)
+            self._failure, self._retry_at = exc, failed_at + max(CACHE_TTL_S, failed_at - started_at)
             raise
         self._failure = None
 

@@ -21,9 +21,9 @@ from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.signing import Signer
 from redrive.webhooks.url import parse_url
 
-STALE_S: Final = 0.25
+CACHE_TTL_S: Final = 0.25
 """Seconds for which a worker may keep using a cached destination after another process changes it."""
-VARYING: Final = (
+PER_REQUEST_HEADERS: Final = (
     b"Content-Type",
     b"Webhook-Id",
     b"Webhook-Timestamp",
@@ -90,14 +90,14 @@ class CompiledDestination:
     def ready(self, now_us: int) -> tuple[RequestTemplate, Signer | None]:
         """Return the request template and the signer, or raise ``SecretUnavailable``.
 
-        Secrets are rechecked every :data:`STALE_S` seconds. Both objects are reused until a secret changes.
+        Secrets are rechecked every :data:`CACHE_TTL_S` seconds. Both objects are reused until a secret changes.
         """
         now = self._clock()
         if self._prepared is None or now >= self._prepared_until:
             self._prepared = None  # stop using the old secret even if reloading it fails
             signer = self._current_signer(now_us)
             self._prepared = (self._build_template(signed=signer is not None), signer)
-            self._prepared_until = now + STALE_S
+            self._prepared_until = now + CACHE_TTL_S
         return self._prepared
 
     def _build_template(self, *, signed: bool) -> RequestTemplate:
@@ -125,7 +125,7 @@ class CompiledDestination:
             template = RequestTemplate(
                 endpoint,
                 self.path,
-                VARYING + ((SIGNATURE,) if signed else ()) + ((tracing.HEADER,) if self.traced else ()),
+                PER_REQUEST_HEADERS + ((SIGNATURE,) if signed else ()) + ((tracing.HEADER,) if self.traced else ()),
                 cache_key[1],
                 settings.timeouts,
                 fresh=self.fresh,

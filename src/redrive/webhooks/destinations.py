@@ -23,7 +23,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 from redrive.webhooks import removal, switching
-from redrive.webhooks.differences import described, differences
+from redrive.webhooks.differences import describe_new_destination, differences
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.masking import check_source, incomplete_url, is_masked, mask
 from redrive.webhooks.model import Destination as Destination
@@ -34,9 +34,9 @@ from redrive.webhooks.removal import RemovalImpact
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.secret_checks import refuse_malformed_secrets
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
-from redrive.webhooks.switching import CHUNK as CHUNK
-from redrive.webhooks.switching import ENGINE as ENGINE
+from redrive.webhooks.switching import CHUNK_SIZE as CHUNK_SIZE
 from redrive.webhooks.switching import GONE as GONE
+from redrive.webhooks.switching import SYSTEM_ACTOR as SYSTEM_ACTOR
 
 if TYPE_CHECKING:
     from redrive.webhooks.probe import ProbeResult
@@ -56,9 +56,9 @@ def _check_not_removed(destination: Destination | DestinationRow) -> None:
 
 def _lock_destination(tx: Tx, actor: str, name: str, tenant: str) -> DestinationRow:
     """Return a destination, locked so that a concurrent change is neither lost nor able to undo its removal."""
-    destination_id = lookup.destination(tx, actor, name, tenant).destination_id
+    destination_id = lookup.resolve_destination(tx, actor, name, tenant).destination_id
     tx.rows(sql("destination_lock"), (destination_id,))
-    return lookup.destination(tx, actor, destination_id, tenant)
+    return lookup.resolve_destination(tx, actor, destination_id, tenant)
 
 
 def _unmasked(settings: DestinationSettings, row: DestinationRow) -> DestinationSettings:
@@ -113,7 +113,7 @@ class Destinations:
         """
         check_slug(name, "name")
         check_label(tenant, "tenant")
-        tenant = lookup.owner(actor, tenant)
+        tenant = lookup.resolve_owner(actor, tenant)
         if is_masked(settings.url):
             raise incomplete_url()
         permit_settings(actor, DestinationSettings(settings.url), settings)
@@ -142,7 +142,9 @@ class Destinations:
                     hint="choose another name, or change the existing one",
                 )
             destinations_table.set_credential(tx, destination_id, settings.credential_scope)
-            append_audit(tx, now, actor, "destination.add", destination_id, reason, None, described(settings))
+            append_audit(
+                tx, now, actor, "destination.add", destination_id, reason, None, describe_new_destination(settings)
+            )
             return load(tx, row)
 
         return self._ledger.transact_sync(write, "operator")
@@ -242,7 +244,9 @@ class Destinations:
             settings.target(self._guard)
             previous = _readable_settings(tx, row)
             refuse_malformed_secrets(settings, previous)  # after the privilege check, because it reads the secrets
-            before, after = (None, described(settings)) if previous is None else differences(previous, settings)
+            before, after = (
+                (None, describe_new_destination(settings)) if previous is None else differences(previous, settings)
+            )
             updated_row = row._replace(
                 scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now
             )
@@ -265,7 +269,7 @@ class Destinations:
         Raises:
             NotFound: The destination does not exist.
         """
-        return self._ledger.read_sync(lambda tx: load(tx, lookup.destination(tx, actor, name, tenant)))
+        return self._ledger.read_sync(lambda tx: load(tx, lookup.resolve_destination(tx, actor, name, tenant)))
 
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def list(self, *, tenant: str | None = None, removed: bool = False, actor: str = "library") -> list[Destination]:
@@ -297,7 +301,7 @@ class Destinations:
             actor: User whose permissions apply.
         """
         return self._ledger.read_sync(
-            lambda tx: removal.preview(tx, lookup.destination(tx, actor, name, tenant).destination_id)
+            lambda tx: removal.preview(tx, lookup.resolve_destination(tx, actor, name, tenant).destination_id)
         )
 
     @operation(
@@ -325,7 +329,7 @@ class Destinations:
         def write(tx: Tx, now: int) -> str:
             row = _lock_destination(tx, actor, name, tenant)
             if not row.removed:
-                removal.mark(tx, now, row, actor, reason)
+                removal.mark_removed(tx, now, row, actor, reason)
             return row.destination_id
 
         destination_id = self._ledger.transact_sync(write, "operator")
@@ -437,7 +441,7 @@ class Destinations:
         Returns:
             The number of deliveries held, released or cancelled.
         """
-        return switching.finish(self._ledger, stop) + removal.finish(self._ledger, ENGINE, stop)
+        return switching.finish(self._ledger, stop) + removal.finish(self._ledger, SYSTEM_ACTOR, stop)
 
     @operation(Role.OPERATOR, "test destinations", BY_TENANT)
     def test(

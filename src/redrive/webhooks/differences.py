@@ -6,7 +6,7 @@ import json
 from dataclasses import fields, is_dataclass
 from typing import Any
 
-from redrive.ledger.records import iso
+from redrive.ledger.records import format_iso
 from redrive.webhooks.headers import MASK
 from redrive.webhooks.secrets import looks_like_ref
 from redrive.webhooks.settings import DestinationSettings
@@ -19,7 +19,7 @@ def differences(old: DestinationSettings, new: DestinationSettings) -> tuple[str
     return json.dumps(before), json.dumps(after)
 
 
-def described(new: DestinationSettings) -> str:
+def describe_new_destination(new: DestinationSettings) -> str:
     """Return a new destination's origin and non-default settings as JSON."""
     non_defaults = _diff_fields(DestinationSettings(new.url), new)[1]
     return json.dumps({"url": _origin(new.url), **non_defaults})
@@ -60,7 +60,7 @@ def _format_headers(headers: tuple[tuple[str, str], ...], before: dict[str, str]
 
 def _json_value(name: str, value: Any) -> Any:
     if name == "secrets":
-        return [secret.ref + ("" if secret.until is None else f" until {iso(secret.until)}") for secret in value]
+        return [secret.ref + ("" if secret.until is None else f" until {format_iso(secret.until)}") for secret in value]
     if name == "overrides":
         return [f"{status}={outcome}" for status, outcome in value]
     return list(value) if isinstance(value, tuple) else value

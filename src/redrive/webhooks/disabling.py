@@ -17,19 +17,19 @@ from typing import Any, Final, NamedTuple
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.close import note
+from redrive.ledger.lifecycle.close import record_transition
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.destination_state import FIRST_PROBE_US
-from redrive.ledger.records import iso, span
+from redrive.ledger.records import format_iso, format_span
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tx import Row, Tx
-from redrive.webhooks.destinations import ENGINE, Destinations
+from redrive.webhooks.destinations import SYSTEM_ACTOR, Destinations
 
 DISABLED: Final = "redrive.destination.disabled"
 """Type of the event published when a destination is disabled automatically."""
 LAST_PROBE_US: Final = 86_400_000_000
-MANY: Final = 100
+BATCH_SIZE: Final = 100
 _log = logging.getLogger("redrive.webhooks")
 Publish = Callable[[str, dict[str, Any], list[Any], str], object]
 """Durably publishes an event, once per event ID. Arguments: event type, payload, event ID, tenant."""
@@ -65,7 +65,7 @@ class AutoDisabler:
         self._after_us = after_us
         self._probe_us = probe_us
 
-    def look(self, stop: threading.Event | None = None) -> None:
+    def run_once(self, stop: threading.Event | None = None) -> None:
         """Disable persistently failing destinations, publish notifications and start the probes that are due.
 
         Once ``stop`` is set, returns before the next destination.
@@ -75,10 +75,10 @@ class AutoDisabler:
         for destination_id, opened_at in self._ledger.peek_sync(self._overdue_destinations):
             if stop.is_set():
                 return
-            reason = f"circuit breaker open for {span(self._after_us or 0)}, since {iso(opened_at)}"
+            reason = f"circuit breaker open for {format_span(self._after_us or 0)}, since {format_iso(opened_at)}"
             is_still_overdue = partial(self._overdue_destinations, destination_id=destination_id)
             self._destinations.disable_automatically(destination_id, reason, self._probe_us, is_still_overdue, stop)
-        rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, MANY)))
+        rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, BATCH_SIZE)))
         for row in map(_DisabledRow._make, rows):
             if stop.is_set():
                 return
@@ -94,7 +94,7 @@ class AutoDisabler:
         """
         if self._after_us is None:
             return []
-        return tx.rows(sql("breakers_overdue"), (self._after_us, MANY, destination_id))
+        return tx.rows(sql("breakers_overdue"), (self._after_us, BATCH_SIZE, destination_id))
 
     def _run_step(self, step: Callable[[_DisabledRow], None], row: _DisabledRow, verb: str) -> None:
         """Run a step and log any failure, so that the other steps still run. The next pass retries it."""
@@ -108,7 +108,7 @@ class AutoDisabler:
             "destination_id": row.destination_id,
             "destination": row.name,
             "tenant": row.tenant,
-            "disabled_at": iso(row.disabled_at),
+            "disabled_at": format_iso(row.disabled_at),
             "reason": row.why,
         }
         # The event ID identifies this disabling, so publishing it again is idempotent.
@@ -131,10 +131,19 @@ class AutoDisabler:
             wait_us = min(max(self._probe_us, now - row.disabled_at), LAST_PROBE_US)
             seq, generation, fence = probe_rows[0]
             tx.run(sql("destination_probe"), (row.destination_id, now + wait_us, seq))
-            destinations_table.touch(tx)
+            destinations_table.bump_revision(tx)
             tx.run(sql("hold_one"), (seq, 0))
-            note(tx, now, seq, "released", generation, fence, actor=ENGINE, reason="trial of a disabled destination")
-            gates.event(
+            record_transition(
+                tx,
+                now,
+                seq,
+                "released",
+                generation,
+                fence,
+                actor=SYSTEM_ACTOR,
+                reason="trial of a disabled destination",
+            )
+            gates.record_event(
                 tx,
                 now,
                 Gate(GateKind.DESTINATION, row.destination_id),
@@ -147,7 +156,7 @@ class AutoDisabler:
         if self._ledger.transact_sync(operation) is not None:
             _log.info("destination %s is disabled: sending one held delivery as a probe", row.destination_id)
 
-    def tried(self, destination_id: str, seq: int, *, delivered: bool) -> None:
+    def record_probe(self, destination_id: str, seq: int, *, delivered: bool) -> None:
         """Record a probe's result. On success, enable the destination and release its held deliveries."""
         released = self._destinations.record_probe(destination_id, seq, delivered=delivered)
         if released is not None:

@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive import tracing
 from redrive.domain.delivery import Lease
-from redrive.domain.envelope import CURRENT, Decoders, Undecodable, decode_opaque
+from redrive.domain.envelope import CURRENT_VERSION, Decoders, Undecodable, decode_opaque
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import attempt_id, to_text
 from redrive.domain.outcome import (
@@ -19,7 +19,7 @@ from redrive.domain.outcome import (
     Category,
     Outcome,
     OutcomeKind,
-    ruled_out,
+    mark_no_effect,
 )
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
@@ -29,7 +29,7 @@ from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.observation import Fault, TransportFailure
 from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.sender import PreparedRequest, Sender
-from redrive.worker.outcomes import ask_confirm
+from redrive.worker.outcomes import confirm_effect
 
 _log = logging.getLogger("redrive.webhooks")
 _DISABLED: Final = Outcome(OutcomeKind.DEFERRED, Category.DESTINATION_DISABLED)
@@ -101,7 +101,7 @@ class WebhookHandler:
         on_gone: Callable[[str], Awaitable[None]],
         on_tried: Callable[[str, int, bool], Awaitable[None]] | None = None,
         clock: Callable[[], int] = wall_us,
-        envelope_version: int = CURRENT,
+        envelope_version: int = CURRENT_VERSION,
     ) -> None:
         self._clock = clock
         self._catalog = catalog
@@ -154,12 +154,12 @@ class WebhookHandler:
             request = self.request(lease, destination, body, guard, call)
         except SecretUnavailable as exc:
             _log.error("destination %s: %s", lease.destination, exc)
-            return ruled_out(OWN_FAULT) if was_confirm_called else OWN_FAULT
+            return mark_no_effect(OWN_FAULT) if was_confirm_called else OWN_FAULT
         outcome = await self._send(lease, destination, request, guard, is_probe=is_probe)
         if call is not None:
             call.end(outcome)
         # None means the lease has probably expired. Still try to record the confirm function's result.
-        return ruled_out(outcome or OWN_FAULT) if was_confirm_called else outcome
+        return mark_no_effect(outcome or OWN_FAULT) if was_confirm_called else outcome
 
     async def _if_probe(self, lease: Lease, destination: CompiledDestination) -> CompiledDestination | None:
         """Return a destination that is cached as disabled if this delivery may be sent to it anyway, otherwise None.
@@ -168,7 +168,7 @@ class WebhookHandler:
         been enabled.
         """
         if lease.seq != destination.destination.probe_seq:
-            self._catalog.forget()  # the cache may predate the choice of probe
+            self._catalog.invalidate()  # the cache may predate the choice of probe
             reloaded = await self._catalog.load(lease.destination)
             if reloaded is None or (not reloaded.enabled and lease.seq != reloaded.destination.probe_seq):
                 return None
@@ -270,7 +270,7 @@ class WebhookHandler:
             body,
         )
         timeout_s = destination.settings.timeouts.total
-        return await ask_confirm(partial(confirm, sent), timeout_s, _log, f"destination {lease.destination}")
+        return await confirm_effect(partial(confirm, sent), timeout_s, _log, f"destination {lease.destination}")
 
 
 async def _ignore_probe(destination_id: str, seq: int, delivered: bool) -> None:

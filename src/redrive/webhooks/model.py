@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import DestinationRow
-from redrive.ledger.times import iso
+from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
 from redrive.webhooks.masking import etag_of
 from redrive.webhooks.settings import DestinationSettings
@@ -48,7 +48,7 @@ class Destination:
     @property
     def removed(self) -> bool:
         """Whether the destination was removed. ``disabled_at`` and ``disabled_why`` then describe the removal."""
-        return destinations.REMOVED in self.name
+        return destinations.REMOVED_SUFFIX in self.name
 
     @property
     def etag(self) -> str:
@@ -64,9 +64,9 @@ class Destination:
             "origin": parse_url(self.settings.url).origin,
             "enabled": self.enabled,
             "removed": self.removed,
-            "disabled_at": None if self.disabled_at is None else iso(self.disabled_at),
+            "disabled_at": None if self.disabled_at is None else format_iso(self.disabled_at),
             "disabled_why": self.disabled_why,
-            "created_at": iso(self.created_at),
+            "created_at": format_iso(self.created_at),
             "receiver_duplicates": self.receiver_duplicates,
             "etag": self.etag,
             **self.settings.redacted(),
@@ -107,7 +107,7 @@ def read_records(tx: Tx, destination_ids: Sequence[str]) -> dict[str, Destinatio
     """Read destinations with one statement and return them by ID. IDs that do not exist are omitted."""
     if not destination_ids:
         return {}
-    steady(tx)
+    prefer_index_scans(tx)
     return {
         columns[0]: DestinationRecord(
             DestinationRow._make(columns), tuple(sorted(filters.split())) if filters else (), duplicates or 0
@@ -123,5 +123,5 @@ def disabled_rows(tx: Tx) -> list[DestinationRow]:
 
 def count_destinations(tx: Tx) -> tuple[int, int]:
     """Return the number of destinations and how many of them are disabled. Removed destinations are not counted."""
-    total, disabled = tx.rows(sql("destination_counts"), (f"%{destinations.REMOVED}%",))[0]
+    total, disabled = tx.rows(sql("destination_counts"), (f"%{destinations.REMOVED_SUFFIX}%",))[0]
     return total, disabled

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from redrive.domain.actor import Role, role_of, sees_all
+from redrive.domain.actor import Role, is_unrestricted_actor, role_of
 from redrive.errors import Forbidden
 from redrive.webhooks.settings import DestinationSettings
 
@@ -24,7 +24,7 @@ _CREDENTIAL_SETTINGS: Final = ("headers", "client_cert_file", "proxy_authorizati
 
 def may_set_all(actor: str) -> bool:
     """Return whether the actor may change every setting, including secrets."""
-    return role_of(actor) is Role.ADMIN and sees_all(actor)
+    return role_of(actor) is Role.ADMIN and is_unrestricted_actor(actor)
 
 
 def permit_settings(actor: str, old: DestinationSettings, new: DestinationSettings) -> None:

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.domain.delivery import Lease
-from redrive.domain.envelope import CURRENT, payload_hash
+from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.outcome import Outcome, OutcomeKind
 from redrive.domain.ports import LeaseGuard
 from redrive.errors import ForbiddenAddress, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.records import iso
+from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.guard import AddressPolicy
@@ -156,7 +156,7 @@ def new_lease(destination: Destination) -> Lease:
         leased_until=now,
         deferrals=0,
         ambiguous=False,
-        envelope_version=CURRENT,
+        envelope_version=CURRENT_VERSION,
         content_type="application/json",
         payload=body,
         payload_hash=payload_hash("application/json", body),
@@ -169,4 +169,4 @@ def new_lease(destination: Destination) -> Lease:
 
 def _test_body() -> bytes:
     data = {"message": "This is a test event from redrive. No action is required."}
-    return json.dumps({"type": EVENT_TYPE, "timestamp": iso(time.time_ns() // 1000), "data": data}).encode()
+    return json.dumps({"type": EVENT_TYPE, "timestamp": format_iso(time.time_ns() // 1000), "data": data}).encode()

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from redrive.domain import identity, keyless
 from redrive.domain.delivery import EventToInsert, HoldReason, NewDelivery
-from redrive.domain.envelope import CURRENT, payload_hash
+from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json, check_json_bytes
@@ -49,7 +49,7 @@ class Event:
     occurred_at: datetime | None = None
 
 
-def prepare(event: Event, max_payload_bytes: int) -> EventToInsert:
+def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
     """Validate and encode an event without accessing the ledger."""
     names = (event.event_type, event.tenant, event.scope)
     if all(type(name) is str or name is None for name in names):
@@ -74,7 +74,7 @@ def prepare(event: Event, max_payload_bytes: int) -> EventToInsert:
         payload_hash(content_type, body),
         content_type,
         event.scope,
-        CURRENT,
+        CURRENT_VERSION,
         None if event.occurred_at is None else utc_us(event.occurred_at, "occurred_at"),
     )
 
@@ -138,7 +138,7 @@ def is_json_type(text: object) -> bool:
     return media_type == _JSON[0] or media_type.endswith(_JSON[1])
 
 
-def fan_out_of(tx: Tx, event: EventToInsert, fan_out: FanOut) -> list[NewDelivery]:
+def build_deliveries(tx: Tx, event: EventToInsert, fan_out: FanOut) -> list[NewDelivery]:
     """Build one delivery for each destination that subscribes to the event."""
     return [
         NewDelivery(
@@ -160,11 +160,11 @@ def fan_out_of(tx: Tx, event: EventToInsert, fan_out: FanOut) -> list[NewDeliver
     ]
 
 
-def fanning_out(fan_out: FanOut) -> FanOutOf:
+def fan_out_callback(fan_out: FanOut) -> FanOutOf:
     """Return the callback that the ledger calls in its transaction to build each event's deliveries."""
 
     def deliveries_of(tx: Tx, events: Sequence[EventToInsert]) -> list[list[NewDelivery]]:
         fan_out.refresh(tx)
-        return [fan_out_of(tx, event, fan_out) for event in events]
+        return [build_deliveries(tx, event, fan_out) for event in events]
 
     return deliveries_of

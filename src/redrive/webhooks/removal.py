@@ -15,7 +15,7 @@ from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import destination_state, pauses
 from redrive.ledger.records import Record
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
@@ -41,11 +41,11 @@ class RemovalImpact(Record):
 
 def preview(tx: Tx, destination_id: str) -> RemovalImpact:
     """Count a destination's unfinished deliveries and open dead letters."""
-    steady(tx)
+    prefer_index_scans(tx)
     return RemovalImpact(destination_id, *tx.rows(sql("removal_counts"), (destination_id,))[0])
 
 
-def mark(tx: Tx, now: int, row: DestinationRow, actor: str, reason: str) -> None:
+def mark_removed(tx: Tx, now: int, row: DestinationRow, actor: str, reason: str) -> None:
     """Stop fan-out to a locked destination, and free its name."""
     new_name = destinations.remove(tx, now, row, reason)
     destination_state.close_breaker(tx, now, row.destination_id)
@@ -61,7 +61,7 @@ def cancel_pending(
     cause = (None, str(actor), f"destination removed: {reason}")
 
     def find(tx: Tx) -> list[int]:
-        steady(tx, sort=False)
+        prefer_index_scans(tx, sort=False)
         return [row[0] for row in tx.rows(sql("removal_pending"), (destination_id, after, _BATCH))]
 
     def cancel(tx: Tx, now: int) -> tuple[int, int]:

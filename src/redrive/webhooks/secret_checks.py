@@ -72,7 +72,11 @@ def check_expiry(ledger: Ledger) -> list[CheckResult]:
 
     def query(tx: Tx) -> list[DestinationRow]:
         now = ledger_now(tx, estimate)
-        return [row for row in destinations.listed(tx, None) if not row.removed and expired_at(row, now) is not None]
+        return [
+            row
+            for row in destinations.list_destinations(tx, None)
+            if not row.removed and expired_at(row, now) is not None
+        ]
 
     expired = ledger.read_sync(query)
     if not expired:

@@ -16,9 +16,9 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 from redrive.webhooks.model import disabled_rows, read_records
 
-CHUNK: Final = 1000
+CHUNK_SIZE: Final = 1000
 GONE: Final = "410 Gone"
-ENGINE: Final = "redrive"
+SYSTEM_ACTOR: Final = "redrive"
 """The actor recorded for automatic changes."""
 _STATES: Final = ("enabled", "disabled")
 _log = logging.getLogger("redrive.webhooks")
@@ -28,11 +28,11 @@ def set_enabled(tx: Tx, now: int, row: DestinationRow, enabled: bool, actor: str
     """Record an operator's change to a locked destination. Call :func:`set_holds` after the commit."""
     if destinations.set_enabled(tx, row.destination_id, enabled, now, None if enabled else reason):
         if enabled:
-            destination_state.enabled(tx, now, row.destination_id, f"by {actor}")
+            destination_state.record_enabled(tx, now, row.destination_id, f"by {actor}")
         action, states = ("enable", _STATES[::-1]) if enabled else ("disable", _STATES)
         append_audit(tx, now, actor, f"destination.{action}", row.destination_id, reason, *states)
     elif not enabled and destination_state.taken_over(tx, now, row.destination_id, reason or ""):
-        destinations.touch(tx)
+        destinations.bump_revision(tx)
         previous_state = f"disabled automatically: {row.disabled_why}"
         append_audit(tx, now, actor, "destination.disable", row.destination_id, reason, previous_state, "disabled")
 
@@ -55,13 +55,13 @@ def disable_automatically(
             or not destinations.set_enabled(tx, destination_id, False, now, why)
         ):
             return None
-        destination_state.disabled(tx, now, destination_id, why, probe_us)
-        append_audit(tx, now, ENGINE, "destination.disable", destination_id, why, *_STATES)
+        destination_state.record_disabled(tx, now, destination_id, why, probe_us)
+        append_audit(tx, now, SYSTEM_ACTOR, "destination.disable", destination_id, why, *_STATES)
         return row.name
 
     name = ledger.transact_sync(operation, "operator")
     if name is not None:
-        held = set_holds(ledger, destination_id, True, ENGINE, why, None, stop)
+        held = set_holds(ledger, destination_id, True, SYSTEM_ACTOR, why, None, stop)
         _log.warning(
             "destination %s (%s) %s; disabled; %d %s held",
             destination_id,
@@ -78,16 +78,16 @@ def record_probe(ledger: Ledger, destination_id: str, seq: int, *, delivered: bo
     def operation(tx: Tx, now: int) -> bool:
         if not tx.run(sql("destination_tried"), (destination_id, seq)):
             return False  # this delivery is no longer the probe
-        destinations.touch(tx)
+        destinations.bump_revision(tx)
         if not delivered or not destinations.set_enabled(tx, destination_id, True, now, None):
             return False
-        destination_state.enabled(tx, now, destination_id, f"by {ENGINE}")
-        append_audit(tx, now, ENGINE, "destination.enable", destination_id, None, *_STATES[::-1])
+        destination_state.record_enabled(tx, now, destination_id, f"by {SYSTEM_ACTOR}")
+        append_audit(tx, now, SYSTEM_ACTOR, "destination.enable", destination_id, None, *_STATES[::-1])
         return True
 
     if not ledger.transact_sync(operation, "operator"):
         return None
-    return set_holds(ledger, destination_id, False, ENGINE, "enabled", None)
+    return set_holds(ledger, destination_id, False, SYSTEM_ACTOR, "enabled", None)
 
 
 def finish(ledger: Ledger, stop: threading.Event | None) -> int:
@@ -105,7 +105,7 @@ def finish(ledger: Ledger, stop: threading.Event | None) -> int:
 
     unfinished = ledger.read_sync(query)
     return sum(
-        set_holds(ledger, destination_id, disabled, ENGINE, "reconcile", None, stop)
+        set_holds(ledger, destination_id, disabled, SYSTEM_ACTOR, "reconcile", None, stop)
         for destination_id, disabled in unfinished
     )
 
@@ -129,12 +129,14 @@ def set_holds(
         row = destinations.find(tx, destination_id)
         if row is None or bool(row.enabled) is hold:
             return 0, after
-        return destinations.hold_waiting(tx, now, destination_id, after, CHUNK, hold=hold, actor=actor, reason=reason)
+        return destinations.hold_waiting(
+            tx, now, destination_id, after, CHUNK_SIZE, hold=hold, actor=actor, reason=reason
+        )
 
     while True:
         changed, after = ledger.transact_sync(process_chunk, "operator")
         total += changed
         if progress is not None:
             progress(total)
-        if changed < CHUNK or (stop is not None and stop.is_set()):
+        if changed < CHUNK_SIZE or (stop is not None and stop.is_set()):
             return total

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from typing import Final
 
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import blocks
+from redrive.domain.gates import blocks_destination
 from redrive.domain.outcome import Outcome
 from redrive.worker.heartbeat import lease_clock
 
-MOST_S: Final = 5.0
+MAX_BLOCK_S: Final = 5.0
 """Maximum seconds of a local block. The ledger applies the full Retry-After, capped by the policy, well before then."""
 Account = Callable[[Lease], str]
 """A function that maps a lease to its account at the receiver. Leases with the same account are blocked together."""
@@ -28,16 +28,16 @@ class BlockedDestinations:
         self._account = account or by_destination
         self._until: dict[str, float] = {}
 
-    def learn(self, lease: Lease, outcome: Outcome) -> bool:
+    def record_outcome(self, lease: Lease, outcome: Outcome) -> bool:
         """Block the destination on this worker if an attempt's outcome asks to back off, and return whether it did."""
-        if not lease.destination or not blocks(outcome):
+        if not lease.destination or not blocks_destination(outcome):
             return False
-        wait_s = min((outcome.retry_after_us or 0) / 1e6, MOST_S)
+        wait_s = min((outcome.retry_after_us or 0) / 1e6, MAX_BLOCK_S)
         account = self._account(lease)
         self._until[account] = max(self._until.get(account, 0.0), lease_clock() + wait_s)
         return True
 
-    def stands(self, lease: Lease) -> bool:
+    def is_blocked(self, lease: Lease) -> bool:
         """Return whether the lease's destination is currently blocked."""
         if not self._until:
             return False  # the common case
@@ -50,7 +50,7 @@ class BlockedDestinations:
             return False
         return True
 
-    def together(self, one: Lease, other: Lease) -> bool:
+    def share_account(self, one: Lease, other: Lease) -> bool:
         """Return whether two leases share a destination or account."""
         if one.destination == other.destination:
             return True

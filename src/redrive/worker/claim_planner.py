@@ -104,7 +104,7 @@ class ClaimPlanner:
 
     def plan_spare(self) -> ClaimPlan | None:
         """Plan a claim for the spare slots, for when slow destinations fill the others."""
-        count, excluded = self._slots.for_others()
+        count, excluded = self._slots.spare_slot_request()
         routes = self._routes if self._slots.handlers + count <= self._settings.slots else self._spare_routes
         size = self._within_cleanup_limit(count)
         return ClaimPlan(size, self._within_limits(routes), excluded, partial=True) if size else None
@@ -184,4 +184,4 @@ class ClaimPlanner:
     def _cleanup_capacity(self) -> int:
         """Return how many more sweep partitions can start while leaving slots and threads for other handlers."""
         limit = cleanup_slots(min(self._settings.slots, self._settings.thread_limit))
-        return max(0, limit - sum(entry.lease.handler == CLEANUP for entry in self._slots.held()))
+        return max(0, limit - sum(entry.lease.handler == CLEANUP for entry in self._slots.held_leases()))

@@ -93,20 +93,20 @@ class OutcomeWriter:
             self._settled.clear()
         self._pending.append(closing)
 
-    def hurry(self) -> None:
+    def shorten_retries(self) -> None:
         """Shorten retry delays for shutdown."""
         self._shutting_down.set()
         self._requeue_postponed()
 
-    async def settled(self) -> None:
+    async def wait_until_empty(self) -> None:
         """Wait until all queued outcomes are recorded."""
         await self._settled.wait()
 
-    def kept(self) -> list[PendingOutcome]:
+    def pending_leases(self) -> list[PendingOutcome]:
         """Return the leases of unrecorded outcomes, which must be extended so they are not reaped. Thread-safe."""
         return [PendingOutcome(lease_key(closing)) for closing in [*self._pending, *self._postponed]]
 
-    async def caught_up(self) -> None:
+    async def wait_for_queued(self) -> None:
         """Wait until the outcomes queued so far are recorded or postponed, even through a ledger outage."""
         target_count = self._processed_count + len(self._pending)
         while self._processed_count < target_count:

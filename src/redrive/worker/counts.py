@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from redrive.domain.breaker import speaks
+from redrive.domain.breaker import health_signal
 from redrive.domain.delivery import Lease
-from redrive.domain.metrics import ATTEMPT_S, in_buckets, microseconds
+from redrive.domain.metrics import ATTEMPT_BUCKETS_S, count_by_bucket, microseconds
 from redrive.domain.outcome import SUCCESS, WORKER_LOST, Category, Flag, Outcome
 from redrive.domain.worker_report import AgesLeft, DestinationTally, EndTally
 
-_BUCKET_BOUNDS_US: Final = microseconds(ATTEMPT_S)
+_BUCKET_BOUNDS_US: Final = microseconds(ATTEMPT_BUCKETS_S)
 _GroupKey = tuple[str, str, int, str, str, int, bool]
 """Grouping key: handler, destination, policy version, outcome kind, category, flags, and absence of Retry-After."""
 
@@ -54,7 +54,7 @@ class AttemptCounters:
     def __bool__(self) -> bool:
         return bool(self._groups or self._lost)
 
-    def ended(self, lease: Lease, outcome: Outcome, duration_us: int) -> None:
+    def record_attempt(self, lease: Lease, outcome: Outcome, duration_us: int) -> None:
         """Count one attempt. This is on the hot path, so aggregation is deferred to the report."""
         group_key = (
             lease.handler,
@@ -71,7 +71,7 @@ class AttemptCounters:
             group = self._groups[group_key] = _Group(outcome, [])
         group.times.append((duration_us, lease.started_at, lease.deadline_at))
 
-    def lost(self, whose: Iterable[tuple[str, str]]) -> None:
+    def record_lost(self, whose: Iterable[tuple[str, str]]) -> None:
         """Count attempts whose worker was lost, each by its handler and destination."""
         self._lost.update(whose)
 
@@ -79,7 +79,7 @@ class AttemptCounters:
         """Return health statistics for each destination that had relevant outcomes."""
         health_by_destination: defaultdict[str, _Health] = defaultdict(_Health)
         for (_, destination, *_), (outcome, times) in self._groups.items():
-            is_healthy = speaks(outcome)
+            is_healthy = health_signal(outcome)
             throttled = outcome.category is Category.HTTP_429 and not outcome.retry_after_us
             if not destination or (is_healthy is None and not throttled):
                 continue
@@ -110,7 +110,7 @@ class AttemptCounters:
             for destination, health in health_by_destination.items()
         ]
 
-    def take(self) -> tuple[list[EndTally], list[AgesLeft]]:
+    def drain(self) -> tuple[list[EndTally], list[AgesLeft]]:
         """Return the aggregated counts and reset them."""
         tallies = []
         ages_left: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
@@ -124,7 +124,7 @@ class AttemptCounters:
                     kind,
                     category,
                     len(durations_us),
-                    in_buckets(durations_us, _BUCKET_BOUNDS_US),
+                    count_by_bucket(durations_us, _BUCKET_BOUNDS_US),
                     duplicates,
                     sum(durations_us),
                 )

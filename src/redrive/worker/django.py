@@ -18,12 +18,12 @@ from concurrent.futures import Executor, Future
 from typing import Any, Final, ParamSpec, TypeVar
 
 from redrive.process.threads import DaemonExecutor
-from redrive.worker.settings import SLOTS_OF_THREADS
+from redrive.worker.settings import SYNC_HANDLER_SLOTS
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
-MAX_QUERY_THREADS: Final = int(SLOTS_OF_THREADS)
+MAX_QUERY_THREADS: Final = int(SYNC_HANDLER_SLOTS)
 """Further async jobs share a query thread, so that a worker with many slots does not open a connection for each."""
 _DEFAULT_POOL_SIZE: Final = 4
 """The size of a psycopg pool that sets neither ``min_size`` nor ``max_size``."""

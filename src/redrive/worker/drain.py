@@ -14,7 +14,7 @@ from redrive.worker.closer import OutcomeWriter
 from redrive.worker.heartbeat import lease_clock
 from redrive.worker.slots import Slots
 
-LAST_S: Final = 1.0
+FINAL_FLUSH_TIMEOUT_S: Final = 1.0
 """Seconds allowed after the drain timeout for recording outcomes."""
 _log = logging.getLogger("redrive.worker")
 
@@ -34,17 +34,17 @@ async def drain(
     ``claim`` is the claim in flight, if any. ``leftover`` returns its leases if it was cancelled.
     """
     loop = asyncio.get_running_loop()
-    final_deadline = drain_deadline + LAST_S
-    closer.hurry()
+    final_deadline = drain_deadline + FINAL_FLUSH_TIMEOUT_S
+    closer.shorten_retries()
     slots.withdraw()
     if claim is not None:
         await asyncio.wait({claim}, timeout=final_deadline - loop.time())
         if claim.cancelled():  # all tasks were cancelled, but the ledger may still have granted leases
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(final_deadline):
-                    slots.give_back(await leftover())
+                    slots.requeue(await leftover())
         elif claim.done() and claim.exception() is None:
-            slots.give_back(claim.result().leases)
+            slots.requeue(claim.result().leases)
     while not slots.all_stuck_since(lease_clock() - drain_s) and loop.time() < drain_deadline:
         slots.freed.clear()
         with contextlib.suppress(TimeoutError):
@@ -52,7 +52,7 @@ async def drain(
                 await slots.freed.wait()
     if slots.running:
         _log.warning("%d attempts exceeded the drain timeout; their leases will expire", len(slots.running))
-    settled = asyncio.create_task(closer.settled())
+    settled = asyncio.create_task(closer.wait_until_empty())
     try:
         await asyncio.wait(
             {settled, closer_task}, timeout=final_deadline - loop.time(), return_when=asyncio.FIRST_COMPLETED

@@ -24,20 +24,20 @@ from redrive.domain.ports import (
 from redrive.errors import LedgerVersion, RedriveError
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
-from redrive.worker.burst import SOON_S, Burst
+from redrive.worker.burst import EXIT_POLL_INTERVAL_S, Burst
 from redrive.worker.claim_planner import PAUSE_S, SMALL_CLAIM, ClaimPlan, ClaimPlanner
 from redrive.worker.closer import OutcomeWriter
-from redrive.worker.drain import LAST_S as LAST_S
+from redrive.worker.drain import FINAL_FLUSH_TIMEOUT_S as FINAL_FLUSH_TIMEOUT_S
 from redrive.worker.drain import drain
 from redrive.worker.exclusive import ExclusiveAttempts
 from redrive.worker.exit_condition import ExitCondition
 from redrive.worker.failures import FailureStreak
 from redrive.worker.heartbeat import Heartbeat, lease_clock
 from redrive.worker.lanes import Lanes
-from redrive.worker.loop_watchdog import UNBOUNDED_S, LoopWatchdog
+from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S, LoopWatchdog
 from redrive.worker.maintenance import Maintenance
 from redrive.worker.reaper import reap
-from redrive.worker.registration import Registration, SyncExtend, unless
+from redrive.worker.registration import Registration, SyncExtend, run_unless_stopped
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.siblings import PUBLISH_S, Siblings
 from redrive.worker.slots import Slots
@@ -47,7 +47,7 @@ _STUCK_S: Final = 0.25
 """Seconds without a free slot after which spare slots are offered to other destinations."""
 _GATHER_S: Final = 0.002
 """Seconds that short attempts get to finish before the next claim, so that a backlog is claimed in full batches."""
-MOMENT_S: Final = 0.5
+SHORT_TIMEOUT_S: Final = 0.5
 _log = logging.getLogger("redrive.worker")
 
 
@@ -93,7 +93,7 @@ class Worker:
         solo: bool = False,
         on_solo: Callable[[], bool | None] | None = None,
         account: Account | None = None,
-        held_s: float = UNBOUNDED_S,
+        held_s: float = DEFAULT_BLOCK_LIMIT_S,
         more: Callable[[], Awaitable[bool]] | None = None,
         dormant: Callable[[], bool] = lambda: False,
         prepare: Callable[[], Awaitable[None]] | None = None,
@@ -134,7 +134,7 @@ class Worker:
             webhooks=WebhookSlots(webhook_slots, settings.slots) if webhook_slots else None,
         )
         self._planner = ClaimPlanner(self._slots, self._routes, settings, siblings)
-        self.tally = self._slots.tally
+        self.tally = self._slots.statistics
         self._stopping = asyncio.Event()
         self._lease_us = int(settings.lease_s * 1e6)
         self._registration = Registration(
@@ -192,13 +192,15 @@ class Worker:
         self._heartbeat = Heartbeat(
             partial(self._registration.extend, self._sync_extend, self._lease_us),
             # Order matters: a lease is added to the closer before it leaves its slot.
-            lambda: [*self._slots.held(), *self._closer.kept()],
+            lambda: [*self._slots.held_leases(), *self._closer.pending_leases()],
             self._settings.lease_s,
             self._sync_check,
             on_version_error,
             self._random,
             ledger_time=self._ledger.estimate,
-            lives=LoopWatchdog(self._max_handler_s + 2 * self._settings.lease_s, alone=self._is_solo_child).lives,
+            lives=LoopWatchdog(
+                self._max_handler_s + 2 * self._settings.lease_s, alone=self._is_solo_child
+            ).is_responsive,
             dormant=self._dormant,
         )
         self._heartbeat.start()
@@ -295,10 +297,10 @@ class Worker:
             except Exception as exc:
                 if self._pending_claim is request:
                     self._pending_claim = None
-                self._slots.give_back(leases)
-                await unless(self._stopping, asyncio.sleep(failures.failed(exc)))
+                self._slots.requeue(leases)
+                await run_unless_stopped(self._stopping, asyncio.sleep(failures.record_failure(exc)))
             else:
-                failures.worked()
+                failures.record_success()
 
     async def _request_claim(self) -> _PendingClaim | None:
         """Request deliveries for the worker's free slots, or for its spare slots if slow destinations fill the rest.
@@ -321,7 +323,7 @@ class Worker:
             await self._wait_for_slot(_STUCK_S)  # leave the tickets to workers that can run any delivery
         else:
             # A hint is not enough, because the mechanism may postpone it.
-            await unless(self._planner.new_room, self._mechanism.wait(plan.routes, timeout_s))
+            await run_unless_stopped(self._planner.new_room, self._mechanism.wait(plan.routes, timeout_s))
 
     async def _share_load(self) -> None:
         """Keep this process's load visible to its siblings, and claim jobs again when they have caught up."""
@@ -342,7 +344,7 @@ class Worker:
             can_claim = (
                 self._heartbeat.healthy
                 and self._closer.healthy
-                and not self._solo_turns.is_on
+                and not self._solo_turns.is_active
                 and len(self._planner.routes()) == len(self._routes)
             )
             self._siblings.publish(self._slots.jobs if can_claim else None)
@@ -366,16 +368,16 @@ class Worker:
         return self._pending_claim
 
     def _process_claim_result(self, claimed: ClaimResult) -> None:
-        self.tally.claimed(claimed)
+        self.tally.record_claim(claimed)
         self._closer.hint_always = claimed.full
-        is_blocked = self._solo_turns.heard(claimed) and not claimed.leases
+        is_blocked = self._solo_turns.observe_claim(claimed) and not claimed.leases
         self._blocked_claim = claimed if is_blocked else None
 
     def _start_leases(self, leases: Sequence[Lease]) -> None:
         if self._stopping.is_set():
-            self._slots.give_back(leases)
+            self._slots.requeue(leases)
         elif leases:
-            self.burst.busy()
+            self.burst.reset_idle_timer()
             self._slots.start_all(leases)
             self._publish_load()
 
@@ -393,8 +395,8 @@ class Worker:
         self._heartbeat.renew()
 
     def _on_slots_empty(self) -> None:
-        if self.burst.bounded:
-            self.burst.busy()
+        if self.burst.exits_when_idle:
+            self.burst.reset_idle_timer()
             self._mechanism.hint()
 
     def _plan_claim(self, starting_count: int = 0) -> ClaimPlan | None:
@@ -405,11 +407,11 @@ class Worker:
         if not self._heartbeat.healthy:
             return None  # extend leases first, or the claim could revoke their concurrency permits
         closer, slots = self._closer, self._settings.slots
-        if self._solo_turns.is_on:
+        if self._solo_turns.is_active:
             # An attempt that is stuck or has lost its lease may run for ever.
             stuck = self._slots.stuck.entries
             busy = starting_count + sum(not (entry.lost or entry in stuck) for entry in self._slots.running.values())
-            if self._solo_turns.goes_on(busy):
+            if self._solo_turns.stays_reserved(busy):
                 routes = self._planner.routes()
                 can_claim = busy == 0 and self._slots.free > 0 and not closer.backlog and routes
                 return ClaimPlan(1, routes) if can_claim else None
@@ -422,13 +424,13 @@ class Worker:
     async def _is_stuck(self) -> bool:
         """Wait briefly for a free slot. Return True if none was freed and nothing else prevents claiming."""
         is_full = self._slots.free <= 0 and self._slots.webhooks is None
-        timeout_s = _STUCK_S if is_full else SOON_S if self._is_solo_child else 0.1
+        timeout_s = _STUCK_S if is_full else EXIT_POLL_INTERVAL_S if self._is_solo_child else 0.1
         if self._planner.is_pausing:
             is_full, timeout_s = False, PAUSE_S
         if await self._wait_for_slot(timeout_s):
             return False
         can_claim = self._closer.healthy and not self._closer.backlog and self._heartbeat.healthy
-        return is_full and can_claim and not (self._is_solo_child or self._solo_turns.is_on)
+        return is_full and can_claim and not (self._is_solo_child or self._solo_turns.is_active)
 
     async def _wait_for_slot(self, timeout_s: float) -> bool:
         """Wait up to ``timeout_s`` seconds for a slot to be freed, and return whether one was."""
@@ -451,25 +453,27 @@ class Worker:
             await self._registration.renew(worker)
             return ClaimResult([], [], more=True)
         except Exception:
-            self._slots.forget()
+            self._slots.discard_unstarted()
             raise
 
     async def reap(self) -> None:
         """Process expired leases and deliveries. This is a maintenance task."""
 
         def on_reaped(result: ReapResult) -> None:
-            self.tally.counts.lost(result.lost)
+            self.tally.counts.record_lost(result.lost)
             if result.expired_leases:
-                self.burst.busy()  # reaped deliveries may be due again soon, so restart the linger time
+                self.burst.reset_idle_timer()  # reaped deliveries may be due again soon, so restart the linger time
             if result.expired_leases or result.expired_ages:
                 self._mechanism.hint()
 
-        await reap(self._ledger, self._routes, self._closer, self._heartbeat.lost_by, self._random, reaped=on_reaped)
+        await reap(
+            self._ledger, self._routes, self._closer, self._heartbeat.loss_cutoff, self._random, reaped=on_reaped
+        )
 
     async def report(self) -> None:
         """Write the statistics collected since the last report. This is a maintenance task."""
         self._slots.stuck.scan(self._slots.running.values(), lease_clock())
-        worker_report = self._slots.stuck.add_to(self.tally.take())
+        worker_report = self._slots.stuck.add_to(self.tally.drain_report())
         if worker_report is not None:
             await self._ledger.report(self.number, worker_report, self._settings.breaker)
 
@@ -479,7 +483,7 @@ class Worker:
         Wait only briefly for an unresponsive ledger.
         """
         loop = asyncio.get_running_loop()
-        final_deadline = max(drain_deadline + LAST_S, loop.time() + MOMENT_S)
+        final_deadline = max(drain_deadline + FINAL_FLUSH_TIMEOUT_S, loop.time() + SHORT_TIMEOUT_S)
         remaining_s = final_deadline - loop.time()
         await asyncio.gather(
             asyncio.wait(tasks, timeout=remaining_s),

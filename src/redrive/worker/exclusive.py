@@ -8,11 +8,14 @@ from typing import Final
 
 from redrive.domain.ports import ClaimResult
 
-PAUSE_S: Final = 10.0
+MIN_BACKOFF_S: Final = 10.0
 """Minimum seconds of normal work after an unsuccessful wait."""
-FIRST: Final = 5
-"""Initial ratio of normal work time to an unsuccessful wait. It doubles on each consecutive failure, up to ``MOST``."""
-MOST: Final = 80
+INITIAL_BACKOFF_RATIO: Final = 5
+"""Initial ratio of normal work time to an unsuccessful wait.
+
+It doubles on each consecutive failure, up to ``MAX_BACKOFF_RATIO``.
+"""
+MAX_BACKOFF_RATIO: Final = 80
 
 
 class IdleBarrier:
@@ -24,8 +27,8 @@ class IdleBarrier:
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._wait_started_at = self._until = self._not_before = 0.0
-        self._backoff_factor = FIRST
-        self.vain = False
+        self._backoff_factor = INITIAL_BACKOFF_RATIO
+        self.was_unsuccessful = False
         """Whether the last exclusive claim was empty, which means that the delivery is blocked."""
 
     def begin(self, within_s: float) -> bool:
@@ -37,17 +40,17 @@ class IdleBarrier:
             self._wait_started_at, self._until = now, now + within_s
         return True
 
-    def found(self, anything: bool) -> bool:
+    def record_claim(self, anything: bool) -> bool:
         """Record and return whether the worker claimed a delivery that must run alone. Back off if it did not."""
-        self.vain = not anything
+        self.was_unsuccessful = not anything
         if anything:
-            self._backoff_factor = FIRST
+            self._backoff_factor = INITIAL_BACKOFF_RATIO
         else:
             self._pause()
         self._until = 0.0
         return anything
 
-    def lasts(self) -> bool:
+    def has_time_left(self) -> bool:
         """Return whether the wait has time left. Back off if it has none."""
         if self._clock() < self._until:
             return True
@@ -56,8 +59,8 @@ class IdleBarrier:
 
     def _pause(self) -> None:
         now = self._clock()
-        self._not_before = now + max(PAUSE_S, self._backoff_factor * (now - self._wait_started_at))
-        self._backoff_factor = min(2 * self._backoff_factor, MOST)
+        self._not_before = now + max(MIN_BACKOFF_S, self._backoff_factor * (now - self._wait_started_at))
+        self._backoff_factor = min(2 * self._backoff_factor, MAX_BACKOFF_RATIO)
 
 
 class ExclusiveAttempts:
@@ -78,27 +81,27 @@ class ExclusiveAttempts:
         """Whether an exclusive attempt is running."""
 
     @property
-    def is_on(self) -> bool:
+    def is_active(self) -> bool:
         """Whether an exclusive attempt is running or waiting for the slots to empty."""
         return self.is_next or self._is_running
 
-    def heard(self, claimed: ClaimResult) -> bool:
+    def observe_claim(self, claimed: ClaimResult) -> bool:
         """Decide from a claim result whether the next delivery must run alone. Return whether due work was blocked."""
         is_blocked = claimed.closed and not self.is_next
-        self._is_running = self.is_next and self._quiet.found(bool(claimed.leases))
+        self._is_running = self.is_next and self._quiet.record_claim(bool(claimed.leases))
         if not claimed.solo:
             self.is_next = False
             return is_blocked
         has_children = False if self._on_solo is None else self._on_solo()
         self.is_next = has_children is False and self._quiet.begin(self._within_s)
-        is_futile = has_children is None or (not has_children and self._quiet.vain)
+        is_futile = has_children is None or (not has_children and self._quiet.was_unsuccessful)
         return is_blocked or (is_futile and not self.is_next)
 
-    def goes_on(self, busy: int) -> bool:
+    def stays_reserved(self, busy: int) -> bool:
         """Return whether the worker stays reserved for a delivery that must run alone, with ``busy`` attempts active.
 
         It ends when the exclusive attempt finishes or the wait times out.
         """
         self._is_running = self._is_running and busy > 0
-        self.is_next = self.is_next and (busy == 0 or self._quiet.lasts())
-        return self.is_on
+        self.is_next = self.is_next and (busy == 0 or self._quiet.has_time_left())
+        return self.is_active

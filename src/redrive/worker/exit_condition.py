@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from redrive.domain.ports import ClaimResult, WorkLedger
-from redrive.worker.burst import SOON_S, Burst
+from redrive.worker.burst import EXIT_POLL_INTERVAL_S, Burst
 from redrive.worker.claim_planner import ClaimPlanner, Routes
 from redrive.worker.closer import OutcomeWriter
 from redrive.worker.heartbeat import lease_clock
@@ -51,10 +51,10 @@ class ExitCondition:
     def poll_timeout_s(self) -> float:
         """Return the maximum seconds to wait for work. A burst run is woken when its last attempt finishes."""
         if self._until_idle:
-            return SOON_S
+            return EXIT_POLL_INTERVAL_S
         if self._slots.busy:
             return self._poll_s
-        return self._burst.patience(self._poll_s, closing=self._closer.backlog > 0)
+        return self._burst.idle_timeout(self._poll_s, closing=self._closer.backlog > 0)
 
     def _is_busy(self) -> bool:
         """Return whether the worker has running attempts or unrecorded outcomes to wait for.
@@ -75,16 +75,16 @@ class ExitCondition:
 
     async def _is_burst_finished(self, claimed: ClaimResult, blocked_claim: ClaimResult | None) -> bool:
         if self._is_busy():
-            self._burst.busy()
+            self._burst.reset_idle_timer()
             return False
         self._burst.routes = self._planner.routes()
         # Waiting does not free a concurrency limit that a stuck attempt fills.
         blocked_claim = claimed._replace(look_at=None) if claimed.full and self._slots.stuck.entries else blocked_claim
-        if not await self._burst.ends(blocked_claim, solo=self._is_solo_child):
+        if not await self._burst.should_exit(blocked_claim, solo=self._is_solo_child):
             return False
         if await self._check_for_more_work():
-            self._burst.go_on()
-        return self._burst.spent
+            self._burst.resume()
+        return self._burst.is_finished
 
     async def _check_for_more_work(self) -> bool:
         return self._has_more_work is not None and await self._has_more_work()

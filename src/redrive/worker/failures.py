@@ -31,7 +31,7 @@ class FailureStreak:
         self.count = 0
         """Number of failures since the last success."""
 
-    def failed(self, exc: Exception) -> float:
+    def record_failure(self, exc: Exception) -> float:
         """Count a failure and return the retry delay in seconds.
 
         Log the first, the tenth and every hundredth failure, with a traceback unless it is a redrive error.
@@ -42,7 +42,7 @@ class FailureStreak:
             _log.log(self._level, "%s failed (%d in a row): %s", self._operation, self.count, exc, exc_info=unexpected)
         return backoff(self.count, self._random())
 
-    def worked(self) -> None:
+    def record_success(self) -> None:
         """Reset the counter after a success."""
         if self.count:
             _log.warning("%s recovered (consecutive failures: %d)", self._operation, self.count)

@@ -35,7 +35,7 @@ def _clock_offset(ledger_us: int) -> float:
     return ledger_us / 1e6 - lease_clock()
 
 
-MOST_S: Final = 30.0
+MAX_INTERVAL_S: Final = 30.0
 """Maximum seconds between heartbeats, which keeps a worker with long leases well within ``ports.LIVE_US``."""
 
 
@@ -53,7 +53,7 @@ class Heartbeat:
 
     Failed heartbeats are retried sooner, with jitter from ``random()`` in [0, 1). Nothing is extended while ``lives()``
     is False. ``ledger_time()`` estimates ledger time in microseconds. A ``dormant()`` worker without leases beats only
-    about every ``MOST_S`` seconds.
+    about every ``MAX_INTERVAL_S`` seconds.
 
     After each heartbeat, ``check()`` may raise :class:`~redrive.errors.LedgerVersion` for an incompatible schema. The
     thread then calls ``refused(error)`` once and keeps extending leases while the worker drains.
@@ -79,7 +79,7 @@ class Heartbeat:
         self._on_version_error = refused
         self._is_loop_alive = lives
         self._is_dormant = dormant
-        self._interval_s = min(lease_s / 3, MOST_S)
+        self._interval_s = min(lease_s / 3, MAX_INTERVAL_S)
         self._failures = FailureStreak("heartbeat", random, logging.WARNING)
         self._retry_s = 0.0
         """Seconds from the last failure to the next beat."""
@@ -118,7 +118,7 @@ class Heartbeat:
         is_settled = stable_since + self._grace_s <= lease_clock() <= last_beat_at + 2 * self._interval_s
         return self.healthy and is_settled and not is_set_forward
 
-    def lost_by(self, ledger_us: int) -> int:
+    def loss_cutoff(self, ledger_us: int) -> int:
         """Return the time by which a lease must have expired for this worker to reclaim it as abandoned. Thread-safe.
 
         This is ``ledger_us`` once :meth:`proves_loss` holds, and until then a time before this worker started. Without
@@ -137,10 +137,10 @@ class Heartbeat:
             self._thread.join(within_s)
 
     def _run(self) -> None:
-        while not self._stop.wait(self.pause()):
-            self.turn()
+        while not self._stop.wait(self.next_delay()):
+            self.run_once()
 
-    def turn(self) -> None:
+    def run_once(self) -> None:
         """Send one heartbeat, update the health state and check the schema version."""
         if not self._is_loop_alive():
             return
@@ -148,7 +148,7 @@ class Heartbeat:
             self._is_dormant()
             and self.healthy
             and not self._held()
-            and lease_clock() < self._last_beat_at + 0.9 * MOST_S
+            and lease_clock() < self._last_beat_at + 0.9 * MAX_INTERVAL_S
         ):
             return
         offset_s = _clock_offset(
@@ -157,14 +157,14 @@ class Heartbeat:
         try:
             self.beat()
         except Exception as exc:
-            self._retry_s = min(self._failures.failed(exc), self._interval_s / 3)
+            self._retry_s = min(self._failures.record_failure(exc), self._interval_s / 3)
             if isinstance(exc, LedgerUnavailable):
                 return
         else:
             self._record_success(offset_s)
         self._check_schema()
 
-    def pause(self) -> float:
+    def next_delay(self) -> float:
         """Return the seconds until the next heartbeat, which is sooner after a failure."""
         return self._retry_s if self._failures.count else self._interval_s
 
@@ -180,7 +180,7 @@ class Heartbeat:
             self._since = now
         self._clock_offset = offset_s
         self._last_beat_at = now
-        self._failures.worked()
+        self._failures.record_success()
 
     def _check_schema(self) -> None:
         if self._check is None:

@@ -28,7 +28,7 @@ from redrive.domain.outcome import (
     Outcome,
     OutcomeKind,
     database_outage,
-    ruled_out,
+    mark_no_effect,
     without_retry,
 )
 from redrive.domain.policy import OnUnknown, Policy
@@ -42,12 +42,12 @@ from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for com
 from redrive.worker.django import fresh_async_connections, fresh_connections
 from redrive.worker.error_details import InvalidArguments, location_of, message_of, package_of
 from redrive.worker.outcomes import (
-    RAISED,
+    HANDLER_FAILED,
     SIGNALS,
     TIMED_OUT,
-    ask_confirm,
+    confirm_effect,
     error_name,
-    instead_of_result,
+    invalid_result_error,
     outcome_of,
 )
 from redrive.worker.threads import Threads
@@ -57,7 +57,7 @@ _log = logging.getLogger("redrive.jobs")
 _UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 _LEASE_GONE: Final = object()
 _STOPPED: Final = object()
-LATE_S: Final = 0.5
+RECHECK_AFTER_S: Final = 0.5
 """A job that waits this many seconds for a thread rechecks for pauses, so that a pause applies within a second."""
 
 WasClosed = Callable[[Lease], Awaitable[bool]]
@@ -193,7 +193,7 @@ class JobHandler:
         if verdict is not None:
             return verdict
         # None means that the lease appears to have expired. Still try to record the confirm function's result.
-        return ruled_out(await call(context, payload, guard) or OWN_FAULT)
+        return mark_no_effect(await call(context, payload, guard) or OWN_FAULT)
 
     async def _call(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
         """Call the handler. If it could not be called, return None or an outcome that does not count as an attempt."""
@@ -244,7 +244,7 @@ class JobHandler:
                 # The lease may have expired while waiting for a thread, or while the process was suspended.
                 if not guard.holds():
                     return _LEASE_GONE, None
-                if time.monotonic() >= queued_at + LATE_S and self.is_stopped(context._lease):
+                if time.monotonic() >= queued_at + RECHECK_AFTER_S and self.is_stopped(context._lease):
                     return _STOPPED, None
                 with fresh_connections():
                     guard.start()
@@ -306,7 +306,7 @@ class JobHandler:
             return False
 
     async def _outcome_of_return(self, context: Context, value: object) -> Outcome | None:
-        if value is not None and (implied_error := instead_of_result(value)) is not None:
+        if value is not None and (implied_error := invalid_result_error(value)) is not None:
             return await self._outcome_of_error(context, implied_error)
         recorded_outcome = context._outcome
         if recorded_outcome is None:
@@ -318,7 +318,7 @@ class JobHandler:
         if await self._was_closed(context._lease):
             return recorded_outcome
         self._log_failure(logging.ERROR, context, "called complete_in, and its transaction was never committed")
-        return RAISED
+        return HANDLER_FAILED
 
     async def _outcome_of_error(
         self, context: Context, exc: BaseException, *, timed_out: bool = False
@@ -355,7 +355,7 @@ class JobHandler:
         if isinstance(exc, InvalidArguments):
             message = message_of(exc)
         location = location_of(exc, self._package)
-        if outcome is RAISED and message is None:
+        if outcome is HANDLER_FAILED and message is None:
             return _unhandled_outcome(error, location)
         return replace(outcome, error=error, location=location, message=message)
 
@@ -379,7 +379,7 @@ class JobHandler:
                 call_confirm() if is_async(confirm) else await self._confirm_in_thread(call_confirm, guard)
             )
 
-        verdict = await ask_confirm(get_result, self.timeout_s, _log, f"{context.delivery_id}: handler {self.name}")
+        verdict = await confirm_effect(get_result, self.timeout_s, _log, f"{context.delivery_id}: handler {self.name}")
         return verdict if start_flags else OWN_FAULT  # no thread was available
 
     async def _confirm_in_thread(self, call_confirm: Callable[[], Any], guard: LeaseGuard) -> Any:
@@ -410,7 +410,7 @@ class JobHandler:
 @functools.lru_cache(maxsize=256)
 def _unhandled_outcome(error: str | None, location: str | None) -> Outcome:
     """Return the outcome of an unhandled exception. It is cached because an outage repeats one failure many times."""
-    return replace(RAISED, error=error, location=location)
+    return replace(HANDLER_FAILED, error=error, location=location)
 
 
 class _TimedOut(Exception):

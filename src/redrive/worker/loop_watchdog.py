@@ -12,7 +12,7 @@ import time
 import traceback
 from typing import Final
 
-UNBOUNDED_S: Final = 600.0
+DEFAULT_BLOCK_LIMIT_S: Final = 600.0
 """Seconds that a handler without a timeout may block the event loop."""
 _log = logging.getLogger("redrive.worker")
 
@@ -32,7 +32,7 @@ class LoopWatchdog:
         """When the unanswered ping was sent, or None."""
         self._reported = False
 
-    def lives(self) -> bool:
+    def is_responsive(self) -> bool:
         """Ping the event loop, and return False if a previous ping is overdue."""
         now = time.monotonic()
         if self._ping_sent_at is None:

@@ -13,7 +13,7 @@ from redrive.process.threads import to_daemon_thread
 from redrive.worker.failures import FailureStreak
 
 T = TypeVar("T")
-START_S: Final = 60.0
+START_DELAY_S: Final = 60.0
 """Average seconds before the first run of a task whose interval is longer than this."""
 
 
@@ -78,7 +78,7 @@ class Maintenance:
 
     async def _repeat(self, job: MaintenanceTask) -> None:
         failures = FailureStreak(job.name, self._random)
-        pause_s = min(job.every_s, START_S) * (0.5 + self._random())
+        pause_s = min(job.every_s, START_DELAY_S) * (0.5 + self._random())
         while True:
             await _wait(pause_s, job.urgent)
             pause_s = job.every_s * (0.5 + self._random())
@@ -87,9 +87,9 @@ class Maintenance:
                     continue
                 await job.run()
             except Exception as exc:
-                pause_s = max(pause_s, failures.failed(exc))
+                pause_s = max(pause_s, failures.record_failure(exc))
             else:
-                failures.worked()
+                failures.record_success()
 
     async def _has_turn(self, job: MaintenanceTask) -> bool:
         """Return whether this worker should run the task now."""

@@ -9,11 +9,19 @@ from logging import Logger
 from types import AsyncGeneratorType, GeneratorType
 from typing import Final
 
-from redrive.domain.outcome import CONFIRM_FAILED, NO_OP, Category, Flag, Outcome, OutcomeKind, confirmed
+from redrive.domain.outcome import (
+    CONFIRM_FAILED,
+    NO_OP,
+    Category,
+    Flag,
+    Outcome,
+    OutcomeKind,
+    outcome_from_confirmation,
+)
 from redrive.domain.signals import NoOp, Permanent, Postponed, Retry, Snooze, Unknown
 from redrive.errors import ConfigError, RedriveError
 
-RAISED: Final = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
+HANDLER_FAILED: Final = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
 TIMED_OUT: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_TIMEOUT)
 _UNKNOWN: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR)
 SIGNALS: Final = (Retry, Snooze, Permanent, NoOp, Unknown)
@@ -70,10 +78,10 @@ def outcome_of(signal: BaseException) -> Outcome:
         return _UNKNOWN
     if isinstance(signal, RedriveError) and signal.code == "payload_invalid":
         return Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
-    return RAISED
+    return HANDLER_FAILED
 
 
-def instead_of_result(value: object) -> BaseException | None:
+def invalid_result_error(value: object) -> BaseException | None:
     """Return the exception to report if a handler returned an exception, lazy iterator or uncalled function."""
     if isinstance(value, BaseException) or (isinstance(value, type) and issubclass(value, BaseException)):
         try:
@@ -87,7 +95,7 @@ def instead_of_result(value: object) -> BaseException | None:
     return None
 
 
-async def ask_confirm(
+async def confirm_effect(
     ask: Callable[[], Awaitable[object]], within_s: float | None, log: Logger, whose: str
 ) -> Outcome | None:
     """Call a confirm function. Return None if no earlier attempt took effect and the delivery may run.
@@ -96,7 +104,7 @@ async def ask_confirm(
     """
     try:
         async with asyncio.timeout(within_s) as timeout:
-            return confirmed(await ask())
+            return outcome_from_confirmation(await ask())
     except Exception as exc:
         if timeout.expired():
             log.error("%s has a confirm function that timed out after %g s", whose, within_s)

@@ -37,7 +37,7 @@ class ProgressWriter:
         self._ledger = ledger
         self._revisions = itertools.count()
         self._reset()
-        fork.in_child(self, ProgressWriter._reset)
+        fork.register_after_fork(self, ProgressWriter._reset)
 
     def _reset(self) -> None:
         self._lock = threading.Lock()

@@ -30,7 +30,7 @@ async def reap(
     has_more = True
     while has_more and await ledger.overdue():
         # Record this worker's own outcomes first, so that a finished attempt is not reaped as lost.
-        await closer.caught_up()
+        await closer.wait_for_queued()
         result = await ledger.reap(REAP_BATCH, [random() for _ in range(REAP_BATCH)], routes, lost_by)
         if result.expired_leases:
             _log.warning("%d leases had expired: their workers were lost", result.expired_leases)

@@ -18,7 +18,7 @@ SyncExtend = Callable[[int, list[LeaseKey], int], RenewalResult]
 _log = logging.getLogger("redrive.worker")
 
 
-async def unless(stopping: asyncio.Event, work: Awaitable[T]) -> T | None:
+async def run_unless_stopped(stopping: asyncio.Event, work: Awaitable[T]) -> T | None:
     """Return the result of ``work``, or cancel it and return None as soon as ``stopping`` is set."""
     work_task, stop_task = asyncio.ensure_future(work), asyncio.create_task(stopping.wait())
     try:
@@ -29,7 +29,7 @@ async def unless(stopping: asyncio.Event, work: Awaitable[T]) -> T | None:
         stop_task.cancel()
 
 
-async def registered(
+async def register_with_retry(
     register: Callable[[], Awaitable[int]], stopping: asyncio.Event, random: Callable[[], float]
 ) -> int | None:
     """Retry ``register()`` until it succeeds and return the worker's number, or None if ``stopping`` is set first.
@@ -39,11 +39,11 @@ async def registered(
     failures = 0
     while not stopping.is_set():
         try:
-            return await unless(stopping, register())
+            return await run_unless_stopped(stopping, register())
         except (LedgerBusy, LedgerUnavailable) as exc:
             failures += 1
             _log.warning("worker registration failed (%d in a row), retrying: %s", failures, exc)
-            await unless(stopping, asyncio.sleep(backoff(failures, random())))
+            await run_unless_stopped(stopping, asyncio.sleep(backoff(failures, random())))
     return None
 
 
@@ -76,7 +76,7 @@ class Registration:
     async def start(self) -> bool:
         """Register for the first time. Return False if the worker was stopped first."""
         self._loop = asyncio.get_running_loop()
-        self.number = await registered(self._register, self._stopping, self._random) or 0
+        self.number = await register_with_retry(self._register, self._stopping, self._random) or 0
         return self.number > 0
 
     async def renew(self, lost: int) -> None:
@@ -107,6 +107,6 @@ class Registration:
         try:
             if self._prepare is not None:
                 await self._prepare()
-            self.number = await registered(self._register, self._stopping, self._random) or self.number
+            self.number = await register_with_retry(self._register, self._stopping, self._random) or self.number
         except Exception as exc:  # the next claim or heartbeat retries
             _log.error("worker registration failed: %s", exc)

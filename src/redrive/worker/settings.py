@@ -18,7 +18,7 @@ class _DefaultValue(int):
 
 
 SLOTS: Final = _DefaultValue(100)
-SLOTS_OF_THREADS: Final = _DefaultValue(16)
+SYNC_HANDLER_SLOTS: Final = _DefaultValue(16)
 """Default slots with sync handlers. Each thread may open a connection, and PostgreSQL allows 100 by default."""
 WEBHOOK_SLOTS: Final = 2000
 """Default slots for webhooks. A request that is waiting for its response costs only memory and a socket."""
@@ -143,7 +143,7 @@ class WorkerSettings:
 
     def for_threads(self) -> WorkerSettings:
         """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""
-        return replace(self, slots=SLOTS_OF_THREADS) if self.has_default_slots and self.threads is None else self
+        return replace(self, slots=SYNC_HANDLER_SLOTS) if self.has_default_slots and self.threads is None else self
 
     def with_default_slots(self, slots: int) -> WorkerSettings:
         """Return these settings with another slot count, which is treated as a default rather than as set."""

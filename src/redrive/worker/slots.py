@@ -28,7 +28,7 @@ from redrive.errors import RedriveError
 from redrive.process.failpoint import hit
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account, BlockedDestinations
-from redrive.worker.outcomes import RAISED, error_name
+from redrive.worker.outcomes import HANDLER_FAILED, error_name
 from redrive.worker.slot import RunningAttempt
 from redrive.worker.stuck import StuckAttempts
 from redrive.worker.tally import WorkerStatistics
@@ -42,7 +42,7 @@ class Slots:
     """A pool of ``count`` regular and ``spare`` extra slots, each running one attempt in a task.
 
     ``close`` receives each outcome to record, and ``emptied`` is called when the last attempt finishes. ``renew`` is a
-    blocking call that extends all leases in :meth:`held`. ``random`` returns a float in [0, 1) for retry jitter.
+    blocking call that extends all leases in :meth:`held_leases`. ``random`` returns a float in [0, 1) for retry jitter.
     ``ended`` is called with each lease and its duration in seconds once its slot is free. With ``webhooks``, webhooks
     use those slots instead of the regular ones.
     """
@@ -82,7 +82,7 @@ class Slots:
         self.freed = asyncio.Event()
         self._settled = asyncio.Event()
         self._settled_count = 0
-        self.tally = WorkerStatistics()
+        self.statistics = WorkerStatistics()
         self.failures = 0
         """The number of attempts that have ended without success."""
 
@@ -106,7 +106,7 @@ class Slots:
         """The number of attempts running application code, including timed-out threads."""
         return sum(runs_user_code(entry.lease.handler) for entry in self.running.values())
 
-    def for_others(self) -> tuple[int, list[tuple[str, str]]]:
+    def spare_slot_request(self) -> tuple[int, list[tuple[str, str]]]:
         """Return how many spare slots to fill, and the ``(handler, destination)`` pairs to exclude.
 
         A pair is excluded if it occupies at least as many slots as remain. Only half of the remaining slots are
@@ -138,7 +138,7 @@ class Slots:
         """Return whether all running attempts, if any, were found stuck past their timeout by the time ``since``."""
         return sum(stuck_at <= since for stuck_at in self.stuck.entries.values()) == len(self.running)
 
-    def held(self) -> list[RunningAttempt]:
+    def held_leases(self) -> list[RunningAttempt]:
         """Return the leases to extend. Thread-safe."""
         return [*self._granted.copy().values(), *self.running.copy().values()]  # read in the order entries move
 
@@ -149,7 +149,7 @@ class Slots:
             entry = RunningAttempt(lease, valid_until, lock)
             self._granted[entry.key] = entry
 
-    def forget(self) -> None:
+    def discard_unstarted(self) -> None:
         """Discard the unstarted leases of a failed claim."""
         self._granted.clear()
 
@@ -167,7 +167,7 @@ class Slots:
                 entry = self._granted[key]
                 if key in self.running:
                     pass  # returned again by a claim that recovered leases after a lost response
-                elif self._blocks.stands(lease):
+                elif self._blocks.is_blocked(lease):
                     self._finish(entry, THROTTLED, 0)
                 else:
                     self.running[key] = entry
@@ -181,7 +181,7 @@ class Slots:
         finally:
             loop.call_soon(self._release_cancelled, started)
 
-    def give_back(self, leases: Sequence[Lease]) -> None:
+    def requeue(self, leases: Sequence[Lease]) -> None:
         """Requeue granted leases that will not be started, without counting an attempt."""
         for lease in leases:
             key = lease_key(lease)
@@ -231,7 +231,7 @@ class Slots:
 
     async def _execute(self, entry: RunningAttempt) -> None:
         lease = entry.lease
-        logs.begin(lease)
+        logs.set_log_context(lease)
         started_at = time.monotonic()
         try:
             try:
@@ -247,7 +247,7 @@ class Slots:
                 # Withdrawing also prevents a queued thread from starting the handler.
                 if outcome.kind in UNCHARGED and not entry.withdraw() and entry.started:
                     _log.error("handler %s reported %s after starting; the attempt counts", lease.handler, outcome.kind)
-                    outcome = RAISED
+                    outcome = HANDLER_FAILED
                 self._finish(entry, outcome, int((time.monotonic() - started_at) * 1e6))
         finally:
             # Remove the entry only after queueing its outcome, so that the heartbeat always finds the lease.
@@ -288,13 +288,13 @@ class Slots:
 
     def _finish(self, entry: RunningAttempt, outcome: Outcome, duration_us: int) -> None:
         lease = entry.lease
-        self.tally.ended(lease, outcome, duration_us)
+        self.statistics.record_attempt(lease, outcome, duration_us)
         if outcome.flags._value_ & _CLOSED_IN_HANDLER:  # the raw value avoids slow Flag operations
             return  # the handler has already recorded the outcome
         jitter = 0.0
         if outcome.kind not in SUCCESS:
             self.failures += 1
-            if self._blocks.learn(lease, outcome):
+            if self._blocks.record_outcome(lease, outcome):
                 self._throttle(entry)
             jitter = self._random()
         self._close(AttemptCompletion.of(lease, outcome, jitter, duration_us))
@@ -305,7 +305,7 @@ class Slots:
             if (
                 other_entry is not throttled_entry
                 and not other_entry.started
-                and self._blocks.together(throttled_entry.lease, other_entry.lease)
+                and self._blocks.share_account(throttled_entry.lease, other_entry.lease)
                 and other_entry.withdraw()
             ):
                 other_entry.drop()
@@ -324,7 +324,7 @@ def _outcome_after_error(entry: RunningAttempt, exc: BaseException) -> Outcome:
     if not entry.withdraw():
         # SystemExit or an external cancellation fails this attempt but must not stop the others.
         _log.error("handler %s raised an unexpected exception", handler, exc_info=exc)
-        return replace(RAISED, error=error_name(exc))
+        return replace(HANDLER_FAILED, error=error_name(exc))
     if isinstance(exc, asyncio.CancelledError):
         return INTERRUPTED
     # The handler never started, for example because the ledger is unreachable.

@@ -12,13 +12,13 @@ from redrive.domain.worker_report import DestinationTally, TenantTally, WorkerRe
 from redrive.worker.counts import AttemptCounters
 
 INTERVAL_S: Final = 1.0
-ASKS: Final = 5
+FOLLOW_UP_REPORTS: Final = 5
 """Number of further reports that include a destination after a failure.
 
 Its circuit breaker is evaluated only after all workers have had time to report, and an unresponsive destination may
 produce no new outcome until the next timeout.
 """
-TENANTS: Final = 1000
+MAX_TENANTS: Final = 1000
 """Maximum number of tenants named in a report. The rest are aggregated under an empty name."""
 
 
@@ -38,7 +38,7 @@ class WorkerStatistics:
         self._tenants: dict[str, list[int]] = {}
         self._claims = self._empty_claims = self._lock_wait_us = 0
 
-    def claimed(self, claimed: ClaimResult) -> None:
+    def record_claim(self, claimed: ClaimResult) -> None:
         """Count a claim, with each tenant's leases and queue wait time."""
         self._claims += 1
         self._empty_claims += not claimed.leases
@@ -46,7 +46,7 @@ class WorkerStatistics:
         self._probes |= claimed.probes
         tenants = self._tenants
         for lease, queue_wait_us in zip(claimed.leases, claimed.dwells, strict=True):
-            name = lease.tenant if lease.tenant in tenants or len(tenants) < TENANTS else ""
+            name = lease.tenant if lease.tenant in tenants or len(tenants) < MAX_TENANTS else ""
             tenant_counts = tenants.get(name)
             if tenant_counts is None:
                 tenants[name] = [1, queue_wait_us, queue_wait_us]
@@ -56,17 +56,17 @@ class WorkerStatistics:
                 if queue_wait_us > tenant_counts[2]:
                     tenant_counts[2] = queue_wait_us
 
-    def ended(self, lease: Lease, outcome: Outcome, duration_us: int) -> None:
+    def record_attempt(self, lease: Lease, outcome: Outcome, duration_us: int) -> None:
         """Count a finished attempt."""
         if outcome.kind in UNCHARGED:
             self._probes.discard(lease.seq)  # the probe never ran; another starts when its lease would have expired
             return
-        self.counts.ended(lease, outcome, duration_us)
+        self.counts.record_attempt(lease, outcome, duration_us)
         if self._probes and lease.seq in self._probes:
             self._probes.discard(lease.seq)
             self.urgent.set()
 
-    def take(self) -> WorkerReport | None:
+    def drain_report(self) -> WorkerReport | None:
         """Return a report and reset the counters, or return None if there is nothing to report."""
         destinations = self.counts.destinations()
         reported_names = {tally.destination for tally in destinations}
@@ -81,13 +81,13 @@ class WorkerStatistics:
             if reports_left > 1
         }
         self._recently_failing = still_failing | {
-            tally.destination: (ASKS, tally.refused) for tally in destinations if tally.failed
+            tally.destination: (FOLLOW_UP_REPORTS, tally.refused) for tally in destinations if tally.failed
         }
         if not (self.counts or self._tenants or destinations or self._claims > self._empty_claims):
             self._claims = self._empty_claims = 0
             return None
         tenants = [TenantTally(name, *counts) for name, counts in self._tenants.items()]
-        ends, succeeded = self.counts.take()
+        ends, succeeded = self.counts.drain()
         report = WorkerReport(
             tenants,
             destinations,

@@ -33,7 +33,7 @@ from redrive.ledger.postgres.connect import PostgresUrl
 from redrive.testing.checker import CheckerReport, check
 from redrive.testing.evidence import read_lines
 from redrive.testing.receiver import Receiver
-from redrive.testing.rules import WORDS
+from redrive.testing.rules import STATE_NAMES
 
 ROOT: Final = Path(__file__).resolve().parents[3]
 TIMEOUT_S: Final = 60.0
@@ -214,7 +214,7 @@ class Rig:
         )
         for row in rows:
             row["name"] = to_text("dlv", row.pop("delivery_id"))
-            row["disposition"] = WORDS[row["disposition"]]
+            row["disposition"] = STATE_NAMES[row["disposition"]]
         return rows
 
     def of(self, handler: str) -> list[dict[str, Any]]:

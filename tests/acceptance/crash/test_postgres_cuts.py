@@ -34,7 +34,7 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerUnavailable, MaybeDone
 from redrive.ledger.base import Ledger
-from redrive.ledger.postgres.connect import PostgresUrl, lost, translate
+from redrive.ledger.postgres.connect import PostgresUrl, is_connection_lost, translate
 from redrive.testing.receiver import Receiver
 
 When = Literal["before", "after"]
@@ -116,11 +116,11 @@ def cut(tmp_path: Path, shared_receiver: Receiver, postgres: PostgresServer) -> 
 def test_double_commit_result_counts_as_a_lost_connection(postgres: PostgresServer) -> None:
     """What psycopg says of a pooler's last words followed by the end, in the middle of a COMMIT."""
     error = psycopg.InternalError("received 2 results from command 'COMMIT'")
-    assert lost(error)
+    assert is_connection_lost(error)
     assert isinstance(translate(error, "here"), LedgerUnavailable)
     with postgres.connect() as conn, pytest.raises(psycopg.InternalError) as real:
         conn.execute("DO $$ BEGIN RAISE internal_error; END $$")
-    assert not lost(real.value)
+    assert not is_connection_lost(real.value)
 
 
 @pytest.mark.promise("postgres-chaos")
@@ -297,7 +297,7 @@ def test_job_is_enqueued_once_when_the_connection_drops(cut: CutRig, when: When)
 @pytest.mark.promise("api-errors")
 @pytest.mark.full
 def test_lost_enqueue_reply_is_retryable_only_with_a_key(cut: CutRig, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.ledger.postgres.batch_writer.PATIENCE_S", 0.0)
+    monkeypatch.setattr("redrive.ledger.postgres.batch_writer.RETRY_TIMEOUT_S", 0.0)
     ada = ApiUser(Api(cut.app), cut.app.tokens.create("ada", Role.OPERATOR)[0])
     for identity, code in (({"unique": True}, "maybe_done"), ({"key": "mine"}, "ledger_unavailable")):
         fault = cut.at("after", "accept_2")
@@ -313,7 +313,7 @@ def test_lost_enqueue_reply_is_retryable_only_with_a_key(cut: CutRig, monkeypatc
 def test_lost_sweep_request_raises_maybe_done_unless_it_has_a_time(
     cut: CutRig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.ledger.postgres.transact.PATIENCE_S", 0.0)
+    monkeypatch.setattr("redrive.ledger.postgres.transact.RETRY_TIMEOUT_S", 0.0)
     notes = Swept.at(f"sqlite:///{tmp_path}/notes.db", tmp_path)
     notes.make()
     cut.app.cleanup_policies.add({"notes": {**POLICY, "holds": False, "database": notes.url}})

@@ -20,7 +20,7 @@ def test_scrapes_reuse_the_previous_count_while_one_slow_count_runs(monkeypatch:
 
     metrics = monitor.Monitor(count)
     assert metrics.read(["notes"]) == {"notes": (1, None)}
-    monkeypatch.setattr(monitor, "WAIT_S", 0)
+    monkeypatch.setattr(monitor, "MAX_WAIT_S", 0)
     try:
         assert [metrics.read(["notes"]) for _ in range(3)] == [{"notes": (1, None)}] * 3
         assert stuck.wait(60)

@@ -6,7 +6,7 @@ import pytest
 from tests.unit.doctor.test_rules import HOOK, job
 from tests.unit.test_named_commands import unknown_commands
 
-from redrive.doctor.advice import AdviceTarget, advised, chosen_again
+from redrive.doctor.advice import AdviceTarget, chosen_again, with_advice
 from redrive.doctor.diagnosis import examine
 from redrive.doctor.entry import LogEntry
 from redrive.doctor.rules import ADVICE, Rule
@@ -74,7 +74,7 @@ def test_each_finding_names_what_to_run(
         advice = [
             finding.advice
             for suspect in examine(entries).suspects
-            for finding in advised(suspect, target).findings
+            for finding in with_advice(suspect, target).findings
             if finding.rule is rule
         ]
         assert advice == [expected]

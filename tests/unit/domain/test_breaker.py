@@ -17,8 +17,8 @@ from redrive.domain.breaker import (
     BreakerTransition,
     BreakerWindow,
     LatestAttempts,
-    judge_breaker,
-    speaks,
+    evaluate_breaker,
+    health_signal,
 )
 from redrive.domain.gates import Breaker
 from redrive.domain.outcome import (
@@ -117,11 +117,11 @@ NEUTRAL = [
     ],
 )
 def test_outcome_is_classified_as_healthy_unhealthy_or_neutral(outcome: Outcome, is_healthy: bool | None) -> None:
-    assert speaks(outcome) is is_healthy
+    assert health_signal(outcome) is is_healthy
 
 
 def judge_closed_breaker(window: BreakerWindow, rules: BreakerRules = RULES) -> BreakerTransition | None:
-    return judge_breaker(rules, NOW, BreakerState(), window, LatestAttempts())
+    return evaluate_breaker(rules, NOW, BreakerState(), window, LatestAttempts())
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
@@ -178,7 +178,7 @@ def test_open_duration_doubles_up_to_a_maximum() -> None:
 )
 def test_open_breaker_ignores_outcomes(observed: LatestAttempts) -> None:
     assert (
-        judge_breaker(RULES, NOW, BreakerState(Breaker.OPEN, NOW - SECOND, 1), BreakerWindow(500, 500), observed)
+        evaluate_breaker(RULES, NOW, BreakerState(Breaker.OPEN, NOW - SECOND, 1), BreakerWindow(500, 500), observed)
         is None
     )
 
@@ -200,7 +200,7 @@ def test_open_breaker_ignores_outcomes(observed: LatestAttempts) -> None:
 def test_half_open_breaker_counts_only_attempts_started_since(
     observed: LatestAttempts, breaker: Breaker | None, transition: str
 ) -> None:
-    move = judge_breaker(RULES, NOW, HALF_OPEN, BreakerWindow(0, 10_000), observed)
+    move = evaluate_breaker(RULES, NOW, HALF_OPEN, BreakerWindow(0, 10_000), observed)
     if breaker is None:
         assert move is None
         return
@@ -210,16 +210,16 @@ def test_half_open_breaker_counts_only_attempts_started_since(
 
 def test_failed_trials_lengthen_the_wait_and_a_success_resets_it() -> None:
     state, waits = BreakerState(), []
-    move = judge_breaker(RULES, NOW, state, BreakerWindow(0, 50), LatestAttempts())
+    move = evaluate_breaker(RULES, NOW, state, BreakerWindow(0, 50), LatestAttempts())
     for _ in range(7):
         assert move is not None
         waits.append((move.until - NOW) // SECOND)
         state = BreakerState(Breaker.HALF_OPEN, NOW, move.opens)
-        move = judge_breaker(RULES, NOW, state, BreakerWindow(0, 1), LatestAttempts(None, NOW))
+        move = evaluate_breaker(RULES, NOW, state, BreakerWindow(0, 1), LatestAttempts(None, NOW))
     assert waits == [30, 60, 120, 240, 480, 600, 600]
     assert move is not None
     assert mentions(move.why, "trial", "failed", "7")
-    move = judge_breaker(RULES, NOW, state, BreakerWindow(1, 0), LatestAttempts(NOW, None))
+    move = evaluate_breaker(RULES, NOW, state, BreakerWindow(1, 0), LatestAttempts(NOW, None))
     assert move is not None
     assert move == BreakerTransition(Breaker.CLOSED, 0, 0, "closed", move.why)
     assert mentions(move.why, "trial", "succeeded")
@@ -230,9 +230,10 @@ def test_failed_trials_lengthen_the_wait_and_a_success_resets_it() -> None:
 def test_disabled_breaker_closes_and_never_opens(state: BreakerState) -> None:
     disabled_rules = replace(RULES, enabled=False)
     assert (
-        judge_breaker(disabled_rules, NOW, BreakerState(), BreakerWindow(0, 10_000), LatestAttempts(None, NOW)) is None
+        evaluate_breaker(disabled_rules, NOW, BreakerState(), BreakerWindow(0, 10_000), LatestAttempts(None, NOW))
+        is None
     )
-    move = judge_breaker(disabled_rules, NOW, state, BreakerWindow(0, 10_000), LatestAttempts(None, NOW))
+    move = evaluate_breaker(disabled_rules, NOW, state, BreakerWindow(0, 10_000), LatestAttempts(None, NOW))
     assert move is not None
     assert (move.breaker, move.opens, move.why) == (Breaker.CLOSED, 0, "circuit breakers are disabled")
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from redrive.domain.round_robin import dealt
+from redrive.domain.round_robin import allocate_leases
 
 WEIGHTS = st.dictionaries(st.integers(0, 9), st.integers(1, 5), min_size=1, max_size=6)
 COUNTS = st.lists(st.integers(0, 40), min_size=1, max_size=12)
@@ -30,30 +30,30 @@ def test_several_deals_equal_one_deal_of_the_same_total(weights: dict[int, int],
     last, remaining = -1, 0
     for count in counts:
         order, last, remaining = next_order(weights, last, remaining)
-        turns, next_position = dealt({share: weights[share] for share in order}, last, remaining, count)
+        turns, next_position = allocate_leases({share: weights[share] for share in order}, last, remaining, count)
         assert sum(turns.values()) == count
         totals.update(turns)
         assert next_position is not None
         if count:
             last, remaining = next_position
-    single_deal, _ = dealt(dict(sorted(weights.items())), -1, 0, sum(counts))
+    single_deal, _ = allocate_leases(dict(sorted(weights.items())), -1, 0, sum(counts))
     assert +totals == +Counter(single_deal)
 
 
 @given(WEIGHTS, st.integers(0, 500))
 def test_each_share_stays_within_one_round_of_its_weight(weights: dict[int, int], count: int) -> None:
-    turns, _ = dealt(weights, -1, 0, count)
+    turns, _ = allocate_leases(weights, -1, 0, count)
     for share, turn in turns.items():
         assert abs(turn - count * weights[share] / sum(weights.values())) <= weights[share]
 
 
 def test_share_with_remaining_turns_goes_first_then_last() -> None:
     weights = {1: 3, 2: 1, 3: 1}
-    assert dealt(weights, 1, 2, 1) == ({1: 1, 2: 0, 3: 0}, (1, 1))
-    assert dealt(weights, 1, 2, 2) == ({1: 2, 2: 0, 3: 0}, (1, 0))
-    assert dealt(weights, 1, 2, 4) == ({1: 2, 2: 1, 3: 1}, (3, 0))
-    assert dealt(weights, 1, 2, 5) == ({1: 3, 2: 1, 3: 1}, (1, 2))
+    assert allocate_leases(weights, 1, 2, 1) == ({1: 1, 2: 0, 3: 0}, (1, 1))
+    assert allocate_leases(weights, 1, 2, 2) == ({1: 2, 2: 0, 3: 0}, (1, 0))
+    assert allocate_leases(weights, 1, 2, 4) == ({1: 2, 2: 1, 3: 1}, (3, 0))
+    assert allocate_leases(weights, 1, 2, 5) == ({1: 3, 2: 1, 3: 1}, (1, 2))
 
 
 def test_no_weights_give_no_turns() -> None:
-    assert dealt({}, -1, 0, 5) == ({}, None)
+    assert allocate_leases({}, -1, 0, 5) == ({}, None)

@@ -31,8 +31,8 @@ from tests.unit.domain.rows import (
 from redrive.domain import outcome as outcomes
 from redrive.domain.decide import MIN_DEFERRAL, OWN_FAULTS_PER_ATTEMPT, Decision, EntryKind, decide
 from redrive.domain.delivery import DeadLetterCause, DeliverySnapshot, Disposition, HoldReason
-from redrive.domain.effect import may_have_acted
-from redrive.domain.gates import blocks
+from redrive.domain.effect import may_have_taken_effect
+from redrive.domain.gates import blocks_destination
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.domain.signals import Postponed
@@ -62,7 +62,9 @@ def test_invariants_hold_for_every_input(
     assert type(decision.delay_us) is int
     assert decision.delay_us >= 0, "never before now"
     assert decision.category is outcome.category
-    is_throttled = standing.disposition is Disposition.LEASED and blocks(outcome) and not outcome.block_destination
+    is_throttled = (
+        standing.disposition is Disposition.LEASED and blocks_destination(outcome) and not outcome.block_destination
+    )
     flags = outcome.flags | (Flag.TOLD_TO_WAIT if is_throttled else Flag.NONE)
     assert decision.flags & ~Flag.LATE == (Flag.NONE if entry is EntryKind.DEFERRAL else flags)
     assert (cause is not None) == (disposition is Disposition.DEAD and entry is not EntryKind.EVIDENCE)
@@ -97,7 +99,7 @@ def test_invariants_hold_for_every_input(
         assert cause is DeadLetterCause.PERMANENT
     if outcome.kind is OutcomeKind.UNKNOWN and policy.on_unknown is OnUnknown.HOLD:
         assert cause is DeadLetterCause.AMBIGUOUS
-    assert decision.ambiguous is (may_have_acted(outcome.kind, outcome.category) or standing.ambiguous)
+    assert decision.ambiguous is (may_have_taken_effect(outcome.kind, outcome.category) or standing.ambiguous)
 
     is_twentieth_fault = (
         outcome.kind is OutcomeKind.DEFERRED
@@ -263,7 +265,7 @@ def test_dead_letter_cause_follows_from_the_outcome(
     decision = judge(leased(attempt, ambiguous=ambiguous), outcome, on_unknown)
     assert decision.cause is cause
     assert decision.disposition is (Disposition.WAITING if cause is None else Disposition.DEAD)
-    assert decision.ambiguous is (ambiguous or may_have_acted(outcome.kind, outcome.category))
+    assert decision.ambiguous is (ambiguous or may_have_taken_effect(outcome.kind, outcome.category))
     assert decision.entry is EntryKind.ATTEMPT
 
 

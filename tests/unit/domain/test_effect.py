@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from redrive.domain.effect import AttemptRecord, Effect, EffectVerdict, judge
+from redrive.domain.effect import AttemptRecord, Effect, EffectVerdict, assess_effect
 from redrive.domain.outcome import Flag
 
 NONE = Effect(EffectVerdict.NONE)
@@ -57,10 +57,10 @@ def history(*attempts: Any) -> list[AttemptRecord]:
     ],
 )
 def test_effect_verdict_follows_from_the_attempt_history(attempts: list[Any], effect: Effect) -> None:
-    assert judge(history(*attempts)) == effect
-    assert judge(history(*attempts), reported=True) == APPLIED
+    assert assess_effect(history(*attempts)) == effect
+    assert assess_effect(history(*attempts), reported=True) == APPLIED
 
 
 def test_attempts_are_named_with_their_generation() -> None:
     attempts = [AttemptRecord(0, 2, *RAISED), AttemptRecord(1, 1, *BUSY), AttemptRecord(1, 2, *TIMED_OUT)]
-    assert judge(attempts) == Effect(EffectVerdict.IN_DOUBT, ((0, 2), (1, 2)))
+    assert assess_effect(attempts) == Effect(EffectVerdict.IN_DOUBT, ((0, 2), (1, 2)))

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from redrive.domain import envelope
 from redrive.domain.envelope import Decoders, Undecodable, payload_hash
-from redrive.domain.identity import route_of
+from redrive.domain.identity import compute_route_id
 from redrive.errors import ConfigError
 
 JSON = "application/json"
@@ -64,15 +64,15 @@ def test_unknown_version_is_reported_before_the_hash_is_checked() -> None:
 def test_decoder_versions_determine_the_routes_a_worker_claims() -> None:
     assert OLD.versions == {1}
     assert NEW.versions == {1, 2}
-    old, new = ({route_of("invoice", version) for version in d.versions} for d in (OLD, NEW))
+    old, new = ({compute_route_id("invoice", version) for version in d.versions} for d in (OLD, NEW))
     assert old < new
-    assert route_of("invoice", 2) in new - old
+    assert compute_route_id("invoice", 2) in new - old
 
 
 @pytest.mark.promise("envelope-versioned")
 def test_the_default_reads_what_this_release_writes() -> None:
-    assert Decoders().versions == {envelope.CURRENT} == {1}
-    assert read(Decoders(), envelope.CURRENT, V1) == {"order": 7}
+    assert Decoders().versions == {envelope.CURRENT_VERSION} == {1}
+    assert read(Decoders(), envelope.CURRENT_VERSION, V1) == {"order": 7}
 
 
 def test_decoders_do_not_change_with_the_mapping_they_were_made_from() -> None:

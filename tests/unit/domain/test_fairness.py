@@ -14,8 +14,8 @@ from redrive.domain.fairness import (
     capacity,
     drain_us,
     expected_attempts,
-    jain,
-    overloaded,
+    is_overloaded,
+    jain_index,
     per_second,
 )
 
@@ -36,13 +36,13 @@ SECOND = 1_000_000
     ],
 )
 def test_jains_index(shares: list[float], index: float | None) -> None:
-    actual = jain(shares)
+    actual = jain_index(shares)
     assert actual == (None if index is None else pytest.approx(index))
 
 
 @given(st.lists(st.integers(0, 10**9), min_size=1, max_size=50).filter(any))
 def test_jains_index_is_between_one_nth_and_one_and_scale_invariant(shares: list[int]) -> None:
-    index, scaled = jain(shares), jain([share * 1000 for share in shares])
+    index, scaled = jain_index(shares), jain_index([share * 1000 for share in shares])
     assert index is not None
     assert scaled == pytest.approx(index)
     assert 1 / len(shares) * (1 - 1e-9) <= index <= 1.0
@@ -91,13 +91,13 @@ def test_drain_time_is_finite_only_when_load_is_below_capacity(
 @pytest.mark.promise("overload-is-said")
 def test_overload_needs_sustained_load_above_capacity_and_a_backlog() -> None:
     ceiling = Capacity(10.0, Bottleneck.SLOTS)
-    assert overloaded(ceiling, 11.0, 12.0, 1)
-    assert not overloaded(ceiling, 10.0, 12.0, 1)
-    assert not overloaded(ceiling, 11.0, 0.0, 500), "a burst that is over"
-    assert not overloaded(ceiling, 3.0, 12.0, 500), "a burst that has just begun"
-    assert not overloaded(ceiling, 11.0, 12.0, 0), "it is being done"
-    assert not overloaded(Capacity(0.0, Bottleneck.NO_WORKER), 11.0, 12.0, 1)
-    assert not overloaded(Capacity(None, Bottleneck.UNKNOWN), 11.0, 12.0, 1)
+    assert is_overloaded(ceiling, 11.0, 12.0, 1)
+    assert not is_overloaded(ceiling, 10.0, 12.0, 1)
+    assert not is_overloaded(ceiling, 11.0, 0.0, 500), "a burst that is over"
+    assert not is_overloaded(ceiling, 3.0, 12.0, 500), "a burst that has just begun"
+    assert not is_overloaded(ceiling, 11.0, 12.0, 0), "it is being done"
+    assert not is_overloaded(Capacity(0.0, Bottleneck.NO_WORKER), 11.0, 12.0, 1)
+    assert not is_overloaded(Capacity(None, Bottleneck.UNKNOWN), 11.0, 12.0, 1)
 
 
 def test_attempts_for_each_delivery_are_at_least_one() -> None:

@@ -87,9 +87,9 @@ def test_starts_in_any_window_stay_within_burst_and_rate(rate: Rate, burst: int,
     starts: list[int] = []
     for pause, requested in asked:
         now += pause
-        used = min(requested, gates.tokens(tat, interval, burst, now))
+        used = min(requested, gates.available_tokens(tat, interval, burst, now))
         if used:
-            tat = gates.spent(tat, interval, now, used)
+            tat = gates.spend_tokens(tat, interval, now, used)
         starts += [now] * used
     for first, begin in enumerate(starts):
         for last in range(first, len(starts)):
@@ -103,32 +103,32 @@ def test_bucket_stays_in_bounds_and_refills_at_the_predicted_time(
     interval, tat, now = rate.interval_ns, 0, NOW
     for pause, requested in asked:
         now += pause
-        available = gates.tokens(tat, interval, burst, now)
+        available = gates.available_tokens(tat, interval, burst, now)
         assert 0 <= available <= burst
         used = min(requested, available)
         if used:
-            tat = gates.spent(tat, interval, now, used)
-        assert gates.tokens(tat, interval, burst, now) == available - used
+            tat = gates.spend_tokens(tat, interval, now, used)
+        assert gates.available_tokens(tat, interval, burst, now) == available - used
         for needed in {1, burst, available - used + 1} - {burst + 1}:
             at = gates.refilled_at(tat, interval, burst, needed)
-            assert gates.tokens(tat, interval, burst, max(at, now)) >= needed
+            assert gates.available_tokens(tat, interval, burst, max(at, now)) >= needed
             if at > now:
-                assert gates.tokens(tat, interval, burst, at - 1) < needed
+                assert gates.available_tokens(tat, interval, burst, at - 1) < needed
 
 
 def test_idle_bucket_refills_only_up_to_the_burst() -> None:
     interval = Rate.parse("10/s").interval_ns
-    assert gates.tokens(0, interval, 5, NOW) == 5
-    tat = gates.spent(0, interval, NOW, 5)
-    assert gates.tokens(tat, interval, 5, NOW) == 0
-    assert gates.tokens(tat, interval, 5, NOW + 99_999) == 0
-    assert gates.tokens(tat, interval, 5, NOW + 100_000) == 1
-    assert gates.tokens(tat, interval, 5, NOW + 3_600_000_000) == 5
+    assert gates.available_tokens(0, interval, 5, NOW) == 5
+    tat = gates.spend_tokens(0, interval, NOW, 5)
+    assert gates.available_tokens(tat, interval, 5, NOW) == 0
+    assert gates.available_tokens(tat, interval, 5, NOW + 99_999) == 0
+    assert gates.available_tokens(tat, interval, 5, NOW + 100_000) == 1
+    assert gates.available_tokens(tat, interval, 5, NOW + 3_600_000_000) == 5
 
 
 @given(sound_rates, st.integers(1, 1000))
 def test_refill_chunk_is_between_one_token_and_the_burst(rate: Rate, burst: int) -> None:
-    chunk_size = gates.chunk(rate.interval_ns, burst)
+    chunk_size = gates.token_batch_size(rate.interval_ns, burst)
     assert 1 <= chunk_size <= burst
     assert chunk_size == 1 or chunk_size * rate.interval_ns <= gates.CHUNK_S * 1e9
 
@@ -170,7 +170,7 @@ def test_bucket_state_fits_in_63_bits(rate: Rate, burst: int | None) -> None:
     except InvalidInput:
         return
     used = limit.burst or rate.default_burst
-    tat = gates.spent(0, rate.interval_ns, NOW * 2, used)
+    tat = gates.spend_tokens(0, rate.interval_ns, NOW * 2, used)
     assert tat + used * rate.interval_ns < 2**63
 
 
@@ -193,41 +193,41 @@ def outcome(category: Category, status: int | None, wait: int | None, **fields: 
 
 
 def test_only_throttling_responses_block_the_destination() -> None:
-    assert gates.blocks(outcome(Category.HTTP_429, 429, 1_000_000))
-    assert gates.blocks(outcome(Category.HTTP_5XX, 503, 1_000_000))
-    assert gates.blocks(outcome(Category.HANDLER_ERROR, None, 1_000_000, block_destination=True))
-    assert not gates.blocks(outcome(Category.HANDLER_ERROR, None, 1_000_000))
-    assert not gates.blocks(outcome(Category.HTTP_5XX, 500, 1_000_000))
-    assert gates.blocks(outcome(Category.HTTP_429, 429, None))
-    assert not gates.blocks(outcome(Category.HTTP_5XX, 503, None))
-    assert not gates.blocks(Outcome(OutcomeKind.DELIVERED, Category.OK, status=200))
+    assert gates.blocks_destination(outcome(Category.HTTP_429, 429, 1_000_000))
+    assert gates.blocks_destination(outcome(Category.HTTP_5XX, 503, 1_000_000))
+    assert gates.blocks_destination(outcome(Category.HANDLER_ERROR, None, 1_000_000, block_destination=True))
+    assert not gates.blocks_destination(outcome(Category.HANDLER_ERROR, None, 1_000_000))
+    assert not gates.blocks_destination(outcome(Category.HTTP_5XX, 500, 1_000_000))
+    assert gates.blocks_destination(outcome(Category.HTTP_429, 429, None))
+    assert not gates.blocks_destination(outcome(Category.HTTP_5XX, 503, None))
+    assert not gates.blocks_destination(Outcome(OutcomeKind.DELIVERED, Category.OK, status=200))
 
 
 @pytest.mark.promise("paced-by-answers")
 def test_adaptive_rate_starts_at_the_accepted_rate_and_converges() -> None:
     """A receiver that takes ten a second, all others of which it answers 429."""
-    rate = gates.paced(None, 10, 90)
+    rate = gates.next_adaptive_rate(None, 10, 90)
     assert str(rate) == "10/s"
     observed_rates = []
     for _ in range(100):
         assert rate is not None
         refused = max(0, round(rate.per_second - 10))
         observed_rates.append(rate.per_second)
-        rate = gates.paced(rate, min(10, round(rate.per_second)), refused)
+        rate = gates.next_adaptive_rate(rate, min(10, round(rate.per_second)), refused)
     assert 8 < sum(observed_rates) / len(observed_rates) < 11
     assert max(observed_rates) < 14
 
 
 @pytest.mark.promise("paced-by-answers")
 def test_adaptive_rate_has_a_floor_and_is_lifted_after_successes() -> None:
-    rate = gates.paced(None, 0, 100)
+    rate = gates.next_adaptive_rate(None, 0, 100)
     assert str(rate) == "1/s"
     for _ in range(50):
-        rate = gates.paced(rate, 0, 1)
+        rate = gates.next_adaptive_rate(rate, 0, 1)
     assert str(rate) == "1/min"
     steps = 0
     while rate is not None:
-        rate, steps = gates.paced(rate, 1, 0), steps + 1
+        rate, steps = gates.next_adaptive_rate(rate, 1, 0), steps + 1
     assert steps < 60
 
 
@@ -235,4 +235,4 @@ def test_adaptive_rate_has_a_floor_and_is_lifted_after_successes() -> None:
 @given(st.integers(1, 10**12), st.floats(0, 1, exclude_max=True))
 def test_block_ends_at_the_requested_time_plus_bounded_jitter(wait: int, u: float) -> None:
     until = gates.blocked_until(NOW, wait, u)
-    assert NOW + wait <= until <= NOW + wait + min(wait // 10, gates.MOST_JITTER_US)
+    assert NOW + wait <= until <= NOW + wait + min(wait // 10, gates.MAX_JITTER_US)

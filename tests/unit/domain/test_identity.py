@@ -56,7 +56,7 @@ def test_frozen_vector_by_the_package(name: str) -> None:
     vector = frozen()[name]
     parts = tuple(map(from_json, vector["parts"]))
     raw = bytes.fromhex(vector["id_hex"])
-    assert identity.derive(vector["kind"], *parts) == raw
+    assert identity.derive_id(vector["kind"], *parts) == raw
     assert identity.to_text("dlv", raw) == "dlv_" + vector["base32"]
     number = int(vector["number"])
     match vector["kind"], parts:
@@ -72,11 +72,11 @@ def test_frozen_vector_by_the_package(name: str) -> None:
         case "attempt", (delivery, fence):
             assert identity.attempt_id(delivery, fence) == raw
         case "route", (handler, version):
-            assert identity.route_of(handler, version) == number
+            assert identity.compute_route_id(handler, version) == number
         case "flow", (handler, version, destination, tenant):
-            assert identity.flow_of(handler, version, destination, tenant) == number
+            assert identity.compute_flow_id(handler, version, destination, tenant) == number
         case "share", (tenant,):
-            assert identity.share_of(tenant) == number
+            assert identity.compute_share_id(tenant) == number
         case _:
             pytest.fail(f"no function derives {vector['kind']}")
 
@@ -124,7 +124,7 @@ def test_package_and_reference_agree_and_can_be_read_back(part: Any) -> None:
 @given(st.lists(PARTS, min_size=1, max_size=3), st.lists(PARTS, min_size=1, max_size=3))
 def test_ids_are_equal_exactly_when_typed_parts_are(one: list[Any], other: list[Any]) -> None:
     same = typed(one) == typed(other)
-    assert (identity.derive("delivery", *one) == identity.derive("delivery", *other)) is same
+    assert (identity.derive_id("delivery", *one) == identity.derive_id("delivery", *other)) is same
 
 
 @pytest.mark.promise("identity-typed")
@@ -200,7 +200,7 @@ def test_boundaries_between_handler_tenant_and_key_hold() -> None:
 def test_ids_of_different_kinds_do_not_collide() -> None:
     delivery = identity.delivery_id("h", "t", "k")
     assert identity.replay_id(delivery, 1) != identity.attempt_id(delivery, 1)
-    assert identity.derive("delivery", "t", ("k",)) != identity.event_id("t", "k")
+    assert identity.derive_id("delivery", "t", ("k",)) != identity.event_id("t", "k")
 
 
 @pytest.mark.promise("identity-destination-by-id", "event-ids")
@@ -243,7 +243,7 @@ def test_lone_surrogate_is_refused_in_any_position(text: str) -> None:
         lambda: identity.delivery_id("h", text, "k"),
         lambda: identity.delivery_id(text, "t", "k"),
         lambda: identity.webhook_delivery_id("t", EVENT, text),
-        lambda: identity.flow_of("h", 1, text, "t"),
+        lambda: identity.compute_flow_id("h", 1, text, "t"),
     ):
         with pytest.raises(InvalidInput, match="surrogate"):
             derive()
@@ -341,8 +341,8 @@ NAMES = st.text(st.characters(exclude_categories=["Cs"]), max_size=12)
 @settings(deadline=None)
 @given(NAMES, st.integers(1, 32767), NAMES, NAMES)
 def test_routes_and_flows_are_63_bit_numbers(handler: str, version: int, destination: str, tenant: str) -> None:
-    route = identity.route_of(handler, version)
-    flow = identity.flow_of(handler, version, destination, tenant)
+    route = identity.compute_route_id(handler, version)
+    flow = identity.compute_flow_id(handler, version, destination, tenant)
     assert 0 <= route < 2**63
     assert 0 <= flow < 2**63
     assert route == int.from_bytes(reference_id("route", (handler, version))[:8], "big") // 2
@@ -357,4 +357,4 @@ def test_flow_id_depends_on_each_of_its_parts() -> None:
         ("webhook", 1, "dst_1", "acme2"),
         ("webhook", 1, "acme", "dst_1"),
     ]
-    assert len({identity.flow_of(*flow) for flow in (base, *variants)}) == 6
+    assert len({identity.compute_flow_id(*flow) for flow in (base, *variants)}) == 6

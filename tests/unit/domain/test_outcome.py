@@ -22,7 +22,7 @@ from redrive.domain.delivery import (
     NewDelivery,
     PublishResult,
 )
-from redrive.domain.outcome import CONFIRMED, Category, Flag, Outcome, OutcomeKind, confirmed
+from redrive.domain.outcome import CONFIRMED, Category, Flag, Outcome, OutcomeKind, outcome_from_confirmation
 from redrive.domain.policy import Policy
 
 KINDS = ("delivered", "no_op", "retryable", "permanent", "unknown", "interrupted", "deferred")
@@ -143,14 +143,14 @@ def test_outcome_has_empty_defaults_and_is_frozen() -> None:
 @pytest.mark.promise("unknown-confirm")
 @pytest.mark.parametrize(("returned", "expected"), [(True, CONFIRMED), (1, CONFIRMED), (False, None), (0, None)])
 def test_confirm_result_accepts_booleans_and_zero_or_one(returned: object, expected: Outcome | None) -> None:
-    assert confirmed(returned) is expected
+    assert outcome_from_confirmation(returned) is expected
 
 
 @pytest.mark.promise("unknown-confirm")
 @pytest.mark.parametrize("returned", [-1, 2, 200, 1.0, "", "no", (), [1]], ids=repr)
 def test_confirm_result_rejects_other_truthy_and_falsy_values(returned: object) -> None:
     with pytest.raises(TypeError, match="True, False or None"):
-        confirmed(returned)
+        outcome_from_confirmation(returned)
 
 
 def test_outcome_constants_have_the_expected_kind_and_category() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from redrive.domain.release import HALT_SAMPLE, ReplayProgress, fails_too_often
+from redrive.domain.release import HALT_SAMPLE, ReplayProgress, exceeds_halt_threshold
 
 
 @pytest.mark.parametrize(
@@ -21,4 +21,4 @@ def test_failure_ratio_halts_a_replay_once_enough_deliveries_ended(
     delivered: int, failed: int, canary: int, halts: bool
 ) -> None:
     progress = ReplayProgress(1000, delivered + failed, 0, delivered, failed)
-    assert fails_too_often(progress, canary, halt_percent=10) is halts
+    assert exceeds_halt_threshold(progress, canary, halt_percent=10) is halts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from redrive.domain.schedule import CatchUp, Overlap, Schedule, decide_due_times, instant, starts_at
+from redrive.domain.schedule import CatchUp, Overlap, Schedule, decide_due_times, format_due_time, starts_at
 from redrive.domain.timing import Every
 from redrive.domain.units import DAY, MINUTE
 
@@ -50,4 +50,4 @@ def test_jitter_shifts_the_start_time_but_not_the_run_name() -> None:
         assert all(0 <= offset < min(jitter, HOUR) or jitter == offset == 0 for offset in offsets)
         spread[jitter] = len(set(offsets))
     assert spread == {0: 1, 10 * MINUTE: 300, DAY: 300}
-    assert [instant(at) for at in (DAY, DAY + 30_000_000)] == ["1970-01-02T00:00Z", "1970-01-02T00:00:30Z"]
+    assert [format_due_time(at) for at in (DAY, DAY + 30_000_000)] == ["1970-01-02T00:00Z", "1970-01-02T00:00:30Z"]

@@ -30,15 +30,15 @@ def make_pools(total: int, per_endpoint: int) -> Pools:
 def test_a_slot_that_is_granted_and_cancelled_in_one_turn_is_not_lost():
     async def main() -> None:
         pools = make_pools(1, 1)
-        assert pools.take(pools.pool(A), fresh=False) is SLOT
+        assert pools.acquire(pools.pool(A), fresh=False) is SLOT
         waiting = asyncio.create_task(pools.wait(pools.pool(A), fresh=False, until=pools.loop.time() + 60))
         await asyncio.sleep(0)
-        pools.free(pools.pool(A))
+        pools.free_slot(pools.pool(A))
         waiting.cancel()
         with pytest.raises(asyncio.CancelledError):
             await waiting
-        assert pools.taken == 0
-        assert pools.take(pools.pool(A), fresh=False) is SLOT
+        assert pools.slots_in_use == 0
+        assert pools.acquire(pools.pool(A), fresh=False) is SLOT
 
     asyncio.run(main())
 
@@ -47,7 +47,7 @@ def test_a_connection_that_is_handed_over_and_cancelled_in_one_turn_is_idle_agai
     async def main() -> None:
         pools = make_pools(1, 1)
         pool = pools.pool(A)
-        assert pools.take(pool, fresh=False) is SLOT
+        assert pools.acquire(pool, fresh=False) is SLOT
         ends = socket.socketpair()
         connection = SenderConnection(pools, pool, ends[0], secure=False)
         connection.has_slot = True
@@ -60,9 +60,9 @@ def test_a_connection_that_is_handed_over_and_cancelled_in_one_turn_is_idle_agai
         with pytest.raises(asyncio.CancelledError):
             await waiting
         assert pool.idle == [connection]
-        assert pools.taken == 1
+        assert pools.slots_in_use == 1
         connection.abort()
-        assert pools.taken == 0
+        assert pools.slots_in_use == 0
         for end in ends:
             end.close()
 
@@ -72,7 +72,7 @@ def test_a_connection_that_is_handed_over_and_cancelled_in_one_turn_is_idle_agai
 def test_waiters_of_an_endpoint_are_served_in_order_and_nobody_overtakes():
     async def main() -> None:
         pools = make_pools(9, 1)
-        assert pools.take(pools.pool(A), fresh=False) is SLOT
+        assert pools.acquire(pools.pool(A), fresh=False) is SLOT
         order: list[int] = []
 
         async def wait(number: int) -> None:
@@ -82,12 +82,12 @@ def test_waiters_of_an_endpoint_are_served_in_order_and_nobody_overtakes():
         tasks = [asyncio.create_task(wait(number)) for number in range(5)]
         await asyncio.sleep(0)
         for _ in tasks:
-            assert pools.take(pools.pool(A), fresh=False) is None
-            pools.free(pools.pool(A))
+            assert pools.acquire(pools.pool(A), fresh=False) is None
+            pools.free_slot(pools.pool(A))
             await asyncio.sleep(0)
         await asyncio.gather(*tasks)
         assert order == [0, 1, 2, 3, 4]
-        assert pools.take(pools.pool(B), fresh=False) is SLOT  # another endpoint never had to wait
+        assert pools.acquire(pools.pool(B), fresh=False) is SLOT  # another endpoint never had to wait
 
     asyncio.run(main())
 
@@ -95,19 +95,19 @@ def test_waiters_of_an_endpoint_are_served_in_order_and_nobody_overtakes():
 def test_a_free_slot_goes_to_the_endpoint_that_has_fewest():
     async def main() -> None:
         pools = make_pools(2, 2)
-        assert [pools.take(pools.pool(A), fresh=False) for _ in range(2)] == [SLOT, SLOT]
+        assert [pools.acquire(pools.pool(A), fresh=False) for _ in range(2)] == [SLOT, SLOT]
         until = pools.loop.time() + 60
         first = asyncio.create_task(pools.wait(pools.pool(A), fresh=False, until=until))
         await asyncio.sleep(0)
         second = asyncio.create_task(pools.wait(pools.pool(B), fresh=False, until=until))
         await asyncio.sleep(0)
-        pools.free(pools.pool(A))
+        pools.free_slot(pools.pool(A))
         await asyncio.sleep(0)
         assert second.done()
         assert not first.done()
-        pools.free(pools.pool(A))
+        pools.free_slot(pools.pool(A))
         assert await first is SLOT
-        assert pools.taken == 2
+        assert pools.slots_in_use == 2
 
     asyncio.run(main())
 
@@ -115,12 +115,12 @@ def test_a_free_slot_goes_to_the_endpoint_that_has_fewest():
 def test_timed_out_waiter_gets_no_slot_and_leaks_none():
     async def main() -> None:
         pools = make_pools(1, 1)
-        assert pools.take(pools.pool(A), fresh=False) is SLOT
+        assert pools.acquire(pools.pool(A), fresh=False) is SLOT
         assert await pools.wait(pools.pool(B), fresh=False, until=pools.loop.time() + 0.01) is None
-        assert pools.taken == 1
-        pools.free(pools.pool(A))
-        assert pools.taken == 0
-        assert pools.take(pools.pool(B), fresh=False) is SLOT
+        assert pools.slots_in_use == 1
+        pools.free_slot(pools.pool(A))
+        assert pools.slots_in_use == 0
+        assert pools.acquire(pools.pool(B), fresh=False) is SLOT
 
     asyncio.run(main())
 
@@ -128,7 +128,7 @@ def test_timed_out_waiter_gets_no_slot_and_leaks_none():
 def connection_of(pools: Pools, endpoint: HttpEndpoint, sockets: list[socket.socket]) -> SenderConnection:
     """One that holds a slot."""
     pool = pools.pool(endpoint)
-    assert pools.take(pool, fresh=False) is SLOT
+    assert pools.acquire(pool, fresh=False) is SLOT
     ends = socket.socketpair()
     sockets += ends
     connection = SenderConnection(pools, pool, ends[0], secure=False)
@@ -146,9 +146,9 @@ def test_slot_of_an_evicted_idle_connection_is_granted_once():
         pools.release(idle)
         waiting = asyncio.create_task(pools.wait(pools.pool(B), fresh=False, until=pools.loop.time() + 60))
         await asyncio.sleep(0)
-        assert pools.take(pools.pool(A), fresh=True) is None, "who waited has it"
+        assert pools.acquire(pools.pool(A), fresh=True) is None, "who waited has it"
         assert await waiting is SLOT
-        assert pools.taken == 2
+        assert pools.slots_in_use == 2
         for end in sockets:
             end.close()
 
@@ -161,10 +161,10 @@ def test_replacing_the_only_connection_of_an_endpoint_keeps_its_slot_count():
         pools, sockets = make_pools(9, 1), []
         pools.release(connection_of(pools, A, sockets))
         pool = pools.pool(A)
-        assert pools.take(pool, fresh=True) is SLOT
+        assert pools.acquire(pool, fresh=True) is SLOT
         assert pools.pool(A) is pool
-        pools.free(pool)
-        assert (pool.taken, pools.taken) == (0, 0)
+        pools.free_slot(pool)
+        assert (pool.slots_in_use, pools.slots_in_use) == (0, 0)
         for end in sockets:
             end.close()
 

@@ -57,7 +57,7 @@ class Rig:
             asyncio.get_running_loop(), max_connections=4, max_per_endpoint=4, idle_s=3.0, max_age_s=300.0
         )
         self.pool = self.pools.pool(ENDPOINT)
-        self.pools.take(self.pool, fresh=False)
+        self.pools.acquire(self.pool, fresh=False)
         self.ends = socket.socketpair()
         self.transport = FakeTransport()
         self.connection = SenderConnection(self.pools, self.pool, self.ends[0], secure=False)
@@ -98,7 +98,7 @@ def observe(pieces: Iterable[bytes], *, end: bool = True, **limits: int) -> tupl
             rig.connection.eof_received()
         rig.close()
         assert waiter.done()
-        assert rig.pools.taken == 0
+        assert rig.pools.slots_in_use == 0
         assert rig.transport.written == [rig.request.wire()]
         return waiter.result(), reusable
 
@@ -438,7 +438,7 @@ def test_bytes_on_an_idle_connection_end_it():
         rig.connection.data_received(b"HTTP/1.1 408 Request Timeout\r\n\r\n")
         assert rig.transport.closed == "abort"
         assert rig.connection.broken == "unsolicited"
-        assert rig.pools.taken == 0
+        assert rig.pools.slots_in_use == 0
 
     run_rig(test)
 
@@ -457,12 +457,12 @@ def test_cached_head_gives_the_same_response():
                 waiter = rig.start()
                 rig.connection.data_received(OK[:-2] + body)
                 assert waiter.result() == Response(200, ((b"content-length", b"2"),), body)
-                rig.pools.take_idle(rig.pool)
+                rig.pools.acquire_idle(rig.pool)
         assert heads == 9
         waiter = rig.start()  # the same head in pieces
         rig.feed([OK[:10], OK[10:]])
         assert waiter.result() == Response(200, ((b"content-length", b"2"),), b"ok")
-        rig.pools.take_idle(rig.pool)
+        rig.pools.acquire_idle(rig.pool)
         waiter = rig.start()  # the same head and a byte more
         rig.feed([OK + b"x"])
         assert waiter.result() == Response(200, ((b"content-length", b"2"),), b"ok")
@@ -482,7 +482,7 @@ def test_304_with_content_length_is_not_confused_with_the_next_response(length):
         assert waiter.result().status == 304
         if not rig.reusable:
             return
-        rig.pools.take_idle(rig.pool)
+        rig.pools.acquire_idle(rig.pool)
         head = b"HTTP/1.1 200 OK\r\nX: \r\nContent-Length: 2\r\n\r\nok"
         same_size = head.replace(b"X: ", b"X: " + b"x" * max(0, len(silent) - len(head)))
         waiter = rig.start()
@@ -497,7 +497,7 @@ def test_cached_head_still_respects_a_lower_body_limit():
         waiter = rig.start()
         rig.connection.data_received(OK)
         assert isinstance(waiter.result(), Response)
-        rig.pools.take_idle(rig.pool)
+        rig.pools.acquire_idle(rig.pool)
         rig.request = Request(ENDPOINT, b"/", [], b"{}", max_response_body=1)
         waiter = rig.start()
         rig.connection.data_received(OK)
@@ -513,7 +513,7 @@ def test_response_before_the_request_is_sent_is_kept_and_closes_the_connection()
         rig.connection.data_received(OK)
         assert waiter.result() == Response(200, ((b"content-length", b"2"),), b"ok")
         assert rig.transport.closed == "abort"
-        assert rig.pools.taken == 0
+        assert rig.pools.slots_in_use == 0
 
     run_rig(test)
 

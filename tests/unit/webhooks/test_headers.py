@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from redrive.errors import InvalidInput
-from redrive.webhooks.catalog import SIGNATURE, VARYING
+from redrive.webhooks.catalog import PER_REQUEST_HEADERS, SIGNATURE
 from redrive.webhooks.headers import (
     MASK,
     MAX_HEADERS,
@@ -124,7 +124,10 @@ def test_reserved_names(name: str) -> None:
 
 
 def test_every_header_that_the_sender_writes_is_reserved() -> None:
-    assert {name.decode().lower() for name in (*VARYING, SIGNATURE)} | {"host", "content-length"} <= RESERVED
+    assert {name.decode().lower() for name in (*PER_REQUEST_HEADERS, SIGNATURE)} | {
+        "host",
+        "content-length",
+    } <= RESERVED
     assert {name.decode() for name in RESERVED_HEADERS} <= RESERVED
 
 

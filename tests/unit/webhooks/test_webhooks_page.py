@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from redrive.domain.gates import blocks
+from redrive.domain.gates import blocks_destination
 from redrive.domain.outcome import Outcome, OutcomeKind
 from redrive.errors import InvalidInput
-from redrive.webhooks.catalog import SIGNATURE, VARYING
+from redrive.webhooks.catalog import PER_REQUEST_HEADERS, SIGNATURE
 from redrive.webhooks.observation import NO_SLOT, Fault, Observation, Phase, Response, TransportFailure
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.signing import Signer, generate_secret
@@ -94,18 +94,21 @@ def test_documented_throttling_scope_matches_the_code() -> None:
             if outcome.kind in (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN):
                 row = next(row for row in table if row[0] in (str(status), "any other"))
                 used.add(row[0])
-                assert row[column].startswith("the whole destination" if blocks(outcome) else "this delivery"), status
+                assert row[column].startswith(
+                    "the whole destination" if blocks_destination(outcome) else "this delivery"
+                ), status
     assert len(used) == len(table)
     overridden_table = OutcomeTable.build(overrides={"429": "unknown", "503": "unknown"})
     assert not any(
-        blocks(overridden_table.classify(Response(status, ((b"retry-after", b"5"),)), 0)) for status in (429, 503)
+        blocks_destination(overridden_table.classify(Response(status, ((b"retry-after", b"5"),)), 0))
+        for status in (429, 503)
     )
 
 
 @pytest.mark.promise("webhooks-page-true")
 def test_the_headers_are_those_of_the_request() -> None:
     listed = [row[0].strip("`").lower() for row in rows("Header")]
-    assert listed == [name.decode().lower() for name in (*VARYING, SIGNATURE)]
+    assert listed == [name.decode().lower() for name in (*PER_REQUEST_HEADERS, SIGNATURE)]
 
 
 @pytest.mark.promise("webhooks-page-true")

@@ -6,26 +6,26 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, DeliveryId
-from redrive.api.requests import says
-from redrive.api.route import serve
+from redrive.api.requests import field_doc
+from redrive.api.route import service_route
 from redrive.api.routes.deliveries import State
-from redrive.api.routes.pagination import FilterParams, Past, Reason, common
+from redrive.api.routes.pagination import FilterParams, Past, Reason, common_filters
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeliveryFilter
 from redrive.recovery.bulk import Bulk
 from redrive.recovery.bulk_report import BulkReport
 from redrive.recovery.bulk_selection import Deliveries
 
-SelectedAt = Annotated[Past, says("The preview's `selected_at`. Deliveries accepted later are not changed.")]
+SelectedAt = Annotated[Past, field_doc("The preview's `selected_at`. Deliveries accepted later are not changed.")]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BulkSelection(FilterParams):
     """Unfinished deliveries, selected by ID or by filters."""
 
-    deliveries: Annotated[tuple[DeliveryId, ...], says("Delivery IDs to select.", minItems=1, maxItems=1000)] = ()
-    state: Annotated[tuple[State, ...], says("Filter by state: `waiting` or `leased`.")] = ()
-    held: Annotated[bool | None, says("Filter by whether the delivery is held.")] = None
+    deliveries: Annotated[tuple[DeliveryId, ...], field_doc("Delivery IDs to select.", minItems=1, maxItems=1000)] = ()
+    state: Annotated[tuple[State, ...], field_doc("Filter by state: `waiting` or `leased`.")] = ()
+    held: Annotated[bool | None, field_doc("Filter by whether the delivery is held.")] = None
 
 
 def _build_selection(caller: Caller, request: BulkSelection) -> Deliveries:
@@ -35,7 +35,7 @@ def _build_selection(caller: Caller, request: BulkSelection) -> Deliveries:
     if has_filter is bool(request.deliveries):
         raise InvalidInput("set either deliveries or a filter such as destination, but not both", param="deliveries")
     return request.deliveries or DeliveryFilter(
-        **common(caller, request), dispositions=request.state or None, held=request.held
+        **common_filters(caller, request), dispositions=request.state or None, held=request.held
     )
 
 
@@ -43,7 +43,7 @@ def _build_selection(caller: Caller, request: BulkSelection) -> Deliveries:
 class RetryPreview(BulkSelection):
     """A request to preview an early retry."""
 
-    rate: Annotated[str | None, says("Rate at which the deliveries become due. Defaults to `10/s`.")] = None
+    rate: Annotated[str | None, field_doc("Rate at which the deliveries become due. Defaults to `10/s`.")] = None
 
 
 def preview_retry(caller: Caller, given: RetryPreview) -> BulkReport:
@@ -80,7 +80,7 @@ class BulkCancel(BulkSelection):
 
     reason: Reason
     selected_at: SelectedAt = None
-    count: Annotated[int | None, says("The preview's `count`. Returns 409 if more match now.", minimum=0)] = None
+    count: Annotated[int | None, field_doc("The preview's `count`. Returns 409 if more match now.", minimum=0)] = None
 
 
 def cancel_deliveries(caller: Caller, given: BulkCancel) -> BulkReport:
@@ -98,8 +98,8 @@ def cancel_deliveries(caller: Caller, given: BulkCancel) -> BulkReport:
 
 
 ROUTES: Final = (
-    serve("POST", "/bulk/retry/preview", preview_retry, Bulk.preview_retry),
-    serve("POST", "/bulk/retry", retry_deliveries, Bulk.retry),
-    serve("POST", "/bulk/cancel/preview", preview_cancel, Bulk.preview_cancel),
-    serve("POST", "/bulk/cancel", cancel_deliveries, Bulk.cancel),
+    service_route("POST", "/bulk/retry/preview", preview_retry, Bulk.preview_retry),
+    service_route("POST", "/bulk/retry", retry_deliveries, Bulk.retry),
+    service_route("POST", "/bulk/cancel/preview", preview_cancel, Bulk.preview_cancel),
+    service_route("POST", "/bulk/cancel", cancel_deliveries, Bulk.cancel),
 )

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from typing import Annotated, Any, Final
 
 from redrive.api.authorization import Caller, DeliveryId
-from redrive.api.requests import says
+from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
-from redrive.api.route import serve
-from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, common, with_filters
+from redrive.api.route import service_route
+from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, common_filters, with_filters
 from redrive.api.routes.work import Base64
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.recovery import MAX_GENERATIONS
@@ -27,14 +27,14 @@ from redrive.recovery.preview import Selection
 class DeadLetterFilterParams(FilterParams):
     """Filters for dead letters."""
 
-    deliveries: Annotated[tuple[DeliveryId, ...], says("Delivery IDs to select.", minItems=1, maxItems=1000)] = ()
+    deliveries: Annotated[tuple[DeliveryId, ...], field_doc("Delivery IDs to select.", minItems=1, maxItems=1000)] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadLetterQuery(DeadLetterFilterParams):
     """Filters and pagination for listing dead letters."""
 
-    state: Annotated[DeadLetterState, says("Filter by dead letter state.")] = DeadLetterState.OPEN
+    state: Annotated[DeadLetterState, field_doc("Filter by dead letter state.")] = DeadLetterState.OPEN
     after: After = None
     limit: Limit = 50
 
@@ -43,7 +43,7 @@ def dead_filter(
     caller: Caller, given: DeadLetterFilterParams, state: DeadLetterState = DeadLetterState.OPEN
 ) -> DeadLetterFilter:
     """Build a dead letter filter from request parameters."""
-    return DeadLetterFilter(**common(caller, given), state=state, deliveries=given.deliveries or None)
+    return DeadLetterFilter(**common_filters(caller, given), state=state, deliveries=given.deliveries or None)
 
 
 def list_dead_letters(caller: Caller, given: DeadLetterQuery) -> PageResponse[DeadLetterView]:
@@ -109,7 +109,7 @@ class DiscardApproval(DeadLetterFilterParams):
     """A request to approve a discard."""
 
     reason: Reason
-    digest: Annotated[str | None, says("The preview's digest. Returns 409 if the selection has changed.")] = None
+    digest: Annotated[str | None, field_doc("The preview's digest. Returns 409 if the selection has changed.")] = None
 
 
 def approve_discard(caller: Caller, given: DiscardApproval) -> DiscardPreviewResponse:
@@ -128,8 +128,8 @@ class DiscardRequest(DeadLetterFilterParams):
     """A request to discard dead letters."""
 
     reason: Reason
-    applied: Annotated[bool, says("Record that the receiver confirmed that the deliveries took effect.")] = False
-    digest: Annotated[str | None, says("The preview's digest. Returns 409 if the selection has changed.")] = None
+    applied: Annotated[bool, field_doc("Record that the receiver confirmed that the deliveries took effect.")] = False
+    digest: Annotated[str | None, field_doc("The preview's digest. Returns 409 if the selection has changed.")] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,11 +157,11 @@ class CorrectionRequest:
     """A request to correct a dead letter's payload."""
 
     delivery: DeliveryId
-    payload: Annotated[Any, says("Corrected JSON payload.")] = None
-    payload_base64: Annotated[Base64, says("Base64 bytes of an event to send instead of `payload`.")] = None
+    payload: Annotated[Any, field_doc("Corrected JSON payload.")] = None
+    payload_base64: Annotated[Base64, field_doc("Base64 bytes of an event to send instead of `payload`.")] = None
     reason: Reason
     doubts_settled: Annotated[
-        bool, says("Proceed even if an attempt may have taken effect. Check with the receiver first.")
+        bool, field_doc("Proceed even if an attempt may have taken effect. Check with the receiver first.")
     ] = False
 
 
@@ -185,11 +185,11 @@ def correct_delivery(caller: Caller, given: CorrectionRequest) -> CorrectionResp
 
 
 ROUTES: Final = (
-    serve("GET", "/dead-letters", list_dead_letters, Operations.dead_letters),
-    serve("GET", "/dead-letters/counts", count_dead_letters, Operations.dead_letter_counts),
-    serve("GET", "/dead-letters/errors", group_dead_letters, Operations.dead_letter_errors),
-    serve("POST", "/dead-letters/discard/preview", preview_discard, DeadLetters.preview),
-    serve("POST", "/dead-letters/discard/approve", approve_discard, DeadLetters.approve_discard),
-    serve("POST", "/dead-letters/discard", discard_dead_letters, DeadLetters.discard),
-    serve("POST", "/deliveries/{delivery}/correct", correct_delivery, DeadLetters.correct),
+    service_route("GET", "/dead-letters", list_dead_letters, Operations.dead_letters),
+    service_route("GET", "/dead-letters/counts", count_dead_letters, Operations.dead_letter_counts),
+    service_route("GET", "/dead-letters/errors", group_dead_letters, Operations.dead_letter_errors),
+    service_route("POST", "/dead-letters/discard/preview", preview_discard, DeadLetters.preview),
+    service_route("POST", "/dead-letters/discard/approve", approve_discard, DeadLetters.approve_discard),
+    service_route("POST", "/dead-letters/discard", discard_dead_letters, DeadLetters.discard),
+    service_route("POST", "/deliveries/{delivery}/correct", correct_delivery, DeadLetters.correct),
 )

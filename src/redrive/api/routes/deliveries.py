@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, DeliveryId
-from redrive.api.requests import FieldFormat, one_of, says
+from redrive.api.requests import FieldFormat, enum_parser, field_doc
 from redrive.api.responses import PageResponse
-from redrive.api.route import serve
-from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, common
+from redrive.api.route import service_route
+from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, common_filters
 from redrive.domain.delivery import Disposition
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.records import DeliveryView
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 
-_STATE: Final = one_of({state.label: state for state in Disposition})
+_STATE: Final = enum_parser({state.label: state for state in Disposition})
 State = Annotated[Disposition, FieldFormat(_STATE.schema, _STATE.read)]
 
 
@@ -25,9 +25,9 @@ State = Annotated[Disposition, FieldFormat(_STATE.schema, _STATE.read)]
 class DeliveryQuery(FilterParams):
     """Filters and pagination for listing deliveries."""
 
-    state: Annotated[tuple[State, ...], says("Filter by state. Repeat to match several states.")] = ()
+    state: Annotated[tuple[State, ...], field_doc("Filter by state. Repeat to match several states.")] = ()
     held: Annotated[
-        bool | None, says("Filter by whether an operator or a disabled destination holds the delivery.")
+        bool | None, field_doc("Filter by whether an operator or a disabled destination holds the delivery.")
     ] = None
     after: After = None
     limit: Limit = 50
@@ -35,7 +35,7 @@ class DeliveryQuery(FilterParams):
 
 def list_deliveries(caller: Caller, given: DeliveryQuery) -> PageResponse[DeliveryView]:
     """List deliveries, newest first."""
-    filters = DeliveryFilter(**common(caller, given), dispositions=given.state or None, held=given.held)
+    filters = DeliveryFilter(**common_filters(caller, given), dispositions=given.state or None, held=given.held)
     operations = caller.app.operations
     page = operations.search(
         filters, after=operations.decode_cursor(given.after), limit=given.limit, actor=caller.actor
@@ -85,8 +85,8 @@ def release_delivery(caller: Caller, given: HoldRequest) -> DeliveryView:
 
 
 ROUTES: Final = (
-    serve("GET", "/deliveries", list_deliveries, Operations.search),
-    serve("GET", "/deliveries/{delivery}/payload", show_payload, Operations.payload),
-    serve("POST", "/deliveries/{delivery}/hold", hold_delivery, Pausing.hold),
-    serve("POST", "/deliveries/{delivery}/release", release_delivery, Pausing.release),
+    service_route("GET", "/deliveries", list_deliveries, Operations.search),
+    service_route("GET", "/deliveries/{delivery}/payload", show_payload, Operations.payload),
+    service_route("POST", "/deliveries/{delivery}/hold", hold_delivery, Pausing.hold),
+    service_route("POST", "/deliveries/{delivery}/release", release_delivery, Pausing.release),
 )

@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from redrive.api.authorization import Caller, DestinationName, DestinationOwner, Owner, Whose
-from redrive.api.requests import says
+from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse, TaggedResponse
-from redrive.api.route import serve
-from redrive.api.routes.pagination import PageParams, Reason, WhyNot, check_match, page_of
+from redrive.api.route import service_route
+from redrive.api.routes.pagination import PageParams, Reason, WhyNot, check_match, paginate
 from redrive.api.routes.work import Time
-from redrive.api.settings import Settings, changed, in_settings
+from redrive.api.settings import Settings, apply_update, locate_setting_errors
 from redrive.domain.etags import schema_etag
 from redrive.domain.payload import canonical_json
 from redrive.domain.values import duration_us
@@ -26,7 +26,7 @@ class DestinationQuery(PageParams):
     """Filters and pagination for listing destinations."""
 
     tenant: Whose = None
-    removed: Annotated[bool, says("List the removed destinations instead.")] = False
+    removed: Annotated[bool, field_doc("List the removed destinations instead.")] = False
 
 
 def list_destinations(caller: Caller, given: DestinationQuery) -> PageResponse[Destination]:
@@ -34,9 +34,9 @@ def list_destinations(caller: Caller, given: DestinationQuery) -> PageResponse[D
 
     A token restricted to some event types sees only their subscribers, with `receiver_duplicates` set to 0.
     """
-    tenant = caller.unaliased(given.tenant)
+    tenant = caller.explicit_tenant(given.tenant)
     destinations = caller.app.destinations.list(tenant=tenant, removed=given.removed, actor=caller.actor)
-    return page_of(destinations, given, lambda row: f"{row.tenant} {row.name} {row.destination_id}")
+    return paginate(destinations, given, lambda row: f"{row.tenant} {row.name} {row.destination_id}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,9 +60,9 @@ def _tagged(destination: Destination) -> TaggedResponse[Destination]:
 class NewDestination:
     """A destination to register."""
 
-    name: Annotated[str, says("Destination name, unique within the tenant.")]
+    name: Annotated[str, field_doc("Destination name, unique within the tenant.")]
     tenant: Owner
-    settings: Annotated[Settings, says("Destination settings. Only `url` is required.")]
+    settings: Annotated[Settings, field_doc("Destination settings. Only `url` is required.")]
     reason: WhyNot = None
 
 
@@ -75,8 +75,8 @@ def add_destination(caller: Caller, given: NewDestination) -> TaggedResponse[Des
     if not isinstance(given.settings.get("url"), str):
         raise InvalidInput("a destination needs a url", param="settings.url")
     base = DestinationSettings(given.settings["url"])
-    destinations, settings = caller.app.destinations, changed(base, given.settings)
-    with in_settings():
+    destinations, settings = caller.app.destinations, apply_update(base, given.settings)
+    with locate_setting_errors():
         return _tagged(
             destinations.add(given.name, settings, tenant=given.tenant, actor=caller.actor, reason=given.reason)
         )
@@ -98,8 +98,8 @@ def change_destination(caller: Caller, given: DestinationChange) -> TaggedRespon
     destinations = caller.app.destinations
     destination = destinations.get(given.destination, tenant=given.tenant, actor=caller.actor)
     check_match(caller, destination.etag, "the destination")
-    settings = changed(destination.settings, given.settings)
-    with in_settings():
+    settings = apply_update(destination.settings, given.settings)
+    with locate_setting_errors():
         updated = destinations.update(
             destination.destination_id, settings, actor=caller.actor, reason=given.reason, current=destination.settings
         )
@@ -153,14 +153,14 @@ def disable_destination(caller: Caller, given: DisableRequest) -> DestinationTog
 class RotateSecretRequest(DestinationRequest):
     """A request to rotate a signing secret."""
 
-    secret: Annotated[str, says("Reference to the new secret: `env:NAME` or `file:/path`.")]
-    overlap: Annotated[Time, says("How long to keep signing with the old secrets too, such as `24h`.")] = "24h"
+    secret: Annotated[str, field_doc("Reference to the new secret: `env:NAME` or `file:/path`.")]
+    overlap: Annotated[Time, field_doc("How long to keep signing with the old secrets too, such as `24h`.")] = "24h"
     reason: WhyNot = None
 
 
 def rotate_secret(caller: Caller, given: RotateSecretRequest) -> TaggedResponse[Destination]:
     """Rotate a destination's signing secret. During the overlap, requests carry both old and new signatures."""
-    with in_settings():
+    with locate_setting_errors():
         updated = caller.app.destinations.rotate_secret(
             given.destination,
             given.secret,
@@ -187,7 +187,7 @@ class EventSchema:
 def list_schemas(caller: Caller, given: PageParams) -> PageResponse[EventSchema]:
     """List the payload schemas of event types."""
     schemas = (_with_etag(name, schema) for name, schema in caller.app.destinations.schemas(actor=caller.actor).items())
-    return page_of(schemas, given, lambda entry: entry.event_type)
+    return paginate(schemas, given, lambda entry: entry.event_type)
 
 
 def _with_etag(event_type: str, schema: Any) -> EventSchema:
@@ -199,7 +199,7 @@ class NewSchema:
     """A request to set an event type's schema."""
 
     event_type: str
-    schema: Annotated[Any, says("JSON Schema (2020-12) of the payload.")]
+    schema: Annotated[Any, field_doc("JSON Schema (2020-12) of the payload.")]
     reason: WhyNot = None
 
 
@@ -243,15 +243,15 @@ def remove_schema(caller: Caller, given: RemoveSchemaRequest) -> RemoveSchemaRes
 
 
 ROUTES: Final = (
-    serve("GET", "/destinations", list_destinations, Destinations.list),
-    serve("POST", "/destinations", add_destination, Destinations.add),
-    serve("GET", "/destinations/{destination}", show_destination, Destinations.get),
-    serve("PATCH", "/destinations/{destination}", change_destination, Destinations.update, edits=True),
-    serve("POST", "/destinations/{destination}/test", test_destination, Destinations.test),
-    serve("POST", "/destinations/{destination}/rotate-secret", rotate_secret, Destinations.rotate_secret),
-    serve("POST", "/destinations/{destination}/enable", enable_destination, Destinations.enable),
-    serve("POST", "/destinations/{destination}/disable", disable_destination, Destinations.disable),
-    serve("GET", "/schemas", list_schemas, Destinations.schemas),
-    serve("POST", "/schemas", set_schema, Destinations.set_schema, edits=True),
-    serve("POST", "/schemas/remove", remove_schema, Destinations.set_schema, edits=True),
+    service_route("GET", "/destinations", list_destinations, Destinations.list),
+    service_route("POST", "/destinations", add_destination, Destinations.add),
+    service_route("GET", "/destinations/{destination}", show_destination, Destinations.get),
+    service_route("PATCH", "/destinations/{destination}", change_destination, Destinations.update, edits=True),
+    service_route("POST", "/destinations/{destination}/test", test_destination, Destinations.test),
+    service_route("POST", "/destinations/{destination}/rotate-secret", rotate_secret, Destinations.rotate_secret),
+    service_route("POST", "/destinations/{destination}/enable", enable_destination, Destinations.enable),
+    service_route("POST", "/destinations/{destination}/disable", disable_destination, Destinations.disable),
+    service_route("GET", "/schemas", list_schemas, Destinations.schemas),
+    service_route("POST", "/schemas", set_schema, Destinations.set_schema, edits=True),
+    service_route("POST", "/schemas/remove", remove_schema, Destinations.set_schema, edits=True),
 )

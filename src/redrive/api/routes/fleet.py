@@ -7,9 +7,9 @@ from typing import Annotated, Final
 
 from redrive.access import lookup
 from redrive.api.authorization import Caller, Whose
-from redrive.api.requests import says
+from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
-from redrive.api.route import ApiRoute, serve
+from redrive.api.route import ApiRoute, service_route
 from redrive.api.routes.pagination import After, EmptyRequest, Limit, Past
 from redrive.api.routes.work import Time
 from redrive.doctor.diagnosis import Diagnosis
@@ -45,7 +45,7 @@ class OverviewQuery:
     """The tenant and time window of an overview."""
 
     tenant: Whose = None
-    lately: Annotated[Time, says("Time window for counting dead letters, such as `3h` or `7d`.")] = "24h"
+    lately: Annotated[Time, field_doc("Time window for counting dead letters, such as `3h` or `7d`.")] = "24h"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ class OverviewResponse(Record):
 def show_overview(caller: Caller, given: OverviewQuery) -> OverviewResponse:
     """Get a health overview: the most serious problem, the backlog and the affected destinations."""
     tenant = lookup.only_tenant(caller.actor, given.tenant)
-    overview = Overview(caller.app.ledger).situation(duration_us(given.lately or "24h", "lately"), tenant=tenant)
+    overview = Overview(caller.app.ledger).system_summary(duration_us(given.lately or "24h", "lately"), tenant=tenant)
     states = (
         DestinationState(
             destination=status.destination,
@@ -99,10 +99,12 @@ def show_overview(caller: Caller, given: OverviewQuery) -> OverviewResponse:
 class TimelineQuery:
     """A request for the timeline of an event, replay or destination."""
 
-    subject: Annotated[str, says("Event, replay or destination ID (`evt_`, `rdr_`, `dst_`), or a destination name.")]
-    tenant: Annotated[str, says("Tenant that owns the subject. With `default`, an ID can belong to any tenant.")] = (
-        "default"
-    )
+    subject: Annotated[
+        str, field_doc("Event, replay or destination ID (`evt_`, `rdr_`, `dst_`), or a destination name.")
+    ]
+    tenant: Annotated[
+        str, field_doc("Tenant that owns the subject. With `default`, an ID can belong to any tenant.")
+    ] = "default"
 
 
 def show_history(caller: Caller, given: TimelineQuery) -> PageResponse[TimelineEntry]:
@@ -127,13 +129,15 @@ def examine(caller: Caller, given: EmptyRequest) -> Diagnosis:
 class AuditQuery:
     """Filters and pagination for the audit log."""
 
-    actor: Annotated[str | None, says("Filter by the user who performed the action.")] = None
-    action: Annotated[str | None, says("Filter by action, such as `gate.paused`, or by prefix, such as `gate`.")] = None
-    target: Annotated[str | None, says("Filter by affected destination, tenant, handler or delivery.")] = None
-    text: Annotated[str | None, says("Text to search for in the actor, target and reason.")] = None
-    source: Annotated[str | None, says("Filter by interface: `cli`, `api`, `console` or `library`.")] = None
-    since: Annotated[Past, says("Inclusive start, as a timestamp or a time ago such as `3h`.")] = None
-    until: Annotated[Past, says("Exclusive end, as a timestamp or a time ago such as `3h`.")] = None
+    actor: Annotated[str | None, field_doc("Filter by the user who performed the action.")] = None
+    action: Annotated[
+        str | None, field_doc("Filter by action, such as `gate.paused`, or by prefix, such as `gate`.")
+    ] = None
+    target: Annotated[str | None, field_doc("Filter by affected destination, tenant, handler or delivery.")] = None
+    text: Annotated[str | None, field_doc("Text to search for in the actor, target and reason.")] = None
+    source: Annotated[str | None, field_doc("Filter by interface: `cli`, `api`, `console` or `library`.")] = None
+    since: Annotated[Past, field_doc("Inclusive start, as a timestamp or a time ago such as `3h`.")] = None
+    until: Annotated[Past, field_doc("Exclusive end, as a timestamp or a time ago such as `3h`.")] = None
     after: After = None
     limit: Limit = 50
 
@@ -146,9 +150,9 @@ def list_changes(caller: Caller, given: AuditQuery) -> PageResponse[AuditChange]
 
 
 ROUTES: Final = (
-    serve("GET", "/overview", show_overview, Insight.failing_destinations),
-    serve("GET", "/retention", show_retention, Operations.retention),
-    serve("GET", "/history", show_history, History.destination),
+    service_route("GET", "/overview", show_overview, Insight.failing_destinations),
+    service_route("GET", "/retention", show_retention, Operations.retention),
+    service_route("GET", "/history", show_history, History.destination),
     ApiRoute("GET", "/doctor", examine, Role.VIEWER),
     # Closed to restricted callers even for their own objects, because entry numbers reveal other tenants' activity.
     ApiRoute("GET", "/audit", list_changes, Role.VIEWER),

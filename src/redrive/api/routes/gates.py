@@ -8,17 +8,17 @@ from dataclasses import dataclass, fields
 from typing import Annotated, Final, TypeVar
 
 from redrive.api.authorization import AnyGate, Caller, OwnGate, Whose
-from redrive.api.requests import FieldFormat, one_of, says
+from redrive.api.requests import FieldFormat, enum_parser, field_doc
 from redrive.api.responses import PageResponse
-from redrive.api.route import serve
-from redrive.api.routes.pagination import EmptyRequest, PageParams, Reason, WhyNot, check_match, page_of
+from redrive.api.route import service_route
+from redrive.api.routes.pagination import EmptyRequest, PageParams, Reason, WhyNot, check_match, paginate
 from redrive.api.routes.work import Time
 from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight.why import Insight
 from redrive.ledger.limits.gates import GateView
-from redrive.ledger.records import PauseView, iso
+from redrive.ledger.records import PauseView, format_iso
 from redrive.operations.limits import Limits
 from redrive.operations.naming import Naming
 from redrive.operations.pausing import Pausing
@@ -44,7 +44,7 @@ class PauseQuery(PageParams):
 def list_pauses(caller: Caller, given: PauseQuery) -> PageResponse[PauseView]:
     """List active pauses."""
     pauses = caller.app.operations.pausing.active_pauses(tenant=given.tenant, actor=caller.actor).pauses
-    return page_of(pauses, given, lambda view: f"{iso(view.paused_at)} {view.kind} {view.name}")
+    return paginate(pauses, given, lambda view: f"{format_iso(view.paused_at)} {view.kind} {view.name}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,11 +53,11 @@ class NewPause:
 
     gate: OwnGate
     reason: Reason
-    lasts: Annotated[Time, says("Duration, such as `30m` or `2h`. Omit to pause until resumed.")] = None
+    lasts: Annotated[Time, field_doc("Duration, such as `30m` or `2h`. Omit to pause until resumed.")] = None
     age: Annotated[
-        PauseAgeMode, says("Whether paused time counts toward a delivery's maximum age (`run`) or not (`stop`).")
+        PauseAgeMode, field_doc("Whether paused time counts toward a delivery's maximum age (`run`) or not (`stop`).")
     ] = PauseAgeMode.RUN
-    replace: Annotated[bool, says("Replace an existing pause on this scope.")] = False
+    replace: Annotated[bool, field_doc("Replace an existing pause on this scope.")] = False
 
 
 def pause(caller: Caller, given: NewPause) -> PauseView:
@@ -97,7 +97,7 @@ class InDoubtQuery:
     """A request to count waiting deliveries that may already have taken effect, in a scope such as a destination."""
 
     gate: OwnGate
-    paused: Annotated[bool, says("Return 404 unless the scope is paused.")] = False
+    paused: Annotated[bool, field_doc("Return 404 unless the scope is paused.")] = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +163,7 @@ def _with_etag(view: GateView) -> LimitResponse:
 def list_limits(caller: Caller, given: PageParams) -> PageResponse[LimitResponse]:
     """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
     limits = map(_with_etag, caller.app.limits.list(actor=caller.actor))
-    return page_of(limits, given, lambda view: f"{_KIND_ORDER[view.kind]} {view.name}")
+    return paginate(limits, given, lambda view: f"{_KIND_ORDER[view.kind]} {view.name}")
 
 
 def _current_limit(caller: Caller, gate: Gate) -> Limit | None:
@@ -195,9 +195,11 @@ def list_closed_gates(caller: Caller, given: EmptyRequest) -> PageResponse[Block
     )
 
 
-_WHEN_FULL: Final = one_of({action.label: action for action in WhenFull})
+_WHEN_FULL: Final = enum_parser({action.label: action for action in WhenFull})
 Full = Annotated[
-    WhenFull, FieldFormat(_WHEN_FULL.schema, _WHEN_FULL.read), says("Action for an enqueue that exceeds `max_waiting`.")
+    WhenFull,
+    FieldFormat(_WHEN_FULL.schema, _WHEN_FULL.read),
+    field_doc("Action for an enqueue that exceeds `max_waiting`."),
 ]
 _LIMIT_FIELDS: Final = ("rate", "burst", "concurrency", "weight", "max_waiting")
 
@@ -207,13 +209,13 @@ class NewLimit:
     """A request to update a scope's limits."""
 
     gate: AnyGate
-    rate: Annotated[str | None, says("Maximum rate of attempts, such as `5/s` or `100/min`.")] = None
-    burst: Annotated[int | None, says("Attempts that may start at once under the rate limit.")] = None
-    concurrency: Annotated[int | None, says("Maximum concurrent attempts across all workers.")] = None
-    weight: Annotated[int | None, says("The tenant's share of capacity relative to other tenants.")] = None
-    max_waiting: Annotated[int | None, says("Queue depth above which enqueues are rejected or flagged.")] = None
+    rate: Annotated[str | None, field_doc("Maximum rate of attempts, such as `5/s` or `100/min`.")] = None
+    burst: Annotated[int | None, field_doc("Attempts that may start at once under the rate limit.")] = None
+    concurrency: Annotated[int | None, field_doc("Maximum concurrent attempts across all workers.")] = None
+    weight: Annotated[int | None, field_doc("The tenant's share of capacity relative to other tenants.")] = None
+    max_waiting: Annotated[int | None, field_doc("Queue depth above which enqueues are rejected or flagged.")] = None
     when_full: Full | None = None
-    without: Annotated[tuple[str, ...], says("Names of limits to remove, such as `rate` or `concurrency`.")] = ()
+    without: Annotated[tuple[str, ...], field_doc("Names of limits to remove, such as `rate` or `concurrency`.")] = ()
     reason: WhyNot = None
 
 
@@ -287,13 +289,13 @@ def unblock(caller: Caller, given: UnblockRequest) -> ClearLimitResponse:
 
 
 ROUTES: Final = (
-    serve("GET", "/pauses", list_pauses, Pausing.active_pauses),
-    serve("POST", "/pauses", pause, Pausing.pause),
-    serve("POST", "/pauses/resume", resume, Pausing.resume),
-    serve("POST", "/pauses/in-doubt", count_in_doubt, Naming.resolve),
-    serve("GET", "/limits", list_limits, Limits.list),
-    serve("GET", "/limits/closed", list_closed_gates, Insight.describe_blocks),
-    serve("POST", "/limits", set_limit, Limits.set, edits=True),
-    serve("POST", "/limits/clear", clear_limits, Limits.clear, edits=True),
-    serve("POST", "/limits/unblock", unblock, Limits.unblock),
+    service_route("GET", "/pauses", list_pauses, Pausing.active_pauses),
+    service_route("POST", "/pauses", pause, Pausing.pause),
+    service_route("POST", "/pauses/resume", resume, Pausing.resume),
+    service_route("POST", "/pauses/in-doubt", count_in_doubt, Naming.resolve),
+    service_route("GET", "/limits", list_limits, Limits.list),
+    service_route("GET", "/limits/closed", list_closed_gates, Insight.describe_blocks),
+    service_route("POST", "/limits", set_limit, Limits.set, edits=True),
+    service_route("POST", "/limits/clear", clear_limits, Limits.clear, edits=True),
+    service_route("POST", "/limits/unblock", unblock, Limits.unblock),
 )

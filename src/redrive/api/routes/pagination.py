@@ -9,14 +9,14 @@ from typing import Annotated, Any, Final, TypeVar
 
 from redrive.api.authorization import Caller, RedriveId, Whose
 from redrive.api.errors import PreconditionFailed
-from redrive.api.requests import FieldFormat, read_text, says
+from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.api.responses import PageResponse
 from redrive.domain.instants import read_past
 from redrive.ledger.queries.criteria import (
     PARAMETERS,
     DeadLetterFilter,
     DeliveryFilter,
-    plain,
+    to_filter_value,
 )
 
 T = TypeVar("T")
@@ -24,10 +24,10 @@ Past = Annotated[
     int | None,
     FieldFormat({"type": "string"}, lambda value, param, caller: _parse_past_time(value, param, caller)),
 ]
-Limit = Annotated[int, says("Maximum number of items to return.", minimum=1, maximum=1000)]
-After = Annotated[str | None, says("Pagination cursor: the `next` value of the previous page.")]
-Reason = Annotated[str, says("Explanation for the audit log.", minLength=1, maxLength=4000)]
-WhyNot = Annotated[str | None, says("Explanation for the audit log.", minLength=1, maxLength=4000)]
+Limit = Annotated[int, field_doc("Maximum number of items to return.", minimum=1, maximum=1000)]
+After = Annotated[str | None, field_doc("Pagination cursor: the `next` value of the previous page.")]
+Reason = Annotated[str, field_doc("Explanation for the audit log.", minLength=1, maxLength=4000)]
+WhyNot = Annotated[str | None, field_doc("Explanation for the audit log.", minLength=1, maxLength=4000)]
 
 
 def _parse_past_time(value: Any, param: str, caller: Caller) -> int | None:
@@ -47,7 +47,7 @@ class PageParams:
     limit: Limit = 50
 
 
-def page_of(found: Iterable[T], given: PageParams, order: Callable[[T], str]) -> PageResponse[T]:
+def paginate(found: Iterable[T], given: PageParams, order: Callable[[T], str]) -> PageResponse[T]:
     """Paginate a small collection in memory.
 
     ``order`` returns a unique sort key. The last item's key is the cursor, which stays valid if that item is deleted.
@@ -96,7 +96,7 @@ def with_filters(of: type[DeliveryFilter | DeadLetterFilter]) -> Callable[[type[
                     parameter.name, Past if parameter.kind is datetime else parameter.kind | None
                 )
                 bounds = {"minimum": 0, "maximum": parameter.maximum} if parameter.kind is int else {}
-                annotations[parameter.name] = Annotated[hint, says(f"{parameter.describe(of)}.", **bounds)]
+                annotations[parameter.name] = Annotated[hint, field_doc(f"{parameter.describe(of)}.", **bounds)]
                 setattr(request_class, parameter.name, None)
         request_class.__annotations__ = {**annotations, **request_class.__annotations__}
         return request_class
@@ -110,9 +110,9 @@ class FilterParams(TenantFilter):
     """Base of requests that filter deliveries or dead letters."""
 
 
-def common(caller: Caller, given: FilterParams) -> dict[str, Any]:
+def common_filters(caller: Caller, given: FilterParams) -> dict[str, Any]:
     """Return the filter arguments shared by deliveries and dead letters."""
-    values = {parameter.field: plain(getattr(given, parameter.name)) for parameter in PARAMETERS}
+    values = {parameter.field: to_filter_value(getattr(given, parameter.name)) for parameter in PARAMETERS}
     if name := values["destination"]:
         naming = caller.app.operations.naming
         values["destination"] = naming.destination_key(

@@ -6,40 +6,42 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, RedriveId
-from redrive.api.requests import FieldFormat, read_text, says
+from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.api.responses import PageResponse, TaggedResponse
-from redrive.api.route import serve
+from redrive.api.route import service_route
 from redrive.api.routes.dead_letters import DeadLetterFilterParams, selection
 from redrive.api.routes.pagination import After, EmptyRequest, Limit, Reason, check_match
 from redrive.domain.etags import threshold_etag
 from redrive.domain.gates import Rate
-from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS
+from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS
 from redrive.domain.recovery_rules import RecoveryRules, ReplayLimit
-from redrive.domain.release import CANARY, HALT_PERCENT
+from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.errors import Conflict, Forbidden
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.recovery.plans import RATE, Pacing, Plans, ReplayItem
+from redrive.recovery.plans import DEFAULT_RATE, Pacing, Plans, ReplayItem
 from redrive.recovery.preview import PlanPreview, Selection
 from redrive.recovery.resend import Resend
 
 Pace = Annotated[
     Rate,
     FieldFormat({"type": "string"}, lambda value, param, caller: Rate.parse(read_text(value, param, caller))),
-    says("Replay rate, such as `10/s` or `100/min`."),
+    field_doc("Replay rate, such as `10/s` or `100/min`."),
 ]
 Canary = Annotated[
-    int, says("Size of the canary batch, which must finish before the rest is sent.", minimum=0, maximum=10_000)
+    int, field_doc("Size of the canary batch, which must finish before the rest is sent.", minimum=0, maximum=10_000)
 ]
 HaltPercent = Annotated[
-    int, says("Halt if more than this percentage of finished deliveries fail again.", minimum=0, maximum=100)
+    int, field_doc("Halt if more than this percentage of finished deliveries fail again.", minimum=0, maximum=100)
 ]
-Attempts = Annotated[int, says("Maximum attempts per replayed delivery.", minimum=1, maximum=100)]
-Digest = Annotated[str | None, says("The preview's digest. Returns 409 if the selection has changed.")]
-StartNow = Annotated[bool, says("Start the replay immediately, unless it needs approval.")]
-Unpaused = Annotated[bool, says("Preview as if nothing were paused.")]
+Attempts = Annotated[int, field_doc("Maximum attempts per replayed delivery.", minimum=1, maximum=100)]
+Digest = Annotated[str | None, field_doc("The preview's digest. Returns 409 if the selection has changed.")]
+StartNow = Annotated[bool, field_doc("Start the replay immediately, unless it needs approval.")]
+Unpaused = Annotated[bool, field_doc("Preview as if nothing were paused.")]
 Attended = Annotated[
     bool,
-    says("A person has confirmed this replay, so deliveries that failed in an earlier one need no evidence of a fix."),
+    field_doc(
+        "A person has confirmed this replay, so deliveries that failed in an earlier one need no evidence of a fix."
+    ),
 ]
 
 
@@ -48,10 +50,11 @@ class ReplaySelectionParams(DeadLetterFilterParams):
     """The selection for a replay."""
 
     doubts_settled: Annotated[
-        bool, says("Include deliveries excluded because they may have taken effect. Check with the receiver first.")
+        bool,
+        field_doc("Include deliveries excluded because they may have taken effect. Check with the receiver first."),
     ] = False
     generations: Annotated[
-        int, says("Maximum total replays per delivery. Only admins may exceed 3.", minimum=1, maximum=100)
+        int, field_doc("Maximum total replays per delivery. Only admins may exceed 3.", minimum=1, maximum=100)
     ] = MAX_GENERATIONS
 
 
@@ -72,17 +75,17 @@ def preview_redrive(caller: Caller, given: ReplayPreview) -> PlanPreview:
 class NewRedrive(ReplaySelectionParams):
     """A request to create a replay plan."""
 
-    reason: Annotated[Reason, says("Description of the fix, for the audit log.", minLength=1, maxLength=4000)]
-    rate: Pace = RATE
-    canary: Canary = CANARY
+    reason: Annotated[Reason, field_doc("Description of the fix, for the audit log.", minLength=1, maxLength=4000)]
+    rate: Pace = DEFAULT_RATE
+    canary: Canary = DEFAULT_CANARY_SIZE
     halt_percent: HaltPercent = HALT_PERCENT
-    attempts: Attempts = ATTEMPTS
+    attempts: Attempts = DEFAULT_REPLAY_ATTEMPTS
     digest: Digest = None
     start: StartNow = False
     attended: Attended = False
 
 
-def previewed(caller: Caller, chosen: Selection | Resend, digest: str | None) -> PlanPreview:
+def verify_preview(caller: Caller, chosen: Selection | Resend, digest: str | None) -> PlanPreview:
     """Preview a selection again. Raise :class:`Conflict` if it no longer has the digest that the caller saw."""
     preview = caller.app.plans.preview(chosen, actor=caller.actor)
     if digest is not None and digest != preview.digest:
@@ -102,7 +105,7 @@ def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
         reason=given.reason,
         actor=caller.actor,
         pacing=pacing,
-        seen=previewed(caller, dead_letters, given.digest),
+        seen=verify_preview(caller, dead_letters, given.digest),
         start=given.start,
         attended=given.attended,
     )
@@ -112,10 +115,10 @@ def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
 class ReplayQuery:
     """Pagination for listing replays."""
 
-    after: Annotated[RedriveId | None, says("Pagination cursor: the `next` value of the previous page.")] = None
+    after: Annotated[RedriveId | None, field_doc("Pagination cursor: the `next` value of the previous page.")] = None
     before: Annotated[
         int | None,
-        says("List only replays with a lower ledger-wide number. Requires an unrestricted token.", minimum=1),
+        field_doc("List only replays with a lower ledger-wide number. Requires an unrestricted token.", minimum=1),
     ] = None
     limit: Limit = 50
 
@@ -180,7 +183,7 @@ class NewApprovalRule:
 
     approve_over: Annotated[
         str,
-        says(
+        field_doc(
             "Plans with more deliveries than this need approval. `never` disables approvals.",
             pattern="^([0-9]{1,9}|never)$",
         ),
@@ -205,10 +208,10 @@ def set_approval_rule(caller: Caller, given: NewApprovalRule) -> TaggedResponse[
 
 
 ROUTES: Final = (
-    serve("POST", "/redrives/preview", preview_redrive, Plans.preview),
-    serve("POST", "/redrives", plan_redrive, Plans.create),
-    serve("GET", "/redrives", list_redrives, Plans.list),
-    serve("GET", "/redrives/rules", show_approval_rule, Plans.rules),
-    serve("POST", "/redrives/rules", set_approval_rule, Plans.set_approval_threshold, edits=True),
-    serve("GET", "/redrives/{redrive}/items", list_redrive_items, Plans.items),
+    service_route("POST", "/redrives/preview", preview_redrive, Plans.preview),
+    service_route("POST", "/redrives", plan_redrive, Plans.create),
+    service_route("GET", "/redrives", list_redrives, Plans.list),
+    service_route("GET", "/redrives/rules", show_approval_rule, Plans.rules),
+    service_route("POST", "/redrives/rules", set_approval_rule, Plans.set_approval_threshold, edits=True),
+    service_route("GET", "/redrives/{redrive}/items", list_redrive_items, Plans.items),
 )

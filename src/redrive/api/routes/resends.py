@@ -6,14 +6,14 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, DeliveryId
-from redrive.api.requests import says
-from redrive.api.route import serve
+from redrive.api.requests import field_doc
+from redrive.api.route import service_route
 from redrive.api.routes.pagination import Past, Reason, TenantFilter
-from redrive.api.routes.redrives import Attempts, Canary, Digest, HaltPercent, Pace, StartNow, Unpaused, previewed
-from redrive.domain.recovery import ATTEMPTS
-from redrive.domain.release import CANARY, HALT_PERCENT
+from redrive.api.routes.redrives import Attempts, Canary, Digest, HaltPercent, Pace, StartNow, Unpaused, verify_preview
+from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
+from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.recovery.plans import RATE, Pacing, Plans
+from redrive.recovery.plans import DEFAULT_RATE, Pacing, Plans
 from redrive.recovery.preview import PlanPreview
 from redrive.recovery.resend import FILTERS, OVERRIDES, Resend
 
@@ -22,18 +22,21 @@ from redrive.recovery.resend import FILTERS, OVERRIDES, Resend
 class ResendSelection(TenantFilter):
     """The selection for a resend: delivery IDs or filters."""
 
-    deliveries: Annotated[tuple[DeliveryId, ...], says("IDs of delivered webhooks.", minItems=1, maxItems=1000)] = ()
-    destination: Annotated[str | None, says("Destination name or ID.")] = None
-    event_type: Annotated[str | None, says("Filter by event type.")] = None
-    event_id: Annotated[str | None, says("Filter by the event ID that the publisher supplied.")] = None
-    since: Annotated[Past, says("Only events accepted at or after this timestamp, or an age such as `2h`.")] = None
-    until: Annotated[Past, says("Only events accepted before this timestamp, or an age such as `2h`.")] = None
-    backfill: Annotated[bool, says("Select the events that `destination` has not received.")] = False
+    deliveries: Annotated[
+        tuple[DeliveryId, ...], field_doc("IDs of delivered webhooks.", minItems=1, maxItems=1000)
+    ] = ()
+    destination: Annotated[str | None, field_doc("Destination name or ID.")] = None
+    event_type: Annotated[str | None, field_doc("Filter by event type.")] = None
+    event_id: Annotated[str | None, field_doc("Filter by the event ID that the publisher supplied.")] = None
+    since: Annotated[Past, field_doc("Only events accepted at or after this timestamp, or an age such as `2h`.")] = None
+    until: Annotated[Past, field_doc("Only events accepted before this timestamp, or an age such as `2h`.")] = None
+    backfill: Annotated[bool, field_doc("Select the events that `destination` has not received.")] = False
     include_received: Annotated[
-        bool, says("In a backfill, also select the events that the same URL received through another destination.")
+        bool, field_doc("In a backfill, also select the events that the same URL received through another destination.")
     ] = False
     doubts_settled: Annotated[
-        bool, says("In a backfill, also select the events that the same URL may have received through another one.")
+        bool,
+        field_doc("In a backfill, also select the events that the same URL may have received through another one."),
     ] = False
 
 
@@ -63,10 +66,10 @@ class NewResend(ResendSelection):
     """A request to plan a resend."""
 
     reason: Reason
-    rate: Pace = RATE
-    canary: Canary = CANARY
+    rate: Pace = DEFAULT_RATE
+    canary: Canary = DEFAULT_CANARY_SIZE
     halt_percent: HaltPercent = HALT_PERCENT
-    attempts: Attempts = ATTEMPTS
+    attempts: Attempts = DEFAULT_REPLAY_ATTEMPTS
     digest: Digest = None
     start: StartNow = False
 
@@ -82,12 +85,12 @@ def plan_resend(caller: Caller, given: NewResend) -> RedriveView:
         reason=given.reason,
         actor=caller.actor,
         pacing=Pacing(given.rate, given.canary, given.halt_percent, given.attempts),
-        seen=previewed(caller, selection, given.digest),
+        seen=verify_preview(caller, selection, given.digest),
         start=given.start,
     )
 
 
 ROUTES: Final = (
-    serve("POST", "/resends/preview", preview_resend, Plans.preview),
-    serve("POST", "/resends", plan_resend, Plans.create),
+    service_route("POST", "/resends/preview", preview_resend, Plans.preview),
+    service_route("POST", "/resends", plan_resend, Plans.create),
 )

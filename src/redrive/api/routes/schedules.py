@@ -8,14 +8,14 @@ from itertools import islice
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller
-from redrive.api.requests import says
+from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
-from redrive.api.route import serve
+from redrive.api.route import service_route
 from redrive.api.routes.pagination import Limit, PageParams
 from redrive.cleanup.report import SweepView, TenantView
 from redrive.cleanup.sweeps import Sweeps, TenantBacklog
 from redrive.domain.values import utc_us
-from redrive.ledger.times import iso
+from redrive.ledger.times import format_iso
 from redrive.scheduling.schedules import OccurrenceView, Schedules
 
 
@@ -24,8 +24,8 @@ class OccurrenceQuery:
     """Filters and pagination for a schedule's history."""
 
     schedule: str
-    decision: Annotated[str | None, says("Filter by decision, such as `run`, `superseded` or `paused`.")] = None
-    after: Annotated[datetime | None, says("Pagination cursor: the `next` value of the previous page.")] = None
+    decision: Annotated[str | None, field_doc("Filter by decision, such as `run`, `superseded` or `paused`.")] = None
+    after: Annotated[datetime | None, field_doc("Pagination cursor: the `next` value of the previous page.")] = None
     limit: Limit = 20
 
 
@@ -35,7 +35,7 @@ def list_schedule_runs(caller: Caller, given: OccurrenceQuery) -> PageResponse[O
     runs = caller.app.schedules.history(
         given.schedule, decision=given.decision, limit=given.limit, before=before, actor=caller.actor
     )
-    return PageResponse(runs, iso(runs[-1].due_at) if len(runs) == given.limit else None)
+    return PageResponse(runs, format_iso(runs[-1].due_at) if len(runs) == given.limit else None)
 
 
 # Sweeps
@@ -45,7 +45,7 @@ def list_schedule_runs(caller: Caller, given: OccurrenceQuery) -> PageResponse[O
 class SweepQuery(PageParams):
     """Filters and pagination for listing sweeps."""
 
-    policy: Annotated[str | None, says("Filter by cleanup policy name.")] = None
+    policy: Annotated[str | None, field_doc("Filter by cleanup policy name.")] = None
 
 
 def list_sweeps(caller: Caller, given: SweepQuery) -> PageResponse[SweepView]:
@@ -59,9 +59,9 @@ class SweepPlan:
     """A request to preview a sweep."""
 
     policy: str
-    at: Annotated[datetime | None, says("Time from which row ages are measured. Defaults to now.")] = None
-    after: Annotated[str | None, says("Pagination cursor: the `next` value of the previous page.")] = None
-    limit: Annotated[int, says("Maximum number of tenants to return.", minimum=1, maximum=1000)] = 1000
+    at: Annotated[datetime | None, field_doc("Time from which row ages are measured. Defaults to now.")] = None
+    after: Annotated[str | None, field_doc("Pagination cursor: the `next` value of the previous page.")] = None
+    limit: Annotated[int, field_doc("Maximum number of tenants to return.", minimum=1, maximum=1000)] = 1000
 
 
 def preview_sweep(caller: Caller, given: SweepPlan) -> PageResponse[TenantBacklog]:
@@ -77,7 +77,7 @@ class SweepTenants:
     """Pagination for a sweep's tenants."""
 
     sweep: str
-    after: Annotated[str | None, says("Pagination cursor: the `next` value of the previous page.")] = None
+    after: Annotated[str | None, field_doc("Pagination cursor: the `next` value of the previous page.")] = None
     limit: Limit = 50
 
 
@@ -88,8 +88,8 @@ def list_sweep_tenants(caller: Caller, given: SweepTenants) -> PageResponse[Tena
 
 
 ROUTES: Final = (
-    serve("GET", "/schedules/{schedule}/runs", list_schedule_runs, Schedules.history),
-    serve("GET", "/sweeps", list_sweeps, Sweeps.latest),
-    serve("GET", "/sweeps/preview", preview_sweep, Sweeps.plan),
-    serve("GET", "/sweeps/{sweep}/tenants", list_sweep_tenants, Sweeps.tenants),
+    service_route("GET", "/schedules/{schedule}/runs", list_schedule_runs, Schedules.history),
+    service_route("GET", "/sweeps", list_sweeps, Sweeps.latest),
+    service_route("GET", "/sweeps/preview", preview_sweep, Sweeps.plan),
+    service_route("GET", "/sweeps/{sweep}/tenants", list_sweep_tenants, Sweeps.tenants),
 )

@@ -9,8 +9,8 @@ from datetime import datetime
 from typing import Annotated, Any, Final, TypeVar, cast
 
 from redrive.api.authorization import Caller, EventType, Owner, Towards
-from redrive.api.errors import once
-from redrive.api.requests import FieldFormat, says
+from redrive.api.errors import non_idempotent_write
+from redrive.api.requests import FieldFormat, field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import ApiRoute
 from redrive.domain.actor import Role
@@ -21,13 +21,11 @@ from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import JOBS, Jitter, OnUnknown, Policy
 from redrive.errors import ConfigError, InvalidInput
-from redrive.producer.job_spec import JobSpec
-from redrive.producer.job_spec import prepare as prepare_job
-from redrive.webhooks.publish import Event, is_json_type
-from redrive.webhooks.publish import prepare as prepare_event
+from redrive.producer.job_spec import JobSpec, prepare_job
+from redrive.webhooks.publish import Event, is_json_type, prepare_event
 
 T = TypeVar("T")
-MOST: Final = 500
+MAX_BATCH_SIZE: Final = 500
 _KEY: Final = FieldFormat(
     {
         # Client generators need one type per alternative, and "items" on every array.
@@ -45,7 +43,7 @@ _KEY: Final = FieldFormat(
 JsonKey = Annotated[
     Any,
     _KEY,
-    says(
+    field_doc(
         'Idempotency key: a string, integer, boolean, `{"uuid": "..."}`, `{"hex": "..."}` or a list of these. '
         '`5` and `"5"` are different keys. Required unless `unique` is true.'
     ),
@@ -53,7 +51,7 @@ JsonKey = Annotated[
 Time = Annotated[
     str | None,
     FieldFormat({"type": "string"}, lambda value, param, caller: _parse_duration(value, param)),
-    says("Duration, such as `15m`, `1h30m` or `2d`."),
+    field_doc("Duration, such as `15m`, `1h30m` or `2d`."),
 ]
 
 
@@ -63,7 +61,7 @@ def _parse_duration(value: Any, param: str) -> str | None:
     return value
 
 
-def decoded(payload_base64: str, param: str = "payload_base64") -> bytes:
+def decode_payload(payload_base64: str, param: str = "payload_base64") -> bytes:
     """Decode a base64 payload."""
     try:
         return base64.b64decode(payload_base64, validate=True)
@@ -73,7 +71,9 @@ def decoded(payload_base64: str, param: str = "payload_base64") -> bytes:
 
 Base64 = Annotated[
     bytes | None,
-    FieldFormat({"type": "string"}, lambda value, param, caller: None if value is None else decoded(value, param)),
+    FieldFormat(
+        {"type": "string"}, lambda value, param, caller: None if value is None else decode_payload(value, param)
+    ),
 ]
 """A binary payload. It is limited by ``max_payload`` instead of the maximum length of a string parameter."""
 
@@ -82,11 +82,13 @@ Base64 = Annotated[
 class NewEvent:
     """An event: one delivery for each of the tenant's destinations that subscribes to its type."""
 
-    event_type: Annotated[EventType, says("Event type, such as `order.paid`.")]
+    event_type: Annotated[EventType, field_doc("Event type, such as `order.paid`.")]
     event_id: JsonKey = None
-    unique: Annotated[bool, says("Skip deduplication and always create a new event.")] = False
-    payload: Annotated[Any, says("JSON payload. Object keys are sent in sorted order.")] = field(default_factory=dict)
-    payload_base64: Annotated[Base64, says("Base64 bytes to send unchanged instead of `payload`.")] = None
+    unique: Annotated[bool, field_doc("Skip deduplication and always create a new event.")] = False
+    payload: Annotated[Any, field_doc("JSON payload. Object keys are sent in sorted order.")] = field(
+        default_factory=dict
+    )
+    payload_base64: Annotated[Base64, field_doc("Base64 bytes to send unchanged instead of `payload`.")] = None
     content_type: str = "application/json"
     tenant: Owner
     scope: str | None = None
@@ -97,7 +99,9 @@ class NewEvent:
 class NewEvents:
     """Events to publish."""
 
-    events: Annotated[tuple[NewEvent, ...], says("Events to publish atomically.", minItems=1, maxItems=MOST)]
+    events: Annotated[
+        tuple[NewEvent, ...], field_doc("Events to publish atomically.", minItems=1, maxItems=MAX_BATCH_SIZE)
+    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +121,7 @@ async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[Publi
     """
     events = _convert_each(given.events, "events", _to_event)
     try:
-        with once(repeatable=not any(event.unique for event in given.events)):
+        with non_idempotent_write(repeatable=not any(event.unique for event in given.events)):
             results = await caller.app.publish_many_async(events)
     except InvalidInput as exc:
         raise _with_index(
@@ -161,7 +165,7 @@ class RetryPolicy:
     on_unknown: OnUnknown | None = None
     count_throttled: bool | None = None
 
-    def over(self, base: Policy) -> Policy:
+    def applied_to(self, base: Policy) -> Policy:
         """Return a copy of the retry policy ``base`` with the values given in this request applied."""
         overrides = {
             attribute.name: value for attribute in fields(self) if (value := getattr(self, attribute.name)) is not None
@@ -180,16 +184,16 @@ class NewJob:
 
     handler: str
     key: JsonKey = None
-    unique: Annotated[bool, says("Skip deduplication and always create a new job.")] = False
+    unique: Annotated[bool, field_doc("Skip deduplication and always create a new job.")] = False
     payload: Any = None
     tenant: Owner
     scope: str | None = None
     destination: Annotated[
-        Towards, says("Service that the job calls, used for rate limits and the circuit breaker.")
+        Towards, field_doc("Service that the job calls, used for rate limits and the circuit breaker.")
     ] = ""
-    delay: Annotated[Time, says("Time to wait before the first attempt, such as `15m`.")] = None
-    at: Annotated[datetime | None, says("Earliest time of the first attempt.")] = None
-    priority: Annotated[int, says("Priority among the handler's jobs. 0 is highest.", minimum=0, maximum=3)] = 2
+    delay: Annotated[Time, field_doc("Time to wait before the first attempt, such as `15m`.")] = None
+    at: Annotated[datetime | None, field_doc("Earliest time of the first attempt.")] = None
+    priority: Annotated[int, field_doc("Priority among the handler's jobs. 0 is highest.", minimum=0, maximum=3)] = 2
     policy: RetryPolicy | None = None
     if_pending: str | None = None
     debounce: Time = None
@@ -200,9 +204,9 @@ class NewJob:
 class NewJobs:
     """Jobs to enqueue."""
 
-    jobs: Annotated[tuple[NewJob, ...], says("Jobs to enqueue atomically.", minItems=1, maxItems=MOST)]
+    jobs: Annotated[tuple[NewJob, ...], field_doc("Jobs to enqueue atomically.", minItems=1, maxItems=MAX_BATCH_SIZE)]
     allow_unknown: Annotated[
-        bool, says("Accept handlers that the server does not define. Such jobs need a `policy`.")
+        bool, field_doc("Accept handlers that the server does not define. Such jobs need a `policy`.")
     ] = False
 
 
@@ -228,7 +232,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
         if job.handler in SWEEPS:
             raise InvalidInput("sweeps cannot be enqueued as jobs", param="handler", hint="use POST /sweeps")
         handler = app.job_handlers.get(job.handler)
-        policy = None if job.policy is None else job.policy.over(JOBS if handler is None else handler.policy)
+        policy = None if job.policy is None else job.policy.applied_to(JOBS if handler is None else handler.policy)
         key = _idempotency_key(job.key, job.unique, "key")
         other_fields = (job.tenant, job.scope, job.destination, job.delay, job.at, job.priority)
         return JobSpec(
@@ -244,7 +248,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
 
     jobs = _convert_each(given.jobs, "jobs", to_spec)
     try:
-        with once(repeatable=not any(job.unique for job in given.jobs)):
+        with non_idempotent_write(repeatable=not any(job.unique for job in given.jobs)):
             results = await app.enqueue_many_async(jobs, allow_unknown=given.allow_unknown)
     except InvalidInput as exc:
         allow_unknown, max_bytes = given.allow_unknown, app.max_payload_bytes

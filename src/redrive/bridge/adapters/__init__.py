@@ -23,7 +23,7 @@ def open_broker(settings: QueueSettings) -> Broker:
     if settings.sandboxed:
         return SandboxBroker()
     try:
-        with fork.GATE:
+        with fork.FORK_LOCK:
             module = import_module(f"{__name__}.{settings.kind.replace('-', '_')}")
     except ModuleNotFoundError as error:
         extra = KINDS[settings.kind].extra

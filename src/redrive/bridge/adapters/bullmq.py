@@ -15,7 +15,7 @@ import bullmq
 from redis.exceptions import RedisError
 
 from redrive.bridge.adapters.failures import BrokerErrorFactory
-from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translated
+from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate_errors
 from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
 from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import QueueSettings
@@ -52,7 +52,7 @@ class BullMqAdapter:
 
     async def _check_version(self) -> None:
         """Refuse client 3 on a queue older than BullMQ 6, where it loses jobs written while the queue is paused."""
-        with translated(self._failures):
+        with translate_errors(self._failures):
             version = re.match(r"bullmq:(\d+)", await self._client.hget(self._key("meta"), "version") or "")
         if int(bullmq.__version__.partition(".")[0]) >= 3 and (version is None or int(version[1]) < 6):
             raise BrokerError(
@@ -69,7 +69,7 @@ class BullMqAdapter:
             name = options.pop("name", self._settings.name)
             jobs.append({"name": name, "data": json.loads(message.body), "opts": options})
         try:
-            with translated(self._failures):
+            with translate_errors(self._failures):
                 if jobs:
                     await self._queue.addBulk(jobs)
         except BrokerError as error:
@@ -81,7 +81,7 @@ class BullMqAdapter:
     async def _retry_job(self, origin: Mapping[str, Any]) -> Outcome:
         written = False
         try:
-            with translated(self._failures):
+            with translate_errors(self._failures):
                 job = await bullmq.Job.fromId(self._queue, origin["job_id"])
                 if job is None or int(job.timestamp) != origin["timestamp"]:
                     return _JOB_REMOVED
@@ -99,7 +99,7 @@ class BullMqAdapter:
     async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         if not dead:
             raise BrokerError(f"queue {self._settings.name}: BullMQ queues cannot be consumed", Category.POLICY)
-        with translated(self._failures):
+        with translate_errors(self._failures):
             if batch := await self._read_failed(limit):
                 return batch
             await asyncio.sleep(wait_s)
@@ -149,7 +149,7 @@ class BullMqAdapter:
 
     async def depth(self) -> QueueDepth:
         await self._check_version()
-        with translated(self._failures):
+        with translate_errors(self._failures):
             pipeline = self._client.pipeline().llen(self._key("wait")).llen(self._key("paused"))
             *waiting_counts, failed_count = (
                 await pipeline.zcard(self._key("prioritized")).zcard(self._key("failed")).execute()

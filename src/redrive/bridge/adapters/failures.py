@@ -10,7 +10,7 @@ from redrive.bridge.broker import BrokerError
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 
 _log = logging.getLogger("redrive.bridge")
-REPEAT_S: Final = 30.0
+LOG_INTERVAL_S: Final = 30.0
 INVALID: Final = Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
 _EXPLANATIONS: Final = {
     Category.CONNECT: ("cannot connect to the broker", "check url, and that the broker is running"),
@@ -39,10 +39,10 @@ class BrokerErrorFactory:
         return BrokerError(f"queue {self._name}: {problem} ({code})", category, hint=hint)
 
     def log(self, error: BrokerError) -> None:
-        """Log an error, unless it was logged within the last :data:`REPEAT_S` seconds."""
+        """Log an error, unless it was logged within the last :data:`LOG_INTERVAL_S` seconds."""
         now = time.monotonic()
         if now >= self._quiet_until.get(error.message, now):
-            self._quiet_until[error.message] = now + REPEAT_S
+            self._quiet_until[error.message] = now + LOG_INTERVAL_S
             _log.warning("%s%s", error, f"; {error.hint}" if error.hint else "")
 
     def outcome(self, error: BrokerError, *, written: bool = False) -> Outcome:

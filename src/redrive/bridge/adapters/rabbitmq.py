@@ -25,7 +25,7 @@ from redrive.bridge.broker import (
 )
 from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
-from redrive.domain.origin import RETURN_EXCHANGE, Topology, locate
+from redrive.domain.origin import RETURN_EXCHANGE, Topology, locate_origin
 from redrive.domain.outcome import DELIVERED, Outcome
 
 _PROPERTIES: Final = (
@@ -135,7 +135,7 @@ class RabbitMqAdapter:
         properties = {name: value for name in _PROPERTIES if (value := getattr(amqp_properties, name)) is not None}
         message = QueueMessage(body, headers, None, properties)
         if dead:  # report only what the message records, because other queues may use the dead-letter queue
-            origin = locate(message, Topology([self._settings.queue], shared=True))
+            origin = locate_origin(message, Topology([self._settings.queue], shared=True))
             message = replace(message, origin={"queue": origin.queue, "routing_key": origin.routing_key})
         message_id = (
             amqp_properties.message_id.hex()

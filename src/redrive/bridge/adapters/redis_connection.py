@@ -40,7 +40,7 @@ def create_client(settings: QueueSettings, **options: Any) -> Any:
 
 async def persistence_hazards(client: Any, failures: BrokerErrorFactory) -> list[Hazard]:
     """Report a server without an append-only file."""
-    with translated(failures):
+    with translate_errors(failures):
         try:
             persistence = await client.info("persistence")
         except exceptions.ResponseError:  # INFO can be renamed or denied
@@ -67,7 +67,7 @@ def translate(failures: BrokerErrorFactory, error: Exception) -> BrokerError:
 
 
 @contextlib.contextmanager
-def translated(failures: BrokerErrorFactory) -> Iterator[None]:
+def translate_errors(failures: BrokerErrorFactory) -> Iterator[None]:
     """Raise client exceptions as :class:`BrokerError`."""
     try:
         yield

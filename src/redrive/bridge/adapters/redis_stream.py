@@ -11,7 +11,7 @@ from typing import Any
 from redis.exceptions import RedisError, ResponseError
 
 from redrive.bridge.adapters.failures import BrokerErrorFactory
-from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate, translated
+from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate, translate_errors
 from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage, StartUndecided
 from redrive.bridge.limits import STREAM_BODY
 from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage
@@ -37,7 +37,7 @@ class RedisStreamAdapter:
     async def _add_entries(self, stream: str, entries: Sequence[Mapping[Any, Any]]) -> list[Outcome]:
         written = False
         try:
-            with translated(self._failures):
+            with translate_errors(self._failures):
                 await self._client.ping()  # a dead connection fails here, where the outcome is still certain
                 pipeline = self._client.pipeline(transaction=False)
                 for entry in entries:
@@ -54,7 +54,7 @@ class RedisStreamAdapter:
 
     async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         stream = self._settings.dead_queue if dead else self._settings.queue
-        with translated(self._failures):
+        with translate_errors(self._failures):
             try:
                 return await self._read_entries(stream, limit, wait_s)
             except ResponseError as error:
@@ -78,7 +78,7 @@ class RedisStreamAdapter:
 
     async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         try:
-            with translated(self._failures):
+            with translate_errors(self._failures):
                 for stream in {item.receipt[0] for item in batch}:
                     ids = [item.id for item in batch if item.receipt[0] == stream]
                     await self._client.xack(stream, self._settings.group, *ids)
@@ -94,7 +94,7 @@ class RedisStreamAdapter:
     async def depth(self) -> QueueDepth:
         """Count the entries unread by our group, or by the slowest one. Without a known lag, count all entries."""
         settings = self._settings
-        with translated(self._failures):
+        with translate_errors(self._failures):
             length = await self._client.xlen(settings.queue)
             groups = await self._list_groups(settings.queue)
             dead_count = await self._client.xlen(settings.dead) if settings.dead else None
@@ -115,7 +115,7 @@ class RedisStreamAdapter:
 
     async def setup(self) -> list[str]:
         settings = self._settings
-        with translated(self._failures):
+        with translate_errors(self._failures):
             await self._client.ping()
             if settings.consume and await self._create_group(settings.queue):
                 return [f"consumer group {settings.group} on stream {settings.queue}"]

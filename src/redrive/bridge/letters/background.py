@@ -8,18 +8,18 @@ from collections.abc import Mapping
 from contextlib import aclosing
 from typing import Final
 
-from redrive.bridge.letters.importer import Importer, register, stopped
+from redrive.bridge.letters.importer import Importer, import_stopped_error, register
 from redrive.bridge.letters.source import DeadLetterSource, is_importable
 from redrive.bridge.settings import QueueSettings
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import take_turn
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tx import Tx
-from redrive.recovery.steps import ENGINE, LOOK_S
+from redrive.recovery.steps import POLL_INTERVAL_S, SYSTEM_ACTOR
 from redrive.worker.maintenance import MaintenanceTask, in_thread
 
-CHECK_S: Final = 2.0
+CHECK_INTERVAL_S: Final = 2.0
 TAKEOVER_S: Final = 15.0
 """Seconds after which another worker replaces an importer that has stopped."""
 _RENEW_S: Final = 3.0
@@ -32,7 +32,7 @@ def import_jobs(ledger: Ledger, queues: Mapping[str, QueueSettings]) -> list[Mai
     """Return a maintenance task for each queue that has dead letters to import."""
     names = [name for name, queue in queues.items() if is_importable(queue)]
     return [
-        MaintenanceTask(f"importing dead letters of {name}", CHECK_S, _ImportTask(ledger, queues, name).run)
+        MaintenanceTask(f"importing dead letters of {name}", CHECK_INTERVAL_S, _ImportTask(ledger, queues, name).run)
         for name in names
     ]
 
@@ -51,16 +51,16 @@ class _ImportTask:
         if not await self._acquire_importer_role(source, TAKEOVER_S):
             return
         auto_import = any(queue.auto_import for queue in source.origins)
-        async with aclosing(Importer(self._ledger, source, ENGINE)) as importer:
+        async with aclosing(Importer(self._ledger, source, SYSTEM_ACTOR)) as importer:
             while True:
                 if await self._check_in(source):
                     if (drained_at := await importer.read_batch()) is not None:
                         await importer.mark_drained(drained_at)
-                        await asyncio.sleep(LOOK_S)
+                        await asyncio.sleep(POLL_INTERVAL_S)
                 elif auto_import:
                     await importer.read_batch(_IDLE_WAIT_S)
                 else:
-                    await asyncio.sleep(CHECK_S)
+                    await asyncio.sleep(CHECK_INTERVAL_S)
 
     async def _is_registered(self) -> bool:
         return self._name in await self._ledger.read(foreign_letters.queues)
@@ -75,15 +75,15 @@ class _ImportTask:
             self._register_at = time.monotonic() + _REGISTER_S
 
         def query(tx: Tx) -> bool:
-            steady(tx)
+            prefer_index_scans(tx)
             import_states = foreign_letters.queues(tx)
             for queue in source.origins:
                 if reason := import_states[queue.name].stopped:
-                    raise stopped(queue.name, reason)
+                    raise import_stopped_error(queue.name, reason)
             replaying_queues = {name for (name,) in tx.rows(sql("foreign_queues_replaying"))}
             return any(queue.name in replaying_queues for queue in source.origins)
 
         return await self._ledger.read(query)
 
     async def _acquire_importer_role(self, source: DeadLetterSource, seconds: float) -> bool:
-        return await in_thread(lambda stop: take_turn(self._ledger, f"import {source.key}", seconds))()
+        return await in_thread(lambda stop: try_acquire_turn(self._ledger, f"import {source.key}", seconds))()

@@ -13,7 +13,7 @@ from typing import Any, Final
 from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.message import ID_HEADER, QueueMessage, encode
 from redrive.domain.identity import from_text
-from redrive.domain.origin import Topology, locate
+from redrive.domain.origin import Topology, locate_origin
 from redrive.domain.outcome import Category
 from redrive.domain.values import MAX_NAME
 from redrive.errors import InvalidInput, PayloadTooLarge
@@ -75,7 +75,7 @@ def read(kind: str, received: ReceivedMessage, topology: Topology | None = None)
     origin, origin_caveat = dict(message.origin or {}), None
     moved_by_sqs = "DeadLetterQueueSourceArn" in received.attributes
     if topology is not None and kind != "bullmq" and not moved_by_sqs:
-        origin["queue"], routing_key, origin_caveat = locate(message, topology)
+        origin["queue"], routing_key, origin_caveat = locate_origin(message, topology)
         if kind == "rabbitmq":
             origin["routing_key"] = routing_key
         message = replace(message, origin=origin)

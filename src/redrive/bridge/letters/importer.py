@@ -29,7 +29,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 from redrive.worker.failures import FailureStreak
 
-BATCH: Final = 100
+BATCH_SIZE: Final = 100
 WATCH_S: Final = 60.0
 """Default watch period, for brokers that have no retry window of their own."""
 _FIRST_RELEASE: Final = "0.5.0.dev0"
@@ -66,7 +66,7 @@ class Importer:
         """Import one batch. If the queue was empty instead, return the ledger time at which the read began."""
         topology = await self._ledger.read(lambda tx: foreign_letters.topology(tx, self._source.key))
         started_at = self._ledger.estimate()
-        if batch := await self._broker.receive(BATCH, wait_s, dead=True):
+        if batch := await self._broker.receive(BATCH_SIZE, wait_s, dead=True):
             await self._import_batch(batch, topology)
             return None
         return started_at
@@ -105,7 +105,7 @@ class Importer:
             except LedgerError as error:
                 # The commit may have succeeded before the connection was lost.
                 dead_letters = [replace(dead_letter, redelivered=True) for dead_letter in dead_letters]
-                await asyncio.sleep(failures.failed(error))
+                await asyncio.sleep(failures.record_failure(error))
 
     async def _stop(self, error: Exception) -> NoReturn:
         """Keep workers from reading a message again and again, until an operator completes an import."""
@@ -117,7 +117,7 @@ class Importer:
             append_audit(tx, now, self._actor, "queue.import_stopped", f"destination {name}", reason)
 
         await self._ledger.transact(operation)
-        raise stopped(name, reason) from error
+        raise import_stopped_error(name, reason) from error
 
     def _update_queues(self, tx: Tx, statement: str, value: object) -> None:
         tx.many(sql(statement), [(queue.name, value) for queue in self._source.origins])
@@ -129,7 +129,7 @@ def _limit_cache(tx: Tx, now: int) -> None:
         tx.run(sql("foreign_small_cache"))
 
 
-def stopped(name: str, reason: str) -> Conflict:
+def import_stopped_error(name: str, reason: str) -> Conflict:
     """Build the error for an import that needs an operator."""
     return Conflict(
         f"importing the dead letters of {name} has stopped: {reason}",
@@ -147,7 +147,7 @@ async def register(ledger: Ledger, source: DeadLetterSource) -> None:
     ]
 
     def operation(tx: Tx, now: int) -> None:
-        for worker in fleet.workers(tx, now):
+        for worker in fleet.list_workers(tx, now):
             if not worker.stale and is_older(worker.version, _FIRST_RELEASE):
                 raise Conflict(
                     f"cannot import while redrive {worker.version} runs on {worker.host} (pid {worker.pid})",

@@ -18,9 +18,9 @@ from redrive.domain.envelope import payload_hash
 from redrive.domain.outcome import Category
 from redrive.errors import Conflict
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.close import bury, end_waiting, note, state_of
+from redrive.ledger.lifecycle.close import finish_waiting, insert_dead_letter, lock_state, record_transition
 from redrive.ledger.queries.ambiguity import IMPORTED
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
@@ -49,7 +49,7 @@ def store(
     tx: Tx, now: int, ledger: Ledger, source: DeadLetterSource, letters: Sequence[BrokerDeadLetter], actor: str
 ) -> Counter[str]:
     """Create a dead delivery for each new letter, and return the :data:`COUNTS`."""
-    steady(tx)
+    prefer_index_scans(tx)
     for queue in source.origins:
         tx.rows(sql("foreign_queue_lock"), (queue.name,))
     entries = _new_entries(tx, source, letters)
@@ -136,12 +136,12 @@ def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport) -> _L
 def _record_dead_letter(tx: Tx, now: int, seq: int, entry: _PendingImport, lineage: _Lineage, actor: str) -> None:
     """End a new delivery as a dead letter before any worker can see it."""
     dead_letter = entry.letter
-    state = state_of(tx, seq)
+    state = lock_state(tx, seq)
     assert state is not None  # inserted by this transaction
     category = dead_letter.reason if entry.copy_of is None else Category.POSSIBLE_COPY
-    note(tx, now, seq, IMPORTED, 0, 0, category, str(actor), _describe_import(tx, dead_letter, lineage))
-    end_waiting(tx, seq, state, Disposition.DEAD, category, ambiguous=True)
-    bury(tx, now, seq, state, DeadLetterCause.IMPORTED, category, ambiguous=True)
+    record_transition(tx, now, seq, IMPORTED, 0, 0, category, str(actor), _describe_import(tx, dead_letter, lineage))
+    finish_waiting(tx, seq, state, Disposition.DEAD, category, ambiguous=True)
+    insert_dead_letter(tx, now, seq, state, DeadLetterCause.IMPORTED, category, ambiguous=True)
     identifiers = (
         entry.queue.name,
         dead_letter.origin,

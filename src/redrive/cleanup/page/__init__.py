@@ -13,9 +13,9 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.report import ReceiptVerification, SweepView, TenantView
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.units import DAY
-from redrive.ledger.times import iso, span
+from redrive.ledger.times import format_iso, format_span
 
-SHOWN: Final = 200
+MAX_TENANTS_SHOWN: Final = 200
 """The number of tenants on the page. JSON output includes all of them."""
 _COUNT_FIELDS: Final = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
 _STATES: Final = {
@@ -62,7 +62,7 @@ def report(
             if tenant.state in _STATES_BY_URGENCY
             else 0
         )
-        (heapq.heappush if len(top_tenants) < SHOWN else heapq.heappushpop)(
+        (heapq.heappush if len(top_tenants) < MAX_TENANTS_SHOWN else heapq.heappushpop)(
             top_tenants, (urgency, tenant.eligible, -total, tenant)
         )
     icon, headline = _headline(view, total, disabled_count, dead_tenants)
@@ -119,7 +119,7 @@ def _headline(view: SweepView, total: int, disabled_count: int, dead_tenants: li
 
 
 def _summary_text(policy: RetentionPolicy, view: SweepView, held: int) -> str:
-    duration_text = "" if view.duration_us is None else f" in {span(view.duration_us)}"
+    duration_text = "" if view.duration_us is None else f" in {format_span(view.duration_us)}"
     if view.policy == OWN_RETENTION:
         kept_text = f" Unresolved dead letters kept: {view.held:,}." if view.held else ""
         deleted_text = "1 delivery was" if view.deleted == 1 else f"{view.deleted:,} deliveries were"
@@ -155,7 +155,7 @@ def _detail_rows(
         "Policy",
         f"{escape(policy.table)}, {_format_days(policy.keep_us)}, version <code>{view.policy_version}</code>",
     )
-    yield "Duration", "not finished" if view.duration_us is None else span(view.duration_us)
+    yield "Duration", "not finished" if view.duration_us is None else format_span(view.duration_us)
     yield "Cutoff", f"<time>{_format_time(view.cutoff_at)}</time>, set when the sweep began"
     if view.archive is not None:
         yield "Archive", escape("; ".join(view.archive.describe()))
@@ -178,7 +178,7 @@ def _render_row(tenant: TenantView) -> str:
         else '<td role="cell" class="n"><span class="z">·</span></td>'
         for name, count in counts
     )
-    duration_html = '<span class="z">·</span>' if tenant.took_us is None else span(tenant.took_us)
+    duration_html = '<span class="z">·</span>' if tenant.took_us is None else format_span(tenant.took_us)
     cells += f'<td role="cell" class="n" data-of="duration">{duration_html}</td>'
     return (
         f'          <tr role="row"><th role="rowheader" scope="row">{escape(tenant.tenant)}</th>'
@@ -191,11 +191,11 @@ def _render_icon(colour: str, name: str) -> str:
 
 
 def _format_days(us: int) -> str:
-    return f"{us // DAY:,} days" if us >= 2 * DAY and us % DAY == 0 else span(us)
+    return f"{us // DAY:,} days" if us >= 2 * DAY and us % DAY == 0 else format_span(us)
 
 
 def _format_time(us: int) -> str:
-    return iso(us)[:19].replace("T", " ") + " UTC"
+    return format_iso(us)[:19].replace("T", " ") + " UTC"
 
 
 def _read_asset(name: str) -> str:

@@ -11,8 +11,8 @@ import typer
 from rich.text import Text
 
 from redrive.cli.command import command
-from redrive.cli.filters import After, All, Limit, filter_option, pages, print_pages
-from redrive.cli.output import plural, safe, utc
+from redrive.cli.filters import After, All, Limit, filter_option, iter_pages, print_pages
+from redrive.cli.output import escape_controls, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_file, read_past
 from redrive.domain.text import as_utf8
@@ -67,7 +67,7 @@ def list_(
     Example: redrive audit list --action gate.paused --since 7d
     """
     audit, filters = session.backend().audit, _build_filter(session, options)
-    result_pages = pages(
+    result_pages = iter_pages(
         lambda cursor, count: audit.list(filters, after=cursor, limit=count), after, limit, every=every
     )
     if session.out.is_table:
@@ -89,9 +89,13 @@ def _print_table(session: CliSession, items: list[AuditChange]) -> None:
     for item in items:
         entry = item.entry
         role_and_source = ", ".join(filter(None, (entry.role, entry.source)))
-        actor_cell = Text(safe(entry.actor)).append(f"\n({role_and_source})" if role_and_source else "", style="dim")
-        action_cell = Text(safe(item.did)).append(f":\n{safe(item.change)}" if item.change else "", style="dim")
-        rows.append((str(entry.entry), utc(entry.at), actor_cell, action_cell, entry.reason or "-"))
+        actor_cell = Text(escape_controls(entry.actor)).append(
+            f"\n({role_and_source})" if role_and_source else "", style="dim"
+        )
+        action_cell = Text(escape_controls(item.did)).append(
+            f":\n{escape_controls(item.change)}" if item.change else "", style="dim"
+        )
+        rows.append((str(entry.entry), format_utc(entry.at), actor_cell, action_cell, entry.reason or "-"))
     session.out.table(("ENTRY", "WHEN (UTC)", "WHO", "WHAT", "WHY"), rows, right=("ENTRY",))
 
 

@@ -35,5 +35,5 @@ def backup(session: CliSession, file: File) -> int | None:
     if session.out.is_table:
         session.out.line(f"copied the ledger to {file}")
     else:
-        session.out.document({"ledger": opening.where(app.url), "file": str(file), "bytes": file.stat().st_size})
+        session.out.document({"ledger": opening.redact_url(app.url), "file": str(file), "bytes": file.stat().st_size})
     return 0

@@ -17,14 +17,14 @@ from redrive.cli.filters import (
     All,
     Limit,
     common_filter,
+    empty_result_message,
     filter_option,
     filter_options,
-    nothing,
-    pages,
+    iter_json_items,
+    iter_pages,
     print_pages,
-    shown,
 )
-from redrive.cli.output import ago, plural, safe, utc
+from redrive.cli.output import escape_controls, format_ago, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.domain.delivery import DeadLetterCause, DeadLetterState
 from redrive.domain.outcome import Category
@@ -62,18 +62,18 @@ def list_(
     operations = session.operations
     filters = dead_filter(session, options, deliveries)
     names = operations.destination_names()
-    result_pages = pages(
+    result_pages = iter_pages(
         lambda cursor, count: operations.dead_letters(filters, after=cursor, limit=count), after, limit, every
     )
     if not session.out.is_table:
         pagination: dict[str, Any] = {"next": None}
-        session.out.records(shown(result_pages, names, pagination), pagination)
+        session.out.records(iter_json_items(result_pages, names, pagination), pagination)
         return 0
     print_pages(
         session,
         result_pages,
         lambda items: _print_table(session, items, names),
-        lambda: nothing(session, "dead letter", filters),
+        lambda: empty_result_message(session, "dead letter", filters),
     )
     return 0
 
@@ -88,9 +88,13 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
             route = f"{task or dead_letter.event_type or dead_letter.handler}" + (
                 f" → {destination}" if destination else ""
             )
-            delivery_cell = Text(dead_letter.delivery).append(f"\n{safe(route)}", style="dim")
-            cause_cell = Text(dead_letter.cause, style="red").append(f"\n{safe(last_result(dead_letter))}", style="dim")
-            time_cell = Text(ago(dead_letter.died_at, now)).append(f"\n{utc(dead_letter.died_at)}", style="dim")
+            delivery_cell = Text(dead_letter.delivery).append(f"\n{escape_controls(route)}", style="dim")
+            cause_cell = Text(dead_letter.cause, style="red").append(
+                f"\n{escape_controls(last_result(dead_letter))}", style="dim"
+            )
+            time_cell = Text(format_ago(dead_letter.died_at, now)).append(
+                f"\n{format_utc(dead_letter.died_at)}", style="dim"
+            )
             rows.append(
                 (
                     delivery_cell,
@@ -132,11 +136,11 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
                 names.get(dead_letter.destination, dead_letter.destination) or "-",
                 dead_letter.tenant,
                 dead_letter.scope or "-",
-                ago(dead_letter.died_at, now),
-                utc(dead_letter.died_at),
+                format_ago(dead_letter.died_at, now),
+                format_utc(dead_letter.died_at),
                 dead_letter.effect,
                 dead_letter.last_error or "-",
-                utc(dead_letter.first_queued_at),
+                format_utc(dead_letter.first_queued_at),
             )
             for dead_letter in items
         ],
@@ -160,7 +164,7 @@ def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) 
         session.out.records(items, {"total": total})
         return 0
     if not counts:
-        session.out.note(nothing(session, "dead letter", filters))
+        session.out.note(empty_result_message(session, "dead letter", filters))
         return 0
     now, labels = session.now(), operations.naming.labels()
     rows = [
@@ -169,7 +173,7 @@ def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) 
             labels[item.destination] if item.destination in names else item.destination or "-",
             item.cause,
             item.category,
-            Text(ago(item.newest_at, now)).append(f"\n{utc(item.newest_at)}", style="dim"),
+            Text(format_ago(item.newest_at, now)).append(f"\n{format_utc(item.newest_at)}", style="dim"),
         )
         for item in counts
     ]
@@ -191,7 +195,7 @@ def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None)
     if not output.is_table:
         output.records([item.as_dict() for item in error_groups], {"total": total})
     elif not error_groups:
-        output.note(nothing(session, "dead letter", filters))
+        output.note(empty_result_message(session, "dead letter", filters))
     else:
         _print_error_table(session, error_groups)
         output.note(f"{plural(total, 'dead letter')} in total; see one: redrive dead show {error_groups[0].example}")
@@ -204,9 +208,9 @@ def _print_error_table(session: CliSession, groups: Sequence[ErrorGroup]) -> Non
     rows: list[tuple[Any, ...]] = []
     for error_group in groups:
         details = [error_group.error or "-", error_group.location or "-", error_group.message or "-"]
-        stacked = Text("\n".join(safe(text) for text in details if text != "-") or "-")
+        stacked = Text("\n".join(escape_controls(text) for text in details if text != "-") or "-")
         cells = [stacked] if output.out.is_terminal else details
-        rows.append((f"{error_group.count:,}", error_group.handler, ago(error_group.newest_at, now), *cells))
+        rows.append((f"{error_group.count:,}", error_group.handler, format_ago(error_group.newest_at, now), *cells))
     extra_headers = () if output.out.is_terminal else ("LOCATION", "MESSAGE")
     output.table(("COUNT", "HANDLER", "NEWEST", "ERROR", *extra_headers), rows, right=("COUNT",))
 

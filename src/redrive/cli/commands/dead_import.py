@@ -13,7 +13,7 @@ from redrive.cli.command import command
 from redrive.cli.commands import dead_resolve
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
-from redrive.domain.actor import Role, permit
+from redrive.domain.actor import Role, require_permission
 
 if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
@@ -42,7 +42,7 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False) -> int | 
 
     app = session.app()
     ledger = app.ledger
-    permit(session.actor, Role.OPERATOR, "import dead letters", None)
+    require_permission(session.actor, Role.OPERATOR, "import dead letters", None)
     source = DeadLetterSource.of(app.queues, name)
 
     async def run() -> dict[str, int]:

@@ -12,7 +12,7 @@ import typer
 from redrive.cli.command import Reason, Yes, check_reason, command
 from redrive.cli.commands import dead
 from redrive.cli.commands.delivery import Id
-from redrive.cli.commands.redrive_output import SELECTION, Ids, selection
+from redrive.cli.commands.redrive_output import SELECTION, Ids, build_selection
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_event
@@ -44,7 +44,7 @@ def _preview_discard(
     session: CliSession, options: dict[str, Any], deliveries: list[str] | None
 ) -> tuple[Selection, DiscardPreview]:
     """Select the dead letters to discard. List them by destination and error."""
-    selected = selection(
+    selected = build_selection(
         session,
         {**options, "doubts_settled": False, "generations": None},
         deliveries,
@@ -56,9 +56,9 @@ def _preview_discard(
         names = session.operations.destination_names()
         for (destination, category), count in _count_by_category(session, selected).most_common():
             destination_name = names.get(destination, destination) or "jobs"
-            session.out.tell(f"{destination_name}: {plural(count, 'dead letter')} ({category})")
+            session.out.print_stderr(f"{destination_name}: {plural(count, 'dead letter')} ({category})")
         if preview.tenants:
-            session.out.tell(tenants_text(preview.tenants))
+            session.out.print_stderr(tenants_text(preview.tenants))
     return selected, preview
 
 
@@ -112,7 +112,7 @@ def discard(
     if preview.count:
         session.out.confirm(f"permanently discard {plural(preview.count, 'dead letter')}?", yes=yes)
         closed_count = dead_letters.discard(selected, reason=reason, actor=session.actor, applied=applied, seen=preview)
-    session.out.tell(
+    session.out.print_stderr(
         f"discarded {plural(closed_count, 'dead letter')}" + (" as already applied" if applied and closed_count else "")
     )
     return 0

@@ -20,13 +20,13 @@ from redrive.cli.filters import (
     All,
     Limit,
     delivery_filter,
-    named,
-    nothing,
-    pages,
+    empty_result_message,
+    iter_json_items,
+    iter_pages,
     print_pages,
-    shown,
+    with_destination_name,
 )
-from redrive.cli.output import ago, safe, utc, when
+from redrive.cli.output import escape_controls, format_ago, format_time, format_utc
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.domain.effect import Ambiguity
@@ -51,7 +51,11 @@ def known(session: CliSession, delivery: str) -> ExplanationInput:
     )
     is_waiting = view.disposition == "waiting"
     has_worker = all(reason.code != "no_worker" for reason in reasons) if is_waiting else None
-    pauses = operations.pausing.active_pauses().over(view.handler, view.destination, view.tenant) if is_waiting else ()
+    pauses = (
+        operations.pausing.active_pauses().for_delivery(view.handler, view.destination, view.tenant)
+        if is_waiting
+        else ()
+    )
     return ExplanationInput(
         view, attempts, entries, operations.destination_names(), session.now(), has_worker, pauses, reasons
     )
@@ -67,18 +71,18 @@ def list_(
     operations = session.operations
     filters = delivery_filter(session, options)
     names, board = operations.destination_names(), operations.pausing.active_pauses()
-    result_pages = pages(
+    result_pages = iter_pages(
         lambda cursor, count: operations.search(filters, after=cursor, limit=count), after, limit, every=every
     )
     if not session.out.is_table:
         pagination: dict[str, Any] = {"next": None}
-        session.out.records(_with_paused(shown(result_pages, names, pagination), board), pagination)
+        session.out.records(_with_paused(iter_json_items(result_pages, names, pagination), board), pagination)
         return 0
     print_pages(
         session,
         result_pages,
         lambda items: _print_table(session, items, names, board),
-        lambda: nothing(session, "delivery", filters),
+        lambda: empty_result_message(session, "delivery", filters),
     )
     return 0
 
@@ -86,7 +90,7 @@ def list_(
 def _with_paused(items: Iterable[dict[str, Any]], board: ActivePauses) -> Iterator[dict[str, Any]]:
     """Add ``paused`` to each delivery's JSON: true if it is waiting and a pause applies to it."""
     for item in items:
-        pauses = board.over(item["handler"], item["destination"], item["tenant"])
+        pauses = board.for_delivery(item["handler"], item["destination"], item["tenant"])
         yield {**item, "paused": item["disposition"] == "waiting" and bool(pauses)}
 
 
@@ -96,10 +100,12 @@ def _print_table(session: CliSession, items: list[DeliveryView], names: Mapping[
         rows = []
         for view in items:
             label = _state_label(view, paused=_is_paused(view, board))
-            state = output.mark(label).append(f"\n{safe(_last_outcome_text(view))}", style="dim")
-            delivery_cell = Text(view.id).append(f"\n{safe(_route_text(view, names))}", style="dim")
+            state = output.format_state(label).append(f"\n{escape_controls(_last_outcome_text(view))}", style="dim")
+            delivery_cell = Text(view.id).append(f"\n{escape_controls(_route_text(view, names))}", style="dim")
             key_time = _key_time(view)
-            time_cell = Text(f"{key_time[0]} {ago(key_time[1], now)}").append(f"\n{utc(key_time[1])}", style="dim")
+            time_cell = Text(f"{key_time[0]} {format_ago(key_time[1], now)}").append(
+                f"\n{format_utc(key_time[1])}", style="dim"
+            )
             rows.append((delivery_cell, state, f"{view.attempt}/{view.max_attempts}{request_count(view)}", time_cell))
         output.table(("DELIVERY", "STATE", "TRIES", "WHEN"), rows)
         return
@@ -117,8 +123,8 @@ def _print_table(session: CliSession, items: list[DeliveryView], names: Mapping[
                 _destination_text(view, names),
                 view.tenant,
                 view.scope or "-",
-                f"{_key_time(view)[0]} {ago(_key_time(view)[1], now)}",
-                utc(_key_time(view)[1]),
+                f"{_key_time(view)[0]} {format_ago(_key_time(view)[1], now)}",
+                format_utc(_key_time(view)[1]),
                 view.effect if view.disposition == "dead" else "-",
                 view.last_error or "-",
             )
@@ -141,7 +147,7 @@ def _state_label(view: DeliveryView, *, paused: bool) -> str:
 
 
 def _is_paused(view: DeliveryView, board: ActivePauses) -> bool:
-    return bool(board.over(view.handler, view.destination, view.tenant))
+    return bool(board.for_delivery(view.handler, view.destination, view.tenant))
 
 
 def _subject_text(view: DeliveryView) -> str:
@@ -186,32 +192,40 @@ def show(
     view, names = operations.show(delivery), operations.destination_names()
     explanation = str(session.backend().insight.explain(delivery))
     is_waiting = view.disposition == "waiting"
-    pauses = operations.pausing.active_pauses().over(view.handler, view.destination, view.tenant) if is_waiting else ()
+    pauses = (
+        operations.pausing.active_pauses().for_delivery(view.handler, view.destination, view.tenant)
+        if is_waiting
+        else ()
+    )
     if not session.out.is_table:
         pause_records = [pause.as_dict() for pause in pauses]
-        document = {**named(view.as_dict(), names), "paused": bool(pause_records), "pauses": pause_records}
+        document = {
+            **with_destination_name(view.as_dict(), names),
+            "paused": bool(pause_records),
+            "pauses": pause_records,
+        }
         session.out.document({**document, "explanation": explanation})
         return 0
     session.out.line(explanation)
     pairs: list[tuple[str, Any]] = [
         ("delivery", view.id),
-        ("state", session.out.mark(_state_label(view, paused=bool(pauses)))),
+        ("state", session.out.format_state(_state_label(view, paused=bool(pauses)))),
         ("handler", view.handler),
         ("tenant", view.tenant + (f" / {view.scope}" if view.scope else "")),
         ("destination", names.get(view.destination, view.destination) or "-"),
         ("event" if view.event_id else "key", f"{view.event_type} {view.event_key}" if view.event_id else view.key),
         ("generation", str(view.generation)),
         ("attempts", f"{view.attempt} of {view.max_attempts}{request_count(view)}"),
-        ("accepted", when(view.first_queued_at, now)),
-        ("due", when(view.available_at, now) if view.disposition == "waiting" else "-"),
-        ("deadline", when(view.deadline_at, now)),
+        ("accepted", format_time(view.first_queued_at, now)),
+        ("due", format_time(view.available_at, now) if view.disposition == "waiting" else "-"),
+        ("deadline", format_time(view.deadline_at, now)),
         ("last", last_result(view)),
         ("effect", f"{view.effect}{f' ({view.ambiguity})' if view.ambiguity else ''}".replace("_", " ")),
         ("content type", view.content_type),
     ]
     if view.disposition == "leased" and (progress := operations.progress(delivery)):
         pairs.append(("progress", str(progress)))
-    session.out.facts(pairs)
+    session.out.print_fields(pairs)
     session.out.note(f"full history: redrive delivery timeline {view.id}")
     return 0
 
@@ -235,7 +249,7 @@ def _print_payload(session: CliSession, delivery: str) -> None:
         session.out.document({"content_type": content_type, "payload_base64": base64.b64encode(body).decode()})
         return
     if sys.stdout.isatty():
-        session.out.raw(safe(body.decode("utf-8", "backslashreplace")))
+        session.out.raw(escape_controls(body.decode("utf-8", "backslashreplace")))
         return
     sys.stdout.flush()
     sys.stdout.buffer.write(body)
@@ -251,7 +265,7 @@ def timeline(session: CliSession, delivery: Id) -> int | None:
         if output.mode == "jsonl":
             output.records(entries)
         else:
-            document = {"delivery": named(view.as_dict(), names), "explanation": explanation}
+            document = {"delivery": with_destination_name(view.as_dict(), names), "explanation": explanation}
             output.document({**document, "entries": entries})
         return 0
     output.line(explanation, style="bold")
@@ -316,7 +330,7 @@ def hold(
     if not session.out.is_table:
         session.out.document({"delivery": view.id, "held": True, "deadline_at": view.as_dict()["deadline_at"]})
         return 0
-    session.out.line(f"{view.id} is held; it still expires at {utc(view.deadline_at)}")
+    session.out.line(f"{view.id} is held; it still expires at {format_utc(view.deadline_at)}")
     session.out.note(f"undo with: redrive delivery release {view.id} --reason checked")
     return 0
 

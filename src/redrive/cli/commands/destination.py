@@ -12,8 +12,8 @@ import typer
 from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
 from redrive.cli.destination_setup import check_address, new_secret, warn_of_files, warn_of_token
 from redrive.cli.explain import pause_text
-from redrive.cli.options import ADD, OPTIONS, described
-from redrive.cli.output import Cell, plural, when
+from redrive.cli.options import ADD_OPTIONS, OPTIONS, settings_from_options
+from redrive.cli.output import Cell, format_time, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination
 from redrive.domain.gates import Gate, GateKind
@@ -21,7 +21,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 from redrive.webhooks.observation import TransportFailure
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
@@ -52,11 +52,11 @@ def add(
     Example: redrive destination add orders https://example.com/hooks --generate-secret orders.secret
     """
     app = session.backend()
-    settings = described(DestinationSettings(url), options)
+    settings = settings_from_options(DestinationSettings(url), options)
     check_address(session, settings)
     with new_secret(session, options.get("generate_secret")) as ref:
         if ref is not None:
-            settings = described(settings, {"secrets": [ref, *(options.get("secrets") or [])]})
+            settings = settings_from_options(settings, {"secrets": [ref, *(options.get("secrets") or [])]})
         destination = app.destinations.add(name, settings, tenant=session.tenant, actor=session.actor, reason=reason)
     _print_destination(session, destination, f"added {destination.name} ({destination.destination_id})")
     warn_of_token(session, url)
@@ -88,11 +88,11 @@ def change(
     current = destinations.get(name)
     if not clear and not any(value not in (None, []) for value in options.values()):
         raise InvalidInput("nothing to change", hint="see: redrive destination change --help")
-    settings = described(current.settings, options, clear)
+    settings = settings_from_options(current.settings, options, clear)
     check_address(session, settings)
     with new_secret(session, options.get("generate_secret")) as ref:
         if ref is not None:
-            settings = described(settings, {"secrets": [ref]})
+            settings = settings_from_options(settings, {"secrets": [ref]})
         updated = destinations.update(
             current.destination_id, settings, actor=session.actor, reason=reason, current=current.settings
         )
@@ -116,7 +116,7 @@ def list_(
     paused_ids = {
         destination.destination_id
         for destination in destinations
-        if board.over(WEBHOOK, destination.destination_id, destination.tenant)
+        if board.for_delivery(WEBHOOK, destination.destination_id, destination.tenant)
     }
     if not session.out.is_table:
         session.out.records(
@@ -133,7 +133,7 @@ def list_(
         policy = destination.settings.policy
         row: list[Cell] = [
             destination.name,
-            session.out.mark(
+            session.out.format_state(
                 "disabled"
                 if not destination.enabled
                 else "paused"
@@ -143,7 +143,7 @@ def list_(
             ),
             parse_url(destination.settings.url).origin,
             "-" if destination.removed else ", ".join(destination.settings.event_types) or "*",
-            f"{policy.max_attempts} in {span(policy.max_age)}",
+            f"{policy.max_attempts} in {format_span(policy.max_age)}",
             f"{destination.receiver_duplicates:,}",
         ]
         rows.append([*row, destination.tenant] if all_tenants else row)
@@ -160,11 +160,11 @@ def show(session: CliSession, name: Name) -> int | None:
         session.out.document({**destination.as_dict(), "paused": bool(pauses), "pauses": pauses, "closed": blocks})
         return 0
     settings, policy = destination.settings, destination.settings.policy
-    state = session.out.mark("enabled" if destination.enabled else "disabled")
+    state = session.out.format_state("enabled" if destination.enabled else "disabled")
     if destination.disabled_at is not None and not destination.enabled:
         label = "removed" if destination.removed else "disabled"
-        state = session.out.mark(
-            "disabled", f"{label} {when(destination.disabled_at, session.now())}: {destination.disabled_why}"
+        state = session.out.format_state(
+            "disabled", f"{label} {format_time(destination.disabled_at, session.now())}: {destination.disabled_why}"
         )
     timeouts = settings.timeouts
     facts: list[tuple[str, Cell]] = [
@@ -181,11 +181,11 @@ def show(session: CliSession, name: Name) -> int | None:
         ("events", "-" if destination.removed else ", ".join(settings.event_types) or "* (all)"),
         ("signed with", _describe_secrets(destination, session.now())),
         ("headers", "\n".join(f"{key}: {value}" for key, value in settings.headers) or "-"),
-        ("attempts", f"{policy.max_attempts}, within {span(policy.max_age)}"),
+        ("attempts", f"{policy.max_attempts}, within {format_span(policy.max_age)}"),
         (
             "backoff",
-            f"{span(policy.base)} x {policy.factor:g} up to {span(policy.cap)}, {policy.jitter} jitter"
-            + (f", at least {span(policy.floor)}" if policy.floor else ""),
+            f"{format_span(policy.base)} x {policy.factor:g} up to {format_span(policy.cap)}, {policy.jitter} jitter"
+            + (f", at least {format_span(policy.floor)}" if policy.floor else ""),
         ),
         ("if unknown", str(policy.on_unknown) + (f" with {settings.confirm}" if settings.confirm else "")),
         (
@@ -198,7 +198,7 @@ def show(session: CliSession, name: Name) -> int | None:
             settings.acknowledge + "".join(f", {status} is {outcome}" for status, outcome in settings.overrides),
         ),
         ("duplicates", f"{destination.receiver_duplicates:,} reported by the receiver"),
-        ("added", when(destination.created_at, session.now())),
+        ("added", format_time(destination.created_at, session.now())),
     ]
     extra = {
         "CA file": settings.ca_file,
@@ -206,7 +206,7 @@ def show(session: CliSession, name: Name) -> int | None:
         "proxy": settings.proxy,
         "duplicate status": None if settings.duplicate_status is None else str(settings.duplicate_status),
     }
-    session.out.facts([*facts, *((key, value) for key, value in extra.items() if value)])
+    session.out.print_fields([*facts, *((key, value) for key, value in extra.items() if value)])
     return 0
 
 
@@ -224,7 +224,9 @@ def _describe_blocks(session: CliSession, destination: Destination) -> list[str]
 
 
 def _active_pauses(session: CliSession, destination: Destination) -> list[PauseView]:
-    return session.operations.pausing.active_pauses().over(WEBHOOK, destination.destination_id, destination.tenant)
+    return session.operations.pausing.active_pauses().for_delivery(
+        WEBHOOK, destination.destination_id, destination.tenant
+    )
 
 
 def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
@@ -250,7 +252,7 @@ def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
 
 
 def _describe_test_result(name: str, result: ProbeResult) -> str:
-    observation, outcome, duration = result.observation, result.outcome, span(result.duration_us)
+    observation, outcome, duration = result.observation, result.outcome, format_span(result.duration_us)
     meaning = f"{outcome.kind.value} ({outcome.category.value})"
     if isinstance(observation, TransportFailure):
         detail = f" ({observation.detail})" if observation.detail else ""
@@ -402,7 +404,7 @@ def _print_destination(session: CliSession, destination: Destination, text: str)
 
 def _describe_secrets(destination: Destination, now: int) -> str:
     active_secrets = [
-        secret.ref + ("" if secret.until is None else f" (until {when(secret.until, now)})")
+        secret.ref + ("" if secret.until is None else f" (until {format_time(secret.until, now)})")
         for secret in destination.settings.secrets
         if secret.until is None or secret.until > now
     ]
@@ -417,7 +419,7 @@ def _print_secret_note(session: CliSession, options: Mapping[str, Any]) -> None:
         session.out.note(f"the signing secret is in {file} (mode 0600); the receiver needs it to verify signatures")
 
 
-command(group, "add", settings=_SETTINGS, options=ADD)(add)
+command(group, "add", settings=_SETTINGS, options=ADD_OPTIONS)(add)
 command(group, "change", settings=_SETTINGS, options=OPTIONS)(change)
 command(group, "list", settings=("tenant",))(list_)
 command(group, "show", settings=("tenant",))(show)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.output import plural, utc
+from redrive.cli.output import format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_file
 from redrive.errors import InvalidInput
@@ -115,7 +115,8 @@ def _print_diagnosis(session: CliSession, diagnosis: Diagnosis, *, from_ledger: 
 
     output = session.out
     output.line(
-        f"{plural(diagnosis.entries, 'entry')} from {utc(diagnosis.first_at)} to {utc(diagnosis.last_at)}: "
+        f"{plural(diagnosis.entries, 'entry')} from {format_utc(diagnosis.first_at)} "
+        f"to {format_utc(diagnosis.last_at)}: "
         f"{plural(diagnosis.attempts, 'attempt')} for {plural(diagnosis.deliveries, 'delivery')}"
     )
     for number, suspect in enumerate(diagnosis.suspects[:_MAX_SHOWN], 1):
@@ -127,7 +128,7 @@ def _print_diagnosis(session: CliSession, diagnosis: Diagnosis, *, from_ledger: 
         if suspect.delivery.budgets:
             output.line("")
         for at, text in timeline(suspect.delivery):
-            output.line(f"   {utc(at) if at is not None else ' ' * 20}  {text}")
+            output.line(f"   {format_utc(at) if at is not None else ' ' * 20}  {text}")
         if from_ledger and suspect.delivery.budgets:
             output.line(f"   redrive delivery timeline {suspect.delivery.budgets[-1].job}")
     if len(diagnosis.suspects) > _MAX_SHOWN:

@@ -10,7 +10,7 @@ from typing import Annotated, Any, cast
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.options import POLICY, with_options
+from redrive.cli.options import POLICY_OPTIONS, with_options
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_handler, looks_like_json, read_event, read_instant, read_payload
@@ -35,7 +35,7 @@ _HANDLER = typer.Argument(
 
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
-    command(app, "enqueue", settings=("tenant", "max_payload", "actor"), options=POLICY)(enqueue)
+    command(app, "enqueue", settings=("tenant", "max_payload", "actor"), options=POLICY_OPTIONS)(enqueue)
     command(app, "publish", settings=("tenant", "max_payload", "actor", "check_schemas"))(publish)
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.output import ago, plural
+from redrive.cli.output import format_ago, plural
 from redrive.cli.session import CliSession
 from redrive.ledger.stats.fleet import Envelopes, EnvelopeView
 
@@ -60,7 +60,7 @@ def _table_row(item: EnvelopeView, paused_handlers: AbstractSet[str], now: int) 
         waiting,
         str(item.leased),
         str(item.held),
-        "-" if item.oldest_at is None else ago(item.oldest_at, now),
+        "-" if item.oldest_at is None else format_ago(item.oldest_at, now),
         decoded_by,
     )
 

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redrive.cli.command import Reason, WhyNot, command
-from redrive.cli.gates import GATE, at_gate, gate_json, gate_of, gate_text, gates_json
-from redrive.cli.output import Cell, utc
+from redrive.cli.gates import GATE_OPTIONS, apply_to_gate, gate_from_options, gate_json, gate_text, gates_json
+from redrive.cli.output import Cell, format_utc
 from redrive.cli.session import CliSession
 from redrive.config.limits import LIMIT_OPTIONS
-from redrive.config.settings import flag_of
+from redrive.config.settings import flag_name
 from redrive.domain.gates import Rate
 from redrive.errors import InvalidInput
 
@@ -22,7 +22,7 @@ group = typer.Typer(help="Manage rate, concurrency and queue depth limits.", no_
 
 
 def _limit_option(name: str, metavar: str | None = "N") -> Any:
-    return typer.Option(flag_of(name), help=LIMIT_OPTIONS[name].help(), metavar=metavar)
+    return typer.Option(flag_name(name), help=LIMIT_OPTIONS[name].help(), metavar=metavar)
 
 
 def set_(
@@ -49,7 +49,7 @@ def set_(
 
     Example: redrive limit set --destination orders --rate 100/min --concurrency 5
     """
-    gate, is_known = gate_of(session, options, ahead=True)
+    gate, is_known = gate_from_options(session, options, ahead=True)
     raw_limits = {
         "rate": rate,
         "burst": burst,
@@ -74,7 +74,9 @@ def clear(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -
     To remove a single limit, set it to none, as in limit set --rate none.
     """
     limits = session.backend().limits
-    gate, _ = at_gate(session, options, lambda candidate: limits.clear(candidate, reason=reason, actor=session.actor))
+    gate, _ = apply_to_gate(
+        session, options, lambda candidate: limits.clear(candidate, reason=reason, actor=session.actor)
+    )
     if session.out.is_table:
         session.out.line(f"cleared the limits of {gate_text(gate.kind.label, gate.name, _scope_labels(session))}")
     else:
@@ -89,7 +91,9 @@ def unblock(
 ) -> int | None:
     """Lift a block caused by responses such as 429 Too Many Requests, and close the circuit breaker."""
     limits = session.backend().limits
-    gate, _ = at_gate(session, options, lambda candidate: limits.unblock(candidate, reason=reason, actor=session.actor))
+    gate, _ = apply_to_gate(
+        session, options, lambda candidate: limits.unblock(candidate, reason=reason, actor=session.actor)
+    )
     if session.out.is_table:
         session.out.line(f"{gate_text(gate.kind.label, gate.name, _scope_labels(session))} is not blocked any more")
     else:
@@ -161,15 +165,17 @@ def _usage_text(view: GateView) -> str:
 def _blocks_text(view: GateView) -> str:
     parts = []
     if view.paused:
-        parts.append("paused" + (f" until {utc(view.paused_until_at)}" if view.paused_until_at is not None else ""))
+        parts.append(
+            "paused" + (f" until {format_utc(view.paused_until_at)}" if view.paused_until_at is not None else "")
+        )
     if view.blocked_until_at is not None:
-        parts.append(f"blocked until {utc(view.blocked_until_at)} ({view.blocked_why})")
+        parts.append(f"blocked until {format_utc(view.blocked_until_at)} ({view.blocked_why})")
     if view.breaker != "closed":
         parts.append(f"breaker {view.breaker}")
     return ", ".join(parts) or "-"
 
 
-command(group, "set", settings=("actor",), options=GATE)(set_)
-command(group, "clear", settings=("actor",), options=GATE)(clear)
-command(group, "unblock", settings=("actor",), options=GATE)(unblock)
+command(group, "set", settings=("actor",), options=GATE_OPTIONS)(set_)
+command(group, "clear", settings=("actor",), options=GATE_OPTIONS)(clear)
+command(group, "unblock", settings=("actor",), options=GATE_OPTIONS)(unblock)
 command(group, "list", ledger_wide=True)(list_)

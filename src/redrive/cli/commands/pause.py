@@ -9,7 +9,7 @@ import typer
 
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.explain import pause_text
-from redrive.cli.gates import GATE, at_gate, gate_json, gate_of, gate_options, gate_text
+from redrive.cli.gates import GATE_OPTIONS, apply_to_gate, gate_from_options, gate_json, gate_options, gate_text
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.domain.gates import Gate, GateKind
@@ -26,8 +26,8 @@ class PauseAgeOption(enum.StrEnum):
 
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
-    command(app, "pause", settings=("actor",), options=GATE)(pause)
-    command(app, "resume", settings=("actor",), options=GATE)(resume)
+    command(app, "pause", settings=("actor",), options=GATE_OPTIONS)(pause)
+    command(app, "resume", settings=("actor",), options=GATE_OPTIONS)(resume)
 
 
 def pause(
@@ -57,7 +57,7 @@ def pause(
     Example: redrive pause --destination orders --for 2h --reason maintenance
     """
     check_reason(reason)
-    gate, _ = gate_of(session, options)
+    gate, _ = gate_from_options(session, options)
     for_us = None if lasts is None else duration_us(lasts, "for")
     new_pause = session.operations.pausing.pause(
         gate, reason=reason, actor=session.actor, for_us=for_us, stop_age=age is PauseAgeOption.STOP, replace=replace
@@ -98,7 +98,7 @@ def resume(
         return pausing.in_doubt(scope, actor=session.actor, paused=True)
 
     if dry_run:
-        gate, ambiguous = at_gate(session, options, count_ambiguous)
+        gate, ambiguous = apply_to_gate(session, options, count_ambiguous)
         _report_ambiguous(session, gate, ambiguous, "will be retried when you resume")
         return 0
     check_reason(reason or "")
@@ -108,7 +108,7 @@ def resume(
         return pausing.resume(scope, reason=reason or "", actor=session.actor, progress=progress), ambiguous
 
     with session.out.progress("extending deadlines") as progress:
-        gate, (ended_pause, ambiguous) = at_gate(session, options, end_pause)
+        gate, (ended_pause, ambiguous) = apply_to_gate(session, options, end_pause)
     if not session.out.is_table:
         session.out.document({**gate_json(session, ended_pause), "in_doubt": _count_json(ambiguous)})
         return 0

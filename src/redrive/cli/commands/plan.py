@@ -10,28 +10,28 @@ import typer
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.commands.redrive_output import (
     COUNTS,
+    EXCLUSION_LABELS,
     PACING,
     SELECTION,
-    WHY,
     Ids,
     Mended,
     Redrive,
-    acknowledge,
-    document,
-    pacing,
-    selection,
-    sentence,
+    build_pacing,
+    build_selection,
+    format_replay,
+    print_replay_change,
+    replay_json,
+    show_preview,
     show_resend,
     show_sample,
-    show_survey,
 )
 from redrive.cli.filters import After
-from redrive.cli.output import plural, utc, when
+from redrive.cli.output import format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.domain.values import utc_us
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 
 group = typer.Typer(help="Create, review and approve replay plans.", no_args_is_help=True)
 Digest = Annotated[
@@ -48,11 +48,11 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
 
     Example: redrive plan create --destination orders --since 3h --reason 'receiver fixed'
     """
-    plans, replay_pacing = session.backend().plans, pacing(options)
-    selected = selection(session, options, deliveries)
+    plans, replay_pacing = session.backend().plans, build_pacing(options)
+    selected = build_selection(session, options, deliveries)
     preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
-        show_survey(session, preview, replay_pacing)
+        show_preview(session, preview, replay_pacing)
         show_sample(session, preview.sample)
     if reason is None:
         if session.out.is_table:
@@ -63,9 +63,9 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
     check_reason(reason)
     view = plans.create(selected, reason=reason, actor=session.actor, pacing=replay_pacing, seen=preview)
     if not session.out.is_table:
-        session.out.document(document(session, view))
+        session.out.document(replay_json(session, view))
         return 0
-    session.out.line(sentence(view, session.now()), style="bold")
+    session.out.line(format_replay(view, session.now()), style="bold")
     if view.awaits_approval:
         session.out.note(f"a second person must approve it: redrive plan approve {view.id} --reason ...")
     session.out.note(f"start it{' after approval' if view.awaits_approval else ''}: redrive release start {view.id}")
@@ -94,7 +94,7 @@ def list_(
             *(f"{count:,}" if count else "·" for count in (view.selected, view.delivered, view.failed, view.skipped)),
             view.author,
             view.reason,
-            when(view.created_at, now),
+            format_time(view.created_at, now),
         )
         for view in replays
     ]
@@ -107,11 +107,11 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
     """Show a replay plan as it was created, for review before approval."""
     view = session.backend().plans.show(redrive)
     if not session.out.is_table:
-        session.out.document(document(session, view))
+        session.out.document(replay_json(session, view))
         return 0
     output, now, preview = session.out, session.now(), view.shown
     names = session.operations.destination_names()
-    output.line(sentence(view, now), style="bold")
+    output.line(format_replay(view, now), style="bold")
     rows = [
         (
             names.get(group_row["destination"], group_row["destination"]) or "-",
@@ -131,24 +131,27 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
     ]
     approval_text = "not required" if not view.needs_approval else "not yet"
     if view.approver is not None and view.approved_at is not None:
-        approval_text = f"{view.approver}, {when(view.approved_at, now)}: {view.approved_why}"
-    output.facts(
+        approval_text = f"{view.approver}, {format_time(view.approved_at, now)}: {view.approved_why}"
+    output.print_fields(
         [
-            ("requested by", f"{view.author}, {when(view.created_at, now)}: {view.reason}"),
+            ("requested by", f"{view.author}, {format_time(view.created_at, now)}: {view.reason}"),
             ("approved", approval_text),
-            ("rate", f"{view.rate}, so about {span(round(view.selected * 1e6 / view.rate.per_second))}"),
+            ("rate", f"{view.rate}, so about {format_span(round(view.selected * 1e6 / view.rate.per_second))}"),
             ("canary", f"{view.canary:,} sent first; the rest wait for their outcomes" if view.canary else "none"),
             ("auto-halt", f"when more than {view.halt_percent}% failed again"),
             ("retry budget", plural(view.attempts, "attempt")),
-            ("accepted" if view.is_resend else "dead-lettered", " to ".join(map(utc, time_range))),
+            ("accepted" if view.is_resend else "dead-lettered", " to ".join(map(format_utc, time_range))),
             ("tenants", ", ".join(preview["tenants"])),
             (
                 "excluded",
-                "; ".join(f"{count:,} that {WHY.get(reason, reason)}" for reason, count in preview["left_out"].items())
+                "; ".join(
+                    f"{count:,} that {EXCLUSION_LABELS.get(reason, reason)}"
+                    for reason, count in preview["left_out"].items()
+                )
                 or "none",
             ),
             ("evidence", "; ".join(evidence["text"] for evidence in preview["evidence"]) or "none recorded"),
-            ("expires", when(view.expires_at, now)),
+            ("expires", format_time(view.expires_at, now)),
             ("digest", view.digest),
         ]
     )
@@ -175,7 +178,7 @@ def items(
                 "duplicate" if item.original else "in doubt" if item.in_doubt else "safe",
                 item.state.replace("_", " "),
                 item.why or "-",
-                "-" if item.at is None else when(item.at, now),
+                "-" if item.at is None else format_time(item.at, now),
             )
             for item in replay_items
         ],
@@ -194,7 +197,7 @@ def diff(session: CliSession, redrive: Redrive) -> int | None:
     for reason, count in changes.gone.items():
         session.out.line(f"{count:,} would be skipped: {reason.replace('_', ' ')}")
     for reason, count in changes.left_out.items():
-        session.out.line(f"a new plan would leave out {count:,} that {WHY.get(reason, reason)}")
+        session.out.line(f"a new plan would leave out {count:,} that {EXCLUSION_LABELS.get(reason, reason)}")
     if changes.new:
         session.out.line(f"{changes.new:,} more now match the filters but are not in the plan")
     if not changes.gone and not changes.new and not changes.left_out:
@@ -209,7 +212,7 @@ def approve(session: CliSession, redrive: Redrive, reason: Reason, digest: Diges
     """
     check_reason(reason)
     view = session.backend().plans.approve(redrive, reason=reason, actor=session.actor, digest=digest)
-    acknowledge(session, view, f"approved by {view.approver}; start it with: redrive release start {view.id}")
+    print_replay_change(session, view, f"approved by {view.approver}; start it with: redrive release start {view.id}")
     return 0
 
 
@@ -217,7 +220,7 @@ def reject(session: CliSession, redrive: Redrive, reason: Reason) -> int | None:
     """Reject a replay plan, leaving its dead letters unchanged."""
     check_reason(reason)
     view = session.backend().plans.reject(redrive, reason=reason, actor=session.actor)
-    acknowledge(session, view, f"rejected: {view.id}; nothing was sent")
+    print_replay_change(session, view, f"rejected: {view.id}; nothing was sent")
     return 0
 
 
@@ -252,7 +255,7 @@ def rules(
         session.out.line("plans never require approval")
     else:
         session.out.line(f"a second person must approve plans of more than {plural(approval_limit, 'delivery')}")
-    if session.out.is_table and session.far is None and not session.app().ledger.read_sync(is_stored):
+    if session.out.is_table and session.api_client is None and not session.app().ledger.read_sync(is_stored):
         threshold = "never" if approval_limit is None else approval_limit
         session.out.note("this threshold is not stored in the ledger, so it applies only with this configuration")
         session.out.note(f"to enforce it everywhere: redrive plan rules --approve-over {threshold} --reason policy")

@@ -11,7 +11,7 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
 from redrive.ledger.limits import gate_names
-from redrive.ledger.tables.retention import ENDED, PurgeCounts
+from redrive.ledger.tables.retention import FINAL_STATES, PurgeCounts
 
 DryRun = Annotated[
     bool, typer.Option("--dry-run", help="Count the deliveries that would be deleted, without deleting them")
@@ -47,7 +47,7 @@ def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, rea
             hint='for example, in redrive.toml: [retention] with delivered = "90d"',
         )
     if not dry_run:
-        session.refuse_other_tenants("purge", lambda: session.app().ledger.read_sync(gate_names.tenants))
+        session.refuse_other_tenants("purge", lambda: session.app().ledger.read_sync(gate_names.list_tenants))
     result = session.app().operations.purge(rules, actor=session.actor, limit=limit, dry_run=dry_run, reason=reason)
     if not session.out.is_table:
         session.out.document({**result.as_dict(), "rules": rules.as_dict()})
@@ -67,7 +67,7 @@ def _report_no_retention(session: CliSession) -> None:
 
 def _summary(result: PurgeCounts) -> str:
     state_counts = [
-        f"{getattr(result, state.label):,} {state.label}" for state in ENDED if getattr(result, state.label)
+        f"{getattr(result, state.label):,} {state.label}" for state in FINAL_STATES if getattr(result, state.label)
     ]
     text = plural(result.deliveries, "delivery") + (f" ({', '.join(state_counts)})" if state_counts else "")
     if result.events:

@@ -11,23 +11,23 @@ import typer
 from redrive.cli.bulk import read_ids
 from redrive.cli.commands.dead import FILTERS, dead_filter
 from redrive.cli.commands.dead import Ids as Ids
-from redrive.cli.output import ago, plural, utc, when
+from redrive.cli.output import format_ago, format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.domain.delivery import DeadLetterCause
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.gates import Rate
-from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, ExclusionReason
-from redrive.domain.release import CANARY, HALT_PERCENT, ReplayState
+from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, ExclusionReason
+from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayState
 from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 
 if TYPE_CHECKING:
     from redrive.ledger.tables.redrives import RedriveView
     from redrive.recovery.plans import Pacing
     from redrive.recovery.preview import PlanPreview, Selection
 
-WHY: Final[Mapping[str, str]] = {
+EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.APPLIED: "took effect",
     ExclusionReason.IN_DOUBT: (
         "may have taken effect and cannot be deduplicated: check them, then pass --allow-in-doubt"
@@ -89,7 +89,10 @@ def _replay_option(
 PACING: Final[Mapping[str, Any]] = {
     "rate": _replay_option(str | None, "--rate", "Maximum rate of replayed deliveries (default: 10/s)", metavar="RATE"),
     "canary": _replay_option(
-        int | None, "--canary", f"Deliveries to send first as a trial, before the rest (default: {CANARY})", metavar="N"
+        int | None,
+        "--canary",
+        f"Deliveries to send first as a trial, before the rest (default: {DEFAULT_CANARY_SIZE})",
+        metavar="N",
     ),
     "halt_percent": _replay_option(
         int | None,
@@ -98,7 +101,10 @@ PACING: Final[Mapping[str, Any]] = {
         metavar="PERCENT",
     ),
     "attempts": _replay_option(
-        int | None, "--attempts", f"Maximum attempts per replayed delivery (default: {ATTEMPTS})", metavar="N"
+        int | None,
+        "--attempts",
+        f"Maximum attempts per replayed delivery (default: {DEFAULT_REPLAY_ATTEMPTS})",
+        metavar="N",
     ),
     "doubts_settled": _replay_option(
         bool,
@@ -124,7 +130,7 @@ Wait = Annotated[
 ]
 
 
-def selection(
+def build_selection(
     session: CliSession,
     options: Mapping[str, Any],
     deliveries: list[str] | None,
@@ -152,7 +158,7 @@ def selection(
     )
 
 
-def pacing(options: Mapping[str, Any]) -> Pacing:
+def build_pacing(options: Mapping[str, Any]) -> Pacing:
     """Build a replay's rate, canary size, halt threshold and attempt limit from the options."""
     from redrive.recovery.plans import Pacing
 
@@ -162,7 +168,7 @@ def pacing(options: Mapping[str, Any]) -> Pacing:
     return Pacing(**overrides)
 
 
-def attended() -> bool:
+def is_interactive() -> bool:
     """Return whether a person is running the command, judged by whether stdin is a terminal.
 
     A person may replay dead letters even if no fix has been recorded since they failed, but a script may not.
@@ -170,7 +176,7 @@ def attended() -> bool:
     return sys.stdin.isatty()
 
 
-def show_survey(session: CliSession, found: PlanPreview, how: Pacing) -> None:
+def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     """Print a replay preview: the included deliveries, and the reasons for leaving others out."""
     output, now = session.out, session.now()
     names = session.operations.destination_names()
@@ -187,10 +193,10 @@ def show_survey(session: CliSession, found: PlanPreview, how: Pacing) -> None:
         output.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
         output.line(tenants_text(found.tenants))
     if found.selected and found.oldest_at is not None:
-        duration = span(round(found.selected * 1e6 / how.rate.per_second))
+        duration = format_span(round(found.selected * 1e6 / how.rate.per_second))
         output.line(
             f"{plural(found.selected, 'delivery')} would be replayed, the oldest dead-lettered at "
-            f"{utc(found.oldest_at)} ({ago(found.oldest_at, now)}); at {how.rate} that takes {duration}",
+            f"{format_utc(found.oldest_at)} ({format_ago(found.oldest_at, now)}); at {how.rate} that takes {duration}",
             style="bold",
         )
     else:
@@ -209,7 +215,7 @@ def show_survey(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     if safe_count:
         output.note(f"safe: {safe_count:,} may have taken effect, but their receivers have detected duplicates before")
     for reason, count in found.left_out.items():
-        output.note(f"excluded: {count:,} that {WHY.get(reason, reason)}")
+        output.note(f"excluded: {count:,} that {EXCLUSION_LABELS.get(reason, reason)}")
         if reason == ExclusionReason.APPLIED and found.applied:
             subject = "them" if count == len(found.applied) else f"the first {len(found.applied)} of them"
             delivery_ids = " ".join(found.applied)
@@ -233,7 +239,7 @@ def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, 
     if rows:
         output.table(("DESTINATION", "EVENT TYPE", *count_headers), rows, right=count_headers)
         output.line(tenants_text(preview["tenants"]))
-    duration = span(round(count * 1e6 / rate.per_second))
+    duration = format_span(round(count * 1e6 / rate.per_second))
     output.line(
         f"{plural(count, 'event')} to send; at {rate} that takes {duration}" if count else "nothing to send",
         style="bold",
@@ -243,7 +249,7 @@ def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, 
             "these events were already delivered; each gets a new webhook-id, so receivers will process it again"
         )
     for reason, excluded in preview["left_out"].items():
-        output.note(f"excluded: {excluded:,} that {WHY.get(reason, reason)}")
+        output.note(f"excluded: {excluded:,} that {EXCLUSION_LABELS.get(reason, reason)}")
 
 
 def show_sample(session: CliSession, deliveries: Sequence[str], planned_at: int | None = None) -> None:
@@ -263,7 +269,7 @@ def show_sample(session: CliSession, deliveries: Sequence[str], planned_at: int 
             dead_letter.delivery,
             names.get(dead_letter.destination, dead_letter.destination) or dead_letter.handler,
             dead_letter.category,
-            when(dead_letter.died_at, now),
+            format_time(dead_letter.died_at, now),
             _VERDICTS.get(dead_letter.ambiguity or "", _VERDICTS[dead_letter.effect]),
         )
         for dead_letter in sorted(latest.values(), key=lambda dead_letter: -dead_letter.number)
@@ -272,60 +278,62 @@ def show_sample(session: CliSession, deliveries: Sequence[str], planned_at: int 
         session.out.table(("FOR EXAMPLE", "TO", "LAST REASON", "DIED", "VERDICT"), rows)
 
 
-def sentence(view: RedriveView, now: int) -> str:
+def format_replay(view: RedriveView, now: int) -> str:
     """Summarize a replay's state in one line."""
     progress, state = view.progress, view.standing(now)
     subject = f"{view.id}: {plural(view.selected, 'delivery')}"
     if view.awaits_approval and state is ReplayState.PLANNED:
-        return f"{subject}, awaiting a second person's approval until {utc(view.expires_at)}"
+        return f"{subject}, awaiting a second person's approval until {format_utc(view.expires_at)}"
     if state is ReplayState.PLANNED:
-        return f"{subject}, ready to start until {utc(view.expires_at)}"
+        return f"{subject}, ready to start until {format_utc(view.expires_at)}"
     if state is ReplayState.HALTED:
-        return f"{subject}, halted by {view.decided_by}: {view.decided_why}; {progress.to_go:,} not sent"
+        return f"{subject}, halted by {view.decided_by}: {view.decided_why}; {progress.remaining:,} not sent"
     if state is ReplayState.RELEASING:
         return f"{subject}, replaying at {view.pace}: {progress.released + progress.skipped:,} so far"
     if state is ReplayState.DONE:
         return f"{subject}, done: {progress.delivered:,} were delivered"
-    return f"{subject}, {state}: {progress.to_go:,} not sent" + ("" if view.is_resend else " and still dead-lettered")
+    return f"{subject}, {state}: {progress.remaining:,} not sent" + (
+        "" if view.is_resend else " and still dead-lettered"
+    )
 
 
 def _status_text(session: CliSession, view: RedriveView) -> str:
-    """Summarize a replay like :func:`sentence`, but name any obstacles instead of a rate that it cannot reach."""
+    """Summarize a replay like :func:`format_replay`, but name any obstacles instead of a rate that it cannot reach."""
     obstacles = session.backend().releases.obstacles(view.id)
     if not obstacles:
-        return sentence(view, session.now())
+        return format_replay(view, session.now())
     return (
         f"{view.id}: {plural(view.selected, 'delivery')}, delayed: {'; '.join(obstacle.text for obstacle in obstacles)}"
     )
 
 
-def acknowledge(session: CliSession, view: RedriveView, text: str | None = None) -> None:
+def print_replay_change(session: CliSession, view: RedriveView, text: str | None = None) -> None:
     """Report a change to a replay with ``text``, by default its status, or as a document in the JSON modes."""
     if session.out.is_table:
-        session.out.tell(text or _status_text(session, view))
+        session.out.print_stderr(text or _status_text(session, view))
     else:
-        session.out.document(document(session, view))
+        session.out.document(replay_json(session, view))
 
 
-def totals(view: RedriveView) -> str:
+def format_totals(view: RedriveView) -> str:
     """Format a replay's counts as ``10 selected = 7 delivered + 1 failed again + ...``."""
     progress = view.progress
     return (
         f"{progress.selected:,} selected = {progress.delivered:,} delivered + {progress.failed:,} failed again + "
-        f"{progress.skipped:,} skipped + {progress.under_way:,} in progress + {progress.to_go:,} remaining"
+        f"{progress.skipped:,} skipped + {progress.in_flight:,} in progress + {progress.remaining:,} remaining"
     )
 
 
 def show_report(session: CliSession, view: RedriveView) -> None:
     """Print a replay's progress and the reasons for failed and skipped deliveries."""
     output, now = session.out, session.now()
-    output.line(totals(view), style="bold")
+    output.line(format_totals(view), style="bold")
     rows = [
         (
             f"{reason.count:,}",
             "failed again" if reason.state == "failed" else "skipped",
             _reason_text(reason.why),
-            when(reason.latest_at, now),
+            format_time(reason.latest_at, now),
         )
         for reason in session.backend().releases.reasons(view.id)
     ]
@@ -334,7 +342,7 @@ def show_report(session: CliSession, view: RedriveView) -> None:
     output.note(_status_text(session, view))
     if view.has_imports:
         output.note("for imported messages, delivered means published, not seen again in the dead-letter queue")
-        if view.progress.under_way:
+        if view.progress.in_flight:
             output.note("published messages stay under way until their watch period ends; a worker must be running")
     if view.failed:
         output.note("deliveries that failed again are new dead letters and will not be retried; see: redrive dead list")
@@ -351,19 +359,19 @@ def _reason_text(reason: str) -> str:
     return _SKIP_REASONS.get(reason, reason)
 
 
-def document(session: CliSession, view: RedriveView) -> dict[str, Any]:
+def replay_json(session: CliSession, view: RedriveView) -> dict[str, Any]:
     """Return a replay and its report as a JSON object."""
     reasons = [reason.as_dict() for reason in session.backend().releases.reasons(view.id)]
     progress = view.progress
     obstacles = [obstacle.as_dict() for obstacle in session.backend().releases.obstacles(view.id)]
-    progress_fields = {"under_way": progress.under_way, "to_go": progress.to_go, "obstacles": obstacles}
+    progress_fields = {"under_way": progress.in_flight, "to_go": progress.remaining, "obstacles": obstacles}
     return {**view.as_dict(), "state": view.standing(session.now()).value, **progress_fields, "reasons": reasons}
 
 
-def status_of(view: RedriveView) -> int:
+def replay_exit_code(view: RedriveView) -> int:
     """Return the exit code: 0 if all were delivered, 8 if unfinished, 5 for failures, skips or an automatic halt."""
     if view.failed or (view.state is ReplayState.HALTED and view.decided_by == "redrive"):
         return 5
-    if view.progress.under_way or not view.state.over:
+    if view.progress.in_flight or not view.state.is_final:
         return 8
-    return 5 if view.progress.to_go or view.skipped else 0
+    return 5 if view.progress.remaining or view.skipped else 0

@@ -11,16 +11,16 @@ from typing import Annotated, Final
 
 import typer
 
-from redrive.cli.command import INTERRUPTED, Reason, check_reason, command
+from redrive.cli.command import EXIT_INTERRUPTED, Reason, check_reason, command
 from redrive.cli.commands.redrive_output import (
     Redrive,
     Wait,
-    acknowledge,
-    attended,
-    document,
-    sentence,
+    format_replay,
+    is_interactive,
+    print_replay_change,
+    replay_exit_code,
+    replay_json,
     show_report,
-    status_of,
 )
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
@@ -40,8 +40,8 @@ def start(session: CliSession, redrive: Redrive) -> int | None:
 
     Returns immediately. Running workers, or redrive release watch, requeue the deliveries at the planned rate.
     """
-    view = session.backend().releases.start(redrive, actor=session.actor, attended=attended())
-    acknowledge(session, view)
+    view = session.backend().releases.start(redrive, actor=session.actor, attended=is_interactive())
+    print_replay_change(session, view)
     session.out.note(f"see: redrive release watch {view.id}")
     return 0
 
@@ -52,25 +52,27 @@ def watch(session: CliSession, redrive: Redrive, wait: Wait = "1m") -> int | Non
     Ctrl-C stops watching without halting the replay. Exits with 5 if deliveries failed again or were not sent, or if
     the replay halted automatically. Exits with 8 if it has not finished.
     """
-    view, stopped = watched(session, redrive, read_seconds(wait, "wait"))
-    return INTERRUPTED if stopped else status_of(view)
+    view, stopped = watch_and_report(session, redrive, read_seconds(wait, "wait"))
+    return EXIT_INTERRUPTED if stopped else replay_exit_code(view)
 
 
-def follow(session: CliSession, view: RedriveView, wait_s: float) -> int:
+def follow_replay(session: CliSession, view: RedriveView, wait_s: float) -> int:
     """Watch a replay that the command has just created, or explain how to get it approved. Return the exit code."""
     if not view.awaits_approval:
-        view, stopped = watched(session, view.id, wait_s, halt=True)
-        return INTERRUPTED if stopped else status_of(view)
+        view, stopped = watch_and_report(session, view.id, wait_s, halt=True)
+        return EXIT_INTERRUPTED if stopped else replay_exit_code(view)
     if session.out.is_table:
-        session.out.line(sentence(view, session.now()), style="bold")
+        session.out.line(format_replay(view, session.now()), style="bold")
         session.out.note(f"a second person must approve it: redrive plan approve {view.id} --reason ...")
         session.out.note(f"then start it: redrive release start {view.id}")
     else:
-        session.out.document(document(session, view))
+        session.out.document(replay_json(session, view))
     return 8
 
 
-def watched(session: CliSession, redrive: str, wait_s: float, *, halt: bool = False) -> tuple[RedriveView, bool]:
+def watch_and_report(
+    session: CliSession, redrive: str, wait_s: float, *, halt: bool = False
+) -> tuple[RedriveView, bool]:
     """Watch a replay and print its report. Ctrl-C halts the replay if ``halt`` is true.
 
     Returns the replay and whether Ctrl-C was pressed.
@@ -95,7 +97,7 @@ def watched(session: CliSession, redrive: str, wait_s: float, *, halt: bool = Fa
     if session.out.is_table:
         show_report(session, view)
     else:
-        session.out.document(document(session, view))
+        session.out.document(replay_json(session, view))
     return view, stop.is_set()
 
 
@@ -119,17 +121,19 @@ def halt(
     releases = session.backend().releases
     if redrive is not None:
         view = releases.halt(redrive, reason=reason, actor=session.actor)
-        acknowledge(session, view, f"halted: {view.progress.to_go:,} of {plural(view.selected, 'delivery')} not sent")
-        if view.progress.under_way:
+        print_replay_change(
+            session, view, f"halted: {view.progress.remaining:,} of {plural(view.selected, 'delivery')} not sent"
+        )
+        if view.progress.in_flight:
             session.out.note(
-                f"{view.progress.under_way:,} had already started and will keep retrying; redrive pause stops them too"
+                f"{view.progress.in_flight:,} had already started and will keep retrying; redrive pause stops them too"
             )
         return 0
     halted_ids = releases.halt_all(reason=reason, actor=session.actor)
     if not session.out.is_table:
         session.out.document({"halted": halted_ids})
         return 0
-    session.out.tell(
+    session.out.print_stderr(
         f"halted {plural(len(halted_ids), 'replay')}" + (f": {', '.join(halted_ids)}" if halted_ids else "")
     )
     return 0
@@ -147,9 +151,9 @@ def resume(
     check_reason(reason)
     new_rate = None if rate is None else Rate.parse(rate)
     view = session.backend().releases.resume(
-        redrive, reason=reason, actor=session.actor, rate=new_rate, attended=attended()
+        redrive, reason=reason, actor=session.actor, rate=new_rate, attended=is_interactive()
     )
-    acknowledge(session, view)
+    print_replay_change(session, view)
     return 0
 
 
@@ -162,7 +166,7 @@ def set_rate(
     """Change a replay's rate, up to the planned rate."""
     check_reason(reason)
     view = session.backend().releases.set_rate(redrive, Rate.parse(rate), reason=reason, actor=session.actor)
-    acknowledge(session, view)
+    print_replay_change(session, view)
     return 0
 
 
@@ -170,7 +174,7 @@ def end(session: CliSession, redrive: Redrive, reason: Reason) -> int | None:
     """End a replay permanently. Unsent deliveries remain dead letters and can join another plan."""
     check_reason(reason)
     view = session.backend().releases.end(redrive, reason=reason, actor=session.actor)
-    acknowledge(session, view)
+    print_replay_change(session, view)
     return 0
 
 
@@ -184,8 +188,8 @@ def report(session: CliSession, redrive: Redrive) -> int | None:
     if session.out.is_table:
         show_report(session, view)
     else:
-        session.out.document(document(session, view))
-    return status_of(view)
+        session.out.document(replay_json(session, view))
+    return replay_exit_code(view)
 
 
 @contextlib.contextmanager

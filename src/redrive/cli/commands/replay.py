@@ -13,12 +13,12 @@ from redrive.cli.commands.redrive_output import (
     Ids,
     Mended,
     Wait,
-    attended,
-    pacing,
-    selection,
-    show_survey,
+    build_pacing,
+    build_selection,
+    is_interactive,
+    show_preview,
 )
-from redrive.cli.commands.release import follow
+from redrive.cli.commands.release import follow_replay
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
@@ -51,12 +51,12 @@ def replay(
 
     Example: redrive replay --destination orders --since 3h --reason 'receiver fixed'
     """
-    replay_pacing, wait_s = pacing(options), read_seconds(wait, "wait")
+    replay_pacing, wait_s = build_pacing(options), read_seconds(wait, "wait")
     plans = session.backend().plans
-    selected = selection(session, options, deliveries)
+    selected = build_selection(session, options, deliveries)
     preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
-        show_survey(session, preview, replay_pacing)
+        show_preview(session, preview, replay_pacing)
         if not deliveries:
             _suggest_retry(session, selected.filter, options)
     if reason is None or not preview.selected:
@@ -74,16 +74,16 @@ def replay(
         pacing=replay_pacing,
         seen=preview,
         start=True,
-        attended=attended(),
+        attended=is_interactive(),
     )
-    return follow(session, view, wait_s) or (5 if preview.left_out else 0)
+    return follow_replay(session, view, wait_s) or (5 if preview.left_out else 0)
 
 
 def _suggest_retry(session: CliSession, filters: DeadLetterFilter, options: dict[str, Any]) -> None:
     """Print the equivalent ``retry`` command if matching deliveries are still waiting."""
-    from redrive.recovery.bulk_selection import still_waiting
+    from redrive.recovery.bulk_selection import to_waiting_filter
 
-    if session.operations.search(still_waiting(filters), limit=1).items:
+    if session.operations.search(to_waiting_filter(filters), limit=1).items:
         filter_args = " ".join(
             parameter.option(options[parameter.field])
             for parameter in PARAMETERS

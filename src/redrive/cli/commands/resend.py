@@ -8,8 +8,8 @@ import typer
 
 from redrive.cli.bulk import read_ids
 from redrive.cli.command import Yes, check_reason, command
-from redrive.cli.commands.redrive_output import PACING, Wait, pacing, show_resend
-from redrive.cli.commands.release import follow
+from redrive.cli.commands.redrive_output import PACING, Wait, build_pacing, show_resend
+from redrive.cli.commands.release import follow_replay
 from redrive.cli.filters import LIST_FILTERS, filter_option
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
@@ -72,7 +72,7 @@ def resend(
     """
     from redrive.recovery.resend import Resend
 
-    replay_pacing, wait_s, now = pacing(options), read_seconds(wait, "wait"), session.now()
+    replay_pacing, wait_s, now = build_pacing(options), read_seconds(wait, "wait"), session.now()
     selection = Resend(
         deliveries=read_ids(deliveries) or (),
         tenant=options["tenant"],
@@ -106,4 +106,4 @@ def resend(
     check_reason(reason)
     session.out.confirm(f"send {plural(preview.selected, 'event')} at {replay_pacing.rate}?", yes=yes)
     view = plans.create(selection, reason=reason, actor=session.actor, pacing=replay_pacing, seen=preview, start=True)
-    return follow(session, view, wait_s) or status
+    return follow_replay(session, view, wait_s) or status

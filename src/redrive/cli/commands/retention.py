@@ -13,7 +13,7 @@ from redrive.cli.session import CliSession
 from redrive.errors import Conflict
 
 group = typer.Typer(help="Draft, check and install cleanup policies for your tables.", no_args_is_help=True)
-IN_THE_WAY = 5
+EXIT_BLOCKED = 5
 NO_POLICY = "there is no policy yet: draft one with redrive retention suggest TABLE"
 _Sql = Annotated[bool, typer.Option("--sql", help="Print the SQL for your own migrations, and change nothing")]
 _Database = Annotated[
@@ -82,7 +82,7 @@ def check(
             (finding.as_dict() for finding in findings),
             {"impacts": [policy_impact.as_dict() for policy_impact in impacts]},
         )
-    return IN_THE_WAY if failed_policies else 0
+    return EXIT_BLOCKED if failed_policies else 0
 
 
 def install(

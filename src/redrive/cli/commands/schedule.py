@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from redrive.cli.command import Reason, WhyNot, check_reason, command
-from redrive.cli.output import Cell, plural, utc, when
+from redrive.cli.output import Cell, format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.timing import Cron
@@ -41,7 +41,7 @@ def list_(session: CliSession, fail: Fail = False) -> int | None:
         session.out.note('no schedules; define one with @app.schedule("report", cron="0 2 * * *")')
         return status
     rows: list[list[Cell]] = [
-        [view.name, view.timing, when(view.next_at, now), _last_run_cell(session, view), _state_text(view, now)]
+        [view.name, view.timing, format_time(view.next_at, now), _last_run_cell(session, view), _state_text(view, now)]
         for view in schedules
     ]
     session.out.table(["SCHEDULE", "DUE", "NEXT", "LAST RUN", "STATE"], rows)
@@ -55,7 +55,7 @@ def next_(session: CliSession, name: Name, limit: Limit = 10) -> int | None:
     schedules = _schedules(session)
     timing, due_times = schedules.timing(name), schedules.next(name, limit)
     zone = timing.zone if isinstance(timing, Cron) else None
-    rows = [(utc(at), timing.local(at).isoformat() if isinstance(timing, Cron) else "") for at in due_times]
+    rows = [(format_utc(at), timing.local(at).isoformat() if isinstance(timing, Cron) else "") for at in due_times]
     if not session.out.is_table:
         session.out.records({"due_at": at.replace(" ", "T"), "local": local or None} for at, local in rows)
     elif zone is None or str(zone) == "UTC":
@@ -88,10 +88,11 @@ def run(
     if not session.out.is_table:
         session.out.document(occurrence.as_dict())
     elif occurrence.delivery is None:
-        session.out.line(f"{name} will run for {utc(occurrence.due_at)}")
+        session.out.line(f"{name} will run for {format_utc(occurrence.due_at)}")
     else:
         session.out.line(
-            f"{name} has run for {utc(occurrence.due_at)}: {occurrence.delivery} ({occurrence.disposition or 'purged'})"
+            f"{name} has run for {format_utc(occurrence.due_at)}: "
+            f"{occurrence.delivery} ({occurrence.disposition or 'purged'})"
         )
     return 0
 
@@ -161,7 +162,7 @@ def history(
         session.out.records(view.as_dict() for view in occurrences)
         return 0
     rows: list[list[Cell]] = [
-        [utc(view.due_at), view.decision, _outcome_cell(session, view), view.delivery or "-", view.actor or "-"]
+        [format_utc(view.due_at), view.decision, _outcome_cell(session, view), view.delivery or "-", view.actor or "-"]
         for view in occurrences
     ]
     session.out.table(["DUE", "DECISION", "OUTCOME", "DELIVERY", "ASKED FOR BY"], rows)
@@ -170,19 +171,21 @@ def history(
 
 def _print_state(session: CliSession, view: ScheduleView) -> None:
     if session.out.is_table:
-        session.out.line(f"{view.name}: {_state_text(view, session.now())}; next {utc(view.next_at)}")
+        session.out.line(f"{view.name}: {_state_text(view, session.now())}; next {format_utc(view.next_at)}")
     else:
         session.out.document(view.as_dict())
 
 
 def _outcome_cell(session: CliSession, view: OccurrenceView) -> Cell:
-    return "-" if view.disposition is None else session.out.mark(view.disposition)
+    return "-" if view.disposition is None else session.out.format_state(view.disposition)
 
 
 def _last_run_cell(session: CliSession, view: ScheduleView) -> Cell:
     if view.last is None:
         return "-"
-    return session.out.mark(view.last.disposition or "purged", f"{utc(view.last.due_at)} {view.last.disposition or ''}")
+    return session.out.format_state(
+        view.last.disposition or "purged", f"{format_utc(view.last.due_at)} {view.last.disposition or ''}"
+    )
 
 
 def _state_text(view: ScheduleView, now: int) -> str:

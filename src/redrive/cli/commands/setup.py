@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redrive import __version__
-from redrive.cli.command import ALWAYS, command, setting_options
+from redrive.cli.command import COMMON_SETTINGS, command, setting_options
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, RedriveError
-from redrive.ledger.checks import CheckResult, ok, retention, warning
+from redrive.ledger.checks import CheckResult, check_retention, ok, warning
 from redrive.queues import broker
 from redrive.queues.url import DATABASE
 
@@ -37,7 +37,7 @@ def register(app: typer.Typer) -> None:
     command(app, "init")(init)
     command(app, "migrate")(migrate)
     command(app, "check", settings=("retention", "mechanism"))(check)
-    command(app, "config", settings=[name for name in setting_options() if name not in ALWAYS])(config)
+    command(app, "config", settings=[name for name in setting_options() if name not in COMMON_SETTINGS])(config)
     command(app, "version")(version)
 
 
@@ -56,7 +56,7 @@ def init(session: CliSession) -> int | None:
 
     app = session.app()
     migrations = opening.create(app.url, app.environment)
-    pending_migrations = opening.pending(app.url).held
+    pending_migrations = opening.pending_migrations(app.url).held
     path = opening.path(app.url)
     created = any(migration.version == 1 for migration in migrations)
     needs_retention = created and app.retention is None
@@ -64,7 +64,7 @@ def init(session: CliSession) -> int | None:
     if not session.out.is_table:
         session.out.document(
             {
-                "ledger": opening.where(app.url),
+                "ledger": opening.redact_url(app.url),
                 "path": path,
                 "environment": app.environment,
                 "steps": [migration.label for migration in migrations],
@@ -74,7 +74,7 @@ def init(session: CliSession) -> int | None:
             }
         )
         return 0
-    location = path or opening.where(app.url)
+    location = path or opening.redact_url(app.url)
     if created:
         session.out.line(f"created ledger {location} for environment {app.environment!r}")
     elif migrations:
@@ -111,22 +111,22 @@ def migrate(session: CliSession, sql: ShowSql = False, finish: Finish = False, f
         raise InvalidInput("--force requires --finish", param="force")
     app = session.app()
     if sql:
-        text = opening.script(app.url, app.environment, finish, force)
+        text = opening.migration_script(app.url, app.environment, finish, force)
         if session.out.is_table:
             session.out.raw(text)
             session.out.note("-- nothing is pending" if not text else "-- nothing was changed")
         else:
             session.out.document({"pending": bool(text), "sql": text})
         return 0
-    opening.pending(app.url)  # Fail if the ledger is missing, instead of creating it.
+    opening.pending_migrations(app.url)  # Fail if the ledger is missing, instead of creating it.
     applied_labels = [
         migration.label for migration in opening.create(app.url, app.environment, finish=finish, force=force)
     ]
-    pending_migrations = opening.pending(app.url).held
+    pending_migrations = opening.pending_migrations(app.url).held
     if not session.out.is_table:
         session.out.document(
             {
-                "ledger": opening.where(app.url),
+                "ledger": opening.redact_url(app.url),
                 "environment": app.environment,
                 "steps": applied_labels,
                 "pending": [migration.label for migration in pending_migrations],
@@ -160,7 +160,7 @@ def check(session: CliSession) -> int | None:
 
     has_consumers = any(queue.consume for queue in (session.settings.queues or {}).values())
     app = session.app(handlers=has_consumers)
-    findings = [*opening.look(app.url, app.environment), retention(app.retention), _check_ca_certificates()]
+    findings = [*opening.run_checks(app.url, app.environment), check_retention(app.retention), _check_ca_certificates()]
     if all(finding.state != "failed" for finding in findings):
         if session.selected_tenant is None:
             findings += check_storage(app.ledger, app.retention)
@@ -176,7 +176,12 @@ def check(session: CliSession) -> int | None:
         session.out.document({"ok": is_healthy, "checks": [check_result._asdict() for check_result in findings]})
         return 0 if is_healthy else 1
     rows = [
-        (check_result.check, session.out.mark(check_result.state), check_result.value, check_result.advice or "")
+        (
+            check_result.check,
+            session.out.format_state(check_result.state),
+            check_result.value,
+            check_result.advice or "",
+        )
         for check_result in findings
     ]
     session.out.table(("CHECK", "STATE", "VALUE", "WHAT TO DO"), rows)
@@ -204,11 +209,12 @@ def config(session: CliSession) -> int | None:
     from redrive.ledger import opening
 
     settings, worker = session.settings, session.settings.worker()
-    if settings.app is not None and session.far is None:
+    if settings.app is not None and session.api_client is None:
         worker = session.app().worker_settings
         settings = session.settings.with_worker(worker, f"app {settings.app}")
     items = [
-        (name, opening.where(value) if name == "ledger" else value, origin) for name, value, origin in settings.items()
+        (name, opening.redact_url(value) if name == "ledger" else value, origin)
+        for name, value, origin in settings.items()
     ]
     if not session.out.is_table:
         settings_json = {name: {"value": _to_json_value(value), "origin": origin} for name, value, origin in items}

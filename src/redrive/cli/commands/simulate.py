@@ -108,7 +108,7 @@ def _run_scenario(output: Output, name: str, html: Path | None, seed: int | None
         )
         return
     output.line(scenario.description or name, "bold")
-    output.line(summary.setup(scenario))
+    output.line(summary.describe_scenario(scenario))
     policies = list(scenario.policies)
     for scaling, group in summary.by_fleet(results).items():
         output.line("")

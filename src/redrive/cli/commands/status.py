@@ -10,12 +10,12 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.explain import explain_failing, explain_status, pause_text
-from redrive.cli.output import ago, counted, plural, utc, when
+from redrive.cli.output import format_ago, format_count, format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.insight import capacity
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
-from redrive.ledger.records import StatusView, span
+from redrive.ledger.records import StatusView, format_span
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.tables.retention import RetentionView
 
@@ -60,7 +60,7 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     if explanation.startswith(_HEALTHY_PREFIXES) and (failing := session.backend().insight.failing_destinations()):
         explanation = explain_failing(failing, view, names)
     is_healthy = explanation.startswith(_HEALTHY_PREFIXES) and not view.dead_letters_open.count
-    queues = session.app().queue_status() if session.far is None else []
+    queues = session.app().queue_status() if session.api_client is None else []
     troubled_queue = next((queue for queue in queues if queue.problem), None)
     if troubled_queue is not None and is_healthy:
         explanation, is_healthy = f"queue {troubled_queue.summary}", False
@@ -74,21 +74,22 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     output = session.out
     output.line(explanation, style="bold")
     facts = [*_status_rows(session, view, blocks), *_retention_rows(session, view, retention)]
-    output.facts([*facts, *(("queue", queue.summary) for queue in queues)])
+    output.print_fields([*facts, *(("queue", queue.summary) for queue in queues)])
     if view.workers:
         rows = [
             (
                 worker.name,
                 f"{worker.host}:{worker.pid}",
                 ", ".join(sorted({handler for handler, _ in worker.routes})),
-                when(worker.seen_at, view.now_at),
+                format_time(worker.seen_at, view.now_at),
             )
             for worker in view.workers
         ]
         output.table(("WORKER", "WHERE", "HANDLERS", "SEEN"), rows)
     if view.skew_us > 1_000_000:
         output.warn(
-            f"ledger time is {span(view.skew_us)} ahead of this host's clock. If the host's clock is right, stop all "
+            f"ledger time is {format_span(view.skew_us)} ahead of this host's clock. "
+            "If the host's clock is right, stop all "
             "workers and run: redrive verify --repair-clock"
         )
     if view.wal_defect and output.verbosity > 0:
@@ -102,7 +103,7 @@ def _print_due(session: CliSession, view: DueView) -> None:
         return
     from redrive.cli.commands.worker import next_due
 
-    oldest_text = "" if view.oldest_due_us is None else f", the oldest for {span(view.oldest_due_us)}"
+    oldest_text = "" if view.oldest_due_us is None else f", the oldest for {format_span(view.oldest_due_us)}"
     lost_text = f", {view.expired_leases:,} of them lost" if view.expired_leases else ""
     next_due_text = next_due(view.next_due_at, view.next_due_us)
     if view.next_due_at is None:
@@ -121,14 +122,17 @@ def _retention_rows(session: CliSession, view: StatusView, retention: RetentionV
         return []
     text = str(rules)
     if retention.oldest_at is not None:
-        text += f"; the oldest delivery is from {utc(retention.oldest_at)} ({ago(retention.oldest_at, view.now_at)})"
+        text += (
+            f"; the oldest delivery is from {format_utc(retention.oldest_at)} "
+            f"({format_ago(retention.oldest_at, view.now_at)})"
+        )
     return [("retention", text)]
 
 
 def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -> list[tuple[str, Any]]:
     counts = "  ".join(f"{state} {view.dispositions[state]}" for state in _STATE_ORDER if state in view.dispositions)
     facts: list[tuple[str, Any]] = [
-        ("ledger", f"{opening.where(session.settings.ledger)} ({view.environment}), at {utc(view.now_at)}"),
+        ("ledger", f"{opening.redact_url(session.settings.ledger)} ({view.environment}), at {format_utc(view.now_at)}"),
         ("accepted", f"{view.accepted} in total"),
         ("now", counts),
         ("dead letters", f"{view.dead_letters_open} open"),
@@ -136,29 +140,29 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
     if view.held.count:
         facts.append(("held", str(view.held)))
     if replays := [
-        replay for replay in session.backend().plans.list(limit=20) if not replay.standing(view.now_at).over
+        replay for replay in session.backend().plans.list(limit=20) if not replay.standing(view.now_at).is_final
     ]:
-        from redrive.cli.commands.redrive_output import sentence
+        from redrive.cli.commands.redrive_output import format_replay
 
-        facts += [("replay", sentence(replay, view.now_at)) for replay in replays]
+        facts += [("replay", format_replay(replay, view.now_at)) for replay in replays]
     if view.pauses:
         labels = session.operations.naming.labels()
         facts += [("paused", pause_text(pause, labels, view.now_at)) for pause in view.pauses]
     for destination in view.disabled:
         since = ""
         if destination.disabled_at is not None:
-            since = f" since {utc(destination.disabled_at)} ({ago(destination.disabled_at, view.now_at)})"
+            since = f" since {format_utc(destination.disabled_at)} ({format_ago(destination.disabled_at, view.now_at)})"
         tenant_text = "" if destination.tenant == "default" else f" of tenant {destination.tenant}"
         facts.append(("disabled", f"{destination.name}{tenant_text}{since}: {destination.why or 'no reason recorded'}"))
     facts += [("blocked", text) for text in blocks]
     if view.closed_total > len(blocks):
         facts.append(("blocked", f"and {view.closed_total - len(blocks):,} more: redrive limit list"))
-    facts += [("overloaded", capacity.overload(load).removeprefix("overloaded: ")) for load in view.overloads]
+    facts += [("overloaded", capacity.describe_overload(load).removeprefix("overloaded: ")) for load in view.overloads]
     if view.expired_leases:
         facts.append(("lost", f"{plural(view.expired_leases, 'attempt')} with an expired lease, not yet recovered"))
     if view.duplicates.count or view.conflicts.count:
         facts.append(
-            ("deduplicated", f"{view.duplicates} with the same payload, {counted(view.conflicts, 'conflict')}")
+            ("deduplicated", f"{view.duplicates} with the same payload, {format_count(view.conflicts, 'conflict')}")
         )
     if view.receiver_duplicates:
         facts.append(("duplicates", f"{view.receiver_duplicates:,} reported by receivers"))

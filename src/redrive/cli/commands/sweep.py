@@ -14,12 +14,12 @@ import typer
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.commands.sweep_archive import Sweep, export, print_archive, print_undo_period, restore
 from redrive.cli.commands.sweep_output import print_impact
-from redrive.cli.output import Cell, plural, utc
+from redrive.cli.output import Cell, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.errors import InvalidInput
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 
 if TYPE_CHECKING:
     from redrive.cleanup.forecast import Forecast
@@ -33,11 +33,11 @@ At = Annotated[
     str | None, typer.Option("--at", help="Timestamp at which row ages are measured (default: now)", metavar="TIME")
 ]
 NoCounts = Annotated[bool, typer.Option("--no-counts", help="Skip the printed row counts; max_share still applies")]
-SHOWN = 20
+MAX_TENANTS_SHOWN = 20
 """The number of tenants in a plan's table. JSON output includes all of them."""
 _Result = TypeVar("_Result", "TenantBacklog", "TenantView")
 COUNTS = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
-UNCONFIRMED = 5
+EXIT_UNCONFIRMED = 5
 """The exit status if a sweep waits for confirmation."""
 
 
@@ -79,7 +79,9 @@ def plan(
     largest: list[tuple[int, str, TenantBacklog]] = []
     for due in tenant_counts:
         tenants, removable, held = tenants + 1, removable + due.removable, held + due.held
-        (heapq.heappush if len(largest) < SHOWN else heapq.heappushpop)(largest, (due.eligible, due.tenant, due))
+        (heapq.heappush if len(largest) < MAX_TENANTS_SHOWN else heapq.heappushpop)(
+            largest, (due.eligible, due.tenant, due)
+        )
     rows: list[list[Cell]] = [
         [due.tenant, f"{due.removable:,}", f"{due.held:,}", f"{due.blocked:,}"]
         for _, _, due in sorted(largest, reverse=True)
@@ -114,7 +116,7 @@ def run(session: CliSession, policy: Policy, at: At = None, no_counts: NoCounts 
         print_impact(session.out, impact)
         print_undo_period(session, impact)
     if sweep.awaits_confirmation:
-        return UNCONFIRMED
+        return EXIT_UNCONFIRMED
     if session.out.is_table and sweep.open:
         session.out.note(_forecast_text(sweeps.forecast(policy)))
     return 0
@@ -184,12 +186,12 @@ def show(session: CliSession, sweep: Sweep) -> int | None:
         ("sweep", view.id),
         ("state", _state_text(view)),
         ("policy", f"{view.policy}, version {view.policy_version}"),
-        ("deletes before", utc(view.cutoff_at)),
-        ("took", "-" if view.duration_us is None else span(view.duration_us)),
+        ("deletes before", format_utc(view.cutoff_at)),
+        ("took", "-" if view.duration_us is None else format_span(view.duration_us)),
         ("partitions", f"{view.done:,} of {view.partitions:,} done"),
         ("rows", f"{view.deleted:,} deleted, {kept_text}"),
     ]
-    session.out.facts(facts)
+    session.out.print_fields(facts)
     print_archive(session.out, view.archive)
     _print_problem(session, view)
     return 0
@@ -226,10 +228,10 @@ def report(
     rows: list[list[Cell]] = [
         [
             result.tenant,
-            session.out.mark(result.state),
+            session.out.format_state(result.state),
             *(f"{getattr(result, name):,}" for name in COUNTS),
             "-" if result.hold_version is None else f"{result.hold_version:,}",
-            "-" if result.took_us is None else span(result.took_us),
+            "-" if result.took_us is None else format_span(result.took_us),
             result.problem or "",
         ]
         for result in results
@@ -239,7 +241,7 @@ def report(
         first_header = "ENDED AS" if view.policy == OWN_RETENTION else "TENANT"
         session.out.table([first_header, "STATE", *headers, "PROBLEM"], rows, right=headers)
     _print_summary(session, view)
-    duration_text = "in progress" if view.duration_us is None else f"took {span(view.duration_us)}"
+    duration_text = "in progress" if view.duration_us is None else f"took {format_span(view.duration_us)}"
     session.out.line(f"policy version {view.policy_version}; {duration_text}")
     return 0
 
@@ -270,7 +272,7 @@ def resume(session: CliSession, sweep: Sweep, reason: WhyNot = None) -> int | No
     _refuse_other_tenants(session, sweep.partition(":")[0])
     view = _sweeps(session).resume(sweep, reason=reason, actor=session.actor)
     _print_summary(session, view)
-    return UNCONFIRMED if view.awaits_confirmation else 0
+    return EXIT_UNCONFIRMED if view.awaits_confirmation else 0
 
 
 def _print_summary(session: CliSession, view: SweepView) -> None:
@@ -279,7 +281,7 @@ def _print_summary(session: CliSession, view: SweepView) -> None:
         return
     session.out.line(
         f"{view.id}: {_state_text(view)}, {view.done:,} of {plural(view.partitions, 'partition')} done; "
-        f"{plural(view.deleted, 'row')} from before {utc(view.cutoff_at)} deleted, {view.held:,} held"
+        f"{plural(view.deleted, 'row')} from before {format_utc(view.cutoff_at)} deleted, {view.held:,} held"
     )
     print_archive(session.out, view.archive)
     _print_problem(session, view)
@@ -313,13 +315,13 @@ def _forecast_text(estimate: Forecast) -> str:
         return f"no estimate for {estimate.policy} until its first sweep has finished"
     if estimate.takes_us is None:
         return f"no running worker has policy {estimate.policy}: start one with redrive worker"
-    per_partition = "" if estimate.partition_us is None else f", {span(estimate.partition_us)} each"
+    per_partition = "" if estimate.partition_us is None else f", {format_span(estimate.partition_us)} each"
     bottleneck = estimate.rate if estimate.bound == "rate" else f"{estimate.slots} slots{per_partition}"
     if estimate.bound == "row_rate":
         bottleneck = f"rows are limited to {estimate.row_rate}"
-    text = f"{plural(estimate.partitions, 'partition')} take about {span(estimate.takes_us)} ({bottleneck})"
+    text = f"{plural(estimate.partitions, 'partition')} take about {format_span(estimate.takes_us)} ({bottleneck})"
     if estimate.too_long and estimate.period_us is not None:
-        return f"{text}: longer than the {span(estimate.period_us)} from one sweep to the next"
+        return f"{text}: longer than the {format_span(estimate.period_us)} from one sweep to the next"
     return text
 
 

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redrive.cli.command import WhyNot, Yes, check_reason
-from redrive.cli.output import Cell, Output, plural, utc
+from redrive.cli.output import Cell, Output, format_utc, plural
 from redrive.cli.session import CliSession
-from redrive.ledger.times import span
+from redrive.ledger.times import format_span
 
 if TYPE_CHECKING:
     from redrive.cleanup.archive_report import ArchiveView
@@ -26,7 +26,7 @@ DiscardDropped = Annotated[
     bool,
     typer.Option("--discard-dropped-columns", help="Restore rows without the values of columns that no longer exist"),
 ]
-CONFLICTED = 5
+EXIT_CONFLICTS = 5
 """The exit status if a restore leaves records in the archive."""
 _HINTS = {
     "parent_missing": "restore the missing rows first, then repeat this restore before the archive expires",
@@ -70,7 +70,7 @@ def restore(
         output.confirm(f"restore {plural(report.restored, 'record')} of {plural(report.tenants, 'tenant')}?", yes=yes)
     report = sweeps.restore(sweep, reason=reason, **options, actor=session.actor)
     _print_report(output, report)
-    return CONFLICTED if report.conflicted else 0
+    return EXIT_CONFLICTS if report.conflicted else 0
 
 
 def export(session: CliSession, sweep: Sweep, tenant: Tenant = None, reason: WhyNot = None) -> int | None:
@@ -123,8 +123,9 @@ def print_undo_period(session: CliSession, impact: Impact) -> None:
     """Print when the rows that a sweep deletes now would be finally erased."""
     if impact.archive_us is not None:
         session.out.line(
-            f"deleted rows can be restored for {span(impact.archive_us)}; rows deleted now are finally erased at "
-            f"{utc(session.now() + impact.archive_us)}, unless a legal hold keeps them"
+            f"deleted rows can be restored for {format_span(impact.archive_us)}; "
+            "rows deleted now are finally erased at "
+            f"{format_utc(session.now() + impact.archive_us)}, unless a legal hold keeps them"
         )
 
 

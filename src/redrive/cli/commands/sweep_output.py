@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from redrive.cli.output import Output, plural, utc
-from redrive.ledger.times import span
+from redrive.cli.output import Output, format_utc, plural
+from redrive.ledger.times import format_span
 
 if TYPE_CHECKING:
     from redrive.cleanup.impact import Impact
@@ -13,14 +13,19 @@ if TYPE_CHECKING:
 
 def print_impact(out: Output, impact: Impact) -> None:
     """Print a sweep's cutoff, affected tables, holds and warnings."""
-    from redrive.cleanup.impact import percent
+    from redrive.cleanup.impact import format_percent
 
     exception = ", except for tenants with their own period" if impact.tenant_periods else ""
-    period = f" (keep {span(impact.keep_us)})" if impact.keep_us else ""
-    out.line(f"{impact.policy}: cutoff {utc(impact.cutoff_at)}{period}{exception}")
+    period = f" (keep {format_span(impact.keep_us)})" if impact.keep_us else ""
+    out.line(f"{impact.policy}: cutoff {format_utc(impact.cutoff_at)}{period}{exception}")
     headers = ["TABLE", f"TO {impact.action.upper()}", "TOTAL", "SHARE"]
     tables = [
-        [table_impact.table, f"{table_impact.affected:,}", f"{table_impact.total:,}", percent(table_impact.share)]
+        [
+            table_impact.table,
+            f"{table_impact.affected:,}",
+            f"{table_impact.total:,}",
+            format_percent(table_impact.share),
+        ]
         for table_impact in impact.tables
     ]
     out.table(headers, tables, right=headers[1:])

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from redrive.cli.command import WhyNot, command
-from redrive.cli.output import when
+from redrive.cli.output import format_time
 from redrive.cli.session import CliSession
 from redrive.domain.actor import Role
 from redrive.domain.values import duration_us
@@ -88,7 +88,7 @@ def list_(session: CliSession) -> int | None:
             "all" if view.tenants is None else ", ".join(view.tenants),
             "all work" if view.event_types is None else ", ".join(view.event_types),
             "revoked" if view.revoked_at is not None else "expired" if view.expires_at <= now else "good",
-            when(view.expires_at, now),
+            format_time(view.expires_at, now),
         )
         for view in tokens
     ]

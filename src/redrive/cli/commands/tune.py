@@ -11,7 +11,7 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.filters import destination_id
-from redrive.cli.output import Output, safe
+from redrive.cli.output import Output, escape_controls
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.gates import Gate, GateKind
@@ -198,7 +198,7 @@ def _print_findings(output: Output, findings: list[TuningFinding]) -> None:
         return
     (finding,) = findings
     output.line(f"Retry budget of {finding.title}", style="bold")
-    output.facts(finding.facts())
+    output.print_fields(finding.facts())
     for table in finding.tables():
         output.line("")
         output.line(f"{table.title} (percentages count each incident once)", style="bold")
@@ -212,7 +212,7 @@ def _print_findings(output: Output, findings: list[TuningFinding]) -> None:
         output.line("")
         output.line(finding.change.instruction)
         if finding.change.text:
-            output.raw(f"  {safe(finding.change.text)}")
+            output.raw(f"  {escape_controls(finding.change.text)}")
 
 
 def _print_table(output: Output, table: ReportTable) -> None:

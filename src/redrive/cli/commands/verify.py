@@ -9,7 +9,7 @@ import typer
 from redrive.cli.command import WhyNot, command
 from redrive.cli.output import Output, plural
 from redrive.cli.session import CliSession
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 
 if TYPE_CHECKING:
     from redrive.ledger.integrity.verify import IntegrityReport
@@ -36,7 +36,7 @@ def verify(session: CliSession, repair_clock: Repair = False, reason: WhyNot = N
     output = session.out
     if repair_clock:
         repair = operations.repair_clock(actor=session.actor, reason=reason)
-        ahead = span(repair.before_at - repair.after_at)
+        ahead = format_span(repair.before_at - repair.after_at)
         output.note(
             f"ledger time was {ahead} ahead and has been reset" if repair.repaired else "ledger time was not ahead"
         )

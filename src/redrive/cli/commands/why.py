@@ -9,12 +9,12 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.gates import gate_text
-from redrive.cli.output import ago, plural, utc
+from redrive.cli.output import format_ago, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.values import duration_us
 from redrive.insight import capacity
-from redrive.ledger.records import span
+from redrive.ledger.records import format_span
 from redrive.ledger.stats.fairness import FleetStatistics, LimitStatistics
 
 if TYPE_CHECKING:
@@ -77,7 +77,7 @@ def why(
 
     Example: redrive why --destination orders
     """
-    if session.far is None and session.app().queues and tenant is None and credential is None:
+    if session.api_client is None and session.app().queues and tenant is None and credential is None:
         from redrive.bridge.why import why_with_queues
 
         app = session.app()
@@ -98,8 +98,9 @@ def why(
     if explanation.load is not None and explanation.goes_on:
         load = explanation.load
         output.note(
-            f"load: attempts arrive at {capacity.rate_text(load.offered_per_second)}, {capacity.ceiling(load)}; "
-            f"{capacity.drains(load)}"
+            f"load: attempts arrive at {capacity.rate_text(load.offered_per_second)}, "
+            f"{capacity.describe_capacity(load)}; "
+            f"{capacity.describe_drain_time(load)}"
         )
     if explanation.delivery is not None:
         output.note(f"full history: redrive delivery timeline {explanation.delivery}")
@@ -127,7 +128,7 @@ def figures(session: CliSession, window: Window = "5m") -> int | None:
         session.out.document(stats.as_dict())
         return 0
     output = session.out
-    output.facts(_stats_rows(stats))
+    output.print_fields(_stats_rows(stats))
     if stats.tenants:
         rows = [
             (
@@ -135,8 +136,8 @@ def figures(session: CliSession, window: Window = "5m") -> int | None:
                 str(figure.weight),
                 f"{figure.served:,}",
                 capacity.rate_text(figure.per_second),
-                span(figure.dwell_us),
-                span(figure.dwell_max_us),
+                format_span(figure.dwell_us),
+                format_span(figure.dwell_max_us),
             )
             for figure in stats.tenants[:_MAX_SHOWN]
         ]
@@ -159,14 +160,14 @@ def _stats_rows(stats: FleetStatistics) -> list[tuple[str, str]]:
 
     queue_wait = "-"
     if stats.dwell_us is not None and stats.dwell_max_us is not None:
-        queue_wait = f"{span(stats.dwell_us)} on average, {span(stats.dwell_max_us)} at most"
+        queue_wait = f"{format_span(stats.dwell_us)} on average, {format_span(stats.dwell_max_us)} at most"
     waiting = f"{plural(stats.waiting_tenants, 'tenant')} with work due"
     if stats.kept_back_tenants:
         waiting += f", {stats.kept_back_tenants:,} more paused or throttled"
-    per_attempt = "" if stats.attempt_us is None else f", {span(stats.attempt_us)} each"
-    lock_wait = "-" if stats.lock_wait_us is None else f"{span(round(stats.lock_wait_us))} for each claim"
+    per_attempt = "" if stats.attempt_us is None else f", {format_span(stats.attempt_us)} each"
+    lock_wait = "-" if stats.lock_wait_us is None else f"{format_span(round(stats.lock_wait_us))} for each claim"
     return [
-        ("since", f"{utc(stats.since_at)} ({ago(stats.since_at, stats.now_at)})"),
+        ("since", f"{format_utc(stats.since_at)} ({format_ago(stats.since_at, stats.now_at)})"),
         ("served", f"{stats.served:,}, to {plural(len(stats.tenants), 'tenant')}"),
         ("queue wait", queue_wait),
         (

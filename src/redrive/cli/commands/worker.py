@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from redrive.cli.command import command, default
-from redrive.cli.output import ago, plural, utc, when
+from redrive.cli.output import format_ago, format_time, format_utc, plural
 from redrive.cli.session import CliSession
-from redrive.config.settings import flag_of
+from redrive.config.settings import flag_name
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger import opening
@@ -86,15 +86,15 @@ def up(
 
     Example: redrive up --app shop.tasks:app
     """
-    from redrive.cli.console import served
+    from redrive.cli.console import serve_console
 
-    session.out.log_as(session.settings.log_format)
+    session.out.set_log_format(session.settings.log_format)
     if reload:
         return _reload(session, "up", exits=until_idle)
     _drain_on_parent_exit(session, reloader_pipe)
-    with session.out.attempts_told():
+    with session.out.log_failed_attempts():
         return _run_worker(
-            session, "up", until_idle, server_context=contextlib.nullcontext() if until_idle else served(session)
+            session, "up", until_idle, server_context=contextlib.nullcontext() if until_idle else serve_console(session)
         )
 
 
@@ -122,16 +122,16 @@ def worker(
         raise InvalidInput("--until-idle cannot be combined with --burst", param="burst")
     if linger is not None and not burst:
         raise InvalidInput("--linger requires --burst", param="linger", hint="add --burst, or remove --linger")
-    session.out.log_as(session.settings.log_format)
+    session.out.set_log_format(session.settings.log_format)
     linger_s = None if not burst else duration_us("0" if linger is None else linger, "linger") / 1e6
     if reload:
         return _reload(session, "worker", exits=until_idle or burst)
     _drain_on_parent_exit(session, reloader_pipe if parent_pipe is None else parent_pipe)
     if parent_pipe is not None:
         if solo:
-            from redrive.runtime.isolation import be_a_child
+            from redrive.runtime.isolation import mark_as_child
 
-            be_a_child()
+            mark_as_child()
         return _run_worker(session, "worker", until_idle, linger_s, announce=False, solo=parent_pipe if solo else None)
     if session.settings.processes == 1:
         return _run_worker(session, "worker", until_idle, linger_s)
@@ -149,7 +149,7 @@ def relay(session: CliSession) -> int | None:
     """
     from redrive.runtime.dedicated_relay import run
 
-    session.out.log_as(session.settings.log_format)
+    session.out.set_log_format(session.settings.log_format)
     app = session.app(handlers=True)
     session.out.note(f"redrive relay: {app.ledger.where} ({app.environment}), mechanism {redacted(app.mechanism)}")
     with _application_logs(session, app):
@@ -172,7 +172,7 @@ def _reload(session: CliSession, name: str, *, exits: bool) -> int:
         raise InvalidInput("--reload cannot be combined with --until-idle or --burst", param="reload")
     arguments = _command_line(session, name)
     config = session.config or os.environ.get("REDRIVE_CONFIG")
-    return run_with_reload(lambda fd: [*arguments, "--reloader-pipe", str(fd)], config, session.out.tell)
+    return run_with_reload(lambda fd: [*arguments, "--reloader-pipe", str(fd)], config, session.out.print_stderr)
 
 
 def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractContextManager[None]:
@@ -277,9 +277,9 @@ def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveri
     if at is None or us is None:
         return nothing
     now = at - us
-    day, clock = utc(at).split(" ")
-    time_text = clock if day == utc(now).split(" ")[0] else f"{day} {clock}"
-    return f"next due at {time_text}, {ago(at, now)}"
+    day, clock = format_utc(at).split(" ")
+    time_text = clock if day == format_utc(now).split(" ")[0] else f"{day} {clock}"
+    return f"next due at {time_text}, {format_ago(at, now)}"
 
 
 def _startup_summary(session: CliSession, app: Redrive) -> str:
@@ -295,7 +295,7 @@ def _startup_summary(session: CliSession, app: Redrive) -> str:
     )
     broker = "" if app.mechanism == DATABASE else f", mechanism {redacted(app.mechanism)}"
     return (
-        f"{opening.where(app.url)} ({app.environment}), handlers {handlers}, {destinations_text}, "
+        f"{opening.redact_url(app.url)} ({app.environment}), handlers {handlers}, {destinations_text}, "
         f"{plural(settings.slots, 'slot')}{describe_slots(settings)}, "
         f"lease {settings.lease_s:g} s{broker}; Ctrl-C drains"
     )
@@ -319,7 +319,7 @@ def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) ->
         count,
         drain_s=drain_s,
         until_idle=until_idle or linger_s is not None,
-        report=session.out.tell,
+        report=session.out.print_stderr,
     )
     status = supervisor.run()
     if linger_s is not None and status == 0:
@@ -347,10 +347,10 @@ def _command_line(session: CliSession, *words: str, mode: Iterable[str] = (), om
         if name in omit:
             continue
         if isinstance(value, bool):
-            arguments.append(flag_of(name) if value else "--no-" + name.replace("_", "-"))
+            arguments.append(flag_name(name) if value else "--no-" + name.replace("_", "-"))
             continue
         for item in value if isinstance(value, list | tuple) else [value]:
-            arguments += [flag_of(name), str(item)]
+            arguments += [flag_name(name), str(item)]
     if session.config is not None:
         arguments += ["--config", session.config]
     if session.profile is not None:
@@ -380,9 +380,9 @@ def list_(session: CliSession) -> int | None:
             "stale" if worker.stale else "silent" if worker.silent else "running",
             f"{worker.host}:{worker.pid}",
             worker.version + (f", app {worker.app_version}" if worker.app_version else ""),
-            decoding(worker.routes),
-            when(worker.started_at, now),
-            when(worker.seen_at, now),
+            format_payload_versions(worker.routes),
+            format_time(worker.started_at, now),
+            format_time(worker.seen_at, now),
             f"{worker.slots:,}" + (f" + {worker.webhook_slots:,} for webhooks" if worker.webhook_slots else ""),
             f"{worker.leases:,}",
         )
@@ -393,7 +393,7 @@ def list_(session: CliSession) -> int | None:
     return 0
 
 
-def decoding(routes: Iterable[tuple[str, int]]) -> str:
+def format_payload_versions(routes: Iterable[tuple[str, int]]) -> str:
     """Format each handler's payload versions: ``job v1 v2, webhook v1``."""
     by_handler: dict[str, list[int]] = {}
     for handler, version in routes:

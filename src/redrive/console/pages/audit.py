@@ -10,7 +10,7 @@ from starlette.responses import Response, StreamingResponse
 from redrive.console import filters
 from redrive.console.filters import WINDOWS
 from redrive.console.request_context import UserContext
-from redrive.domain.actor import Role, permit
+from redrive.domain.actor import Role, require_permission
 from redrive.domain.units import DAY
 from redrive.operations.audit import AuditFilter, csv_lines
 from redrive.operations.audit_descriptions import REFUSED, AuditChange
@@ -42,7 +42,7 @@ _REPLAY_VERBS: Final = {
 }
 
 
-def did(one: AuditChange) -> str:
+def describe_action(one: AuditChange) -> str:
     """Describe an audited action without its target ID, which is displayed separately."""
     noun, _, verb = one.entry.action.partition(".")
     if noun == "redrive" and verb in _REPLAY_VERBS:
@@ -55,23 +55,23 @@ def _format_people(count: int) -> str:
 
 
 def _audit_filter(visit: UserContext) -> AuditFilter:
-    permit(visit.actor, Role.VIEWER, "view the audit log", None)
+    require_permission(visit.actor, Role.VIEWER, "view the audit log", None)
     return AuditFilter(
-        text=visit.given("q"),
-        action=visit.given("action"),
-        source=visit.given("source"),
-        since=filters.past(visit, "since", visit.now),
-        until=filters.past(visit, "until", visit.now),
+        text=visit.param("q"),
+        action=visit.param("action"),
+        source=visit.param("source"),
+        since=filters.parse_past_time(visit, "since", visit.now),
+        until=filters.parse_past_time(visit, "until", visit.now),
     )
 
 
-def listed(visit: UserContext) -> Response:
+def list_entries(visit: UserContext) -> Response:
     """List audit entries, newest first."""
     names = ("q", "action", "source", "since", "until")
-    query = {name: text for name in names if (text := visit.given(name)) is not None}
-    if (time_range := filters.between(visit)) is not None:
-        return visit.go("/audit", **{**query, **time_range})
-    page = visit.app.audit.list(_audit_filter(visit), after=visit.given("after"), limit=50)
+    query = {name: text for name in names if (text := visit.param(name)) is not None}
+    if (time_range := filters.time_range_params(visit)) is not None:
+        return visit.redirect("/audit", **{**query, **time_range})
+    page = visit.app.audit.list(_audit_filter(visit), after=visit.param("after"), limit=50)
     changes, people = visit.app.audit.recent_activity(visit.now - visit.now % DAY)
     title = f"{changes} change{'' if str(changes) == '1' else 's'} since midnight, by {_format_people(people)}"
     if not changes.count:
@@ -84,7 +84,7 @@ def listed(visit: UserContext) -> Response:
         found=page.items,
         next=page.next,
         refused=REFUSED,
-        did=did,
+        did=describe_action,
         actions=ACTIONS,
         sources=SOURCES,
         windows=WINDOWS,

@@ -10,15 +10,15 @@ from typing import Any, Final
 from starlette.responses import Response
 
 from redrive.console import filters
-from redrive.console.background_queries import GOOD_S, QUICK
+from redrive.console.background_queries import MAX_INLINE_DELIVERIES, RESULT_TTL_S
 from redrive.console.request_context import UserContext
-from redrive.domain.actor import Role, permit
+from redrive.domain.actor import Role, require_permission
 from redrive.domain.delivery import Disposition
 from redrive.domain.recovery_rules import is_same_person
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.queries.criteria import DeliveryFilter
-from redrive.ledger.times import iso
+from redrive.ledger.times import format_iso
 from redrive.recovery.bulk_report import BulkReport
 from redrive.recovery.bulk_selection import Deliveries
 from redrive.recovery.dead_letters import DiscardPreview
@@ -35,27 +35,27 @@ _PAGE_SIZE: Final = 500
 
 def choose(visit: UserContext) -> Response:
     """Redirect the list's form to the preview of the chosen action."""
-    action, ids = visit.given("action"), visit.request.query_params.getlist("row")
-    all_matching = visit.given("apply") == "matching"
+    action, ids = visit.param("action"), visit.request.query_params.getlist("row")
+    all_matching = visit.param("apply") == "matching"
     if action not in _PREVIEW_PATHS or not (ids or all_matching):
         return _render_page(visit, "empty")
     if not all_matching:
-        return visit.go(_PREVIEW_PATHS[action], delivery=",".join(ids))
-    query = filters.query(visit) | filters.absolute_times(filters.dead_filter(visit))
-    if visit.given("state") != "dead":  # other tabs filter by acceptance time, so the action must too
+        return visit.redirect(_PREVIEW_PATHS[action], delivery=",".join(ids))
+    query = filters.filter_params(visit) | filters.absolute_times(filters.dead_filter(visit))
+    if visit.param("state") != "dead":  # other tabs filter by acceptance time, so the action must too
         for bound, narrower in (("since", max), ("until", min)):
             if time := query.pop(bound, None):
                 query[f"accepted_{bound}"] = narrower(time, query.get(f"accepted_{bound}", time))
     if action == "discard":  # an approver must see the same dead letters, even if more arrive
-        query.setdefault("until", iso(visit.now + 1))
+        query.setdefault("until", format_iso(visit.now + 1))
     elif action != "replay":
-        query["state"] = visit.given("state") or "waiting"
-    return visit.go(_PREVIEW_PATHS[action], **query)
+        query["state"] = visit.param("state") or "waiting"
+    return visit.redirect(_PREVIEW_PATHS[action], **query)
 
 
 def _selection_query(visit: UserContext) -> dict[str, str]:
     """Return the parameters that define the selection."""
-    return filters.query(visit) | {name: text for name in ("delivery", "state") if (text := visit.given(name))}
+    return filters.filter_params(visit) | {name: text for name in ("delivery", "state") if (text := visit.param(name))}
 
 
 def _render_page(visit: UserContext, action: str, **variables: Any) -> Response:
@@ -66,7 +66,7 @@ def _render_page(visit: UserContext, action: str, **variables: Any) -> Response:
         state=action,
         action=action,
         query=_selection_query(visit),
-        filters=filters.query(visit),
+        filters=filters.filter_params(visit),
         **variables,
     )
 
@@ -77,21 +77,21 @@ def _render_preview(
     """Render a preview. A large one is loaded in the background while the page refreshes."""
     if not _selection_query(visit):
         return _render_page(visit, "empty")
-    permit(visit.actor, Role.OPERATOR, f"{action} deliveries")
-    if visit.given("task") is None:
+    require_permission(visit.actor, Role.OPERATOR, f"{action} deliveries")
+    if visit.param("task") is None:
         if visit.form or not is_large():
             return _render_page(visit, action, **load())
-        return visit.go(_PREVIEW_PATHS[action], **_selection_query(visit), task=secrets.token_hex(4))
+        return visit.redirect(_PREVIEW_PATHS[action], **_selection_query(visit), task=secrets.token_hex(4))
     actor = visit.actor
-    key = (str(actor), actor.role, actor.tenants, actor.event_types, visit.asked)
-    task = visit.late.find(key)
-    if task is None or task.age_s > GOOD_S:
-        task = visit.late.begin([key], load)
+    key = (str(actor), actor.role, actor.tenants, actor.event_types, visit.requested_path)
+    task = visit.background_queries.find(key)
+    if task is None or task.age_s > RESULT_TTL_S:
+        task = visit.background_queries.begin([key], load)
     return _render_page(visit, action, **task.result()) if task.done else _render_page(visit, "counting")
 
 
 def _redirect_to_list(visit: UserContext, state: str, **counts: int | None) -> Response:
-    return visit.go("/deliveries", state=state, **filters.query(visit), **counts)
+    return visit.redirect("/deliveries", state=state, **filters.filter_params(visit), **counts)
 
 
 # Unfinished deliveries
@@ -99,9 +99,9 @@ def _redirect_to_list(visit: UserContext, state: str, **counts: int | None) -> R
 
 def _selected_deliveries(visit: UserContext) -> Deliveries:
     """Build the selection. The Waiting tab includes running deliveries, which can be waiting again at any moment."""
-    state = visit.given("state")
+    state = visit.param("state")
     return filters.delivery_ids(visit) or DeliveryFilter(
-        **filters.common(visit),
+        **filters.common_filters(visit),
         dispositions=(Disposition.LEASED,) if state == "running" else (Disposition.WAITING, Disposition.LEASED),
         held=True if state == "held" else None,
         due_at=visit.now if state == "due" else None,
@@ -113,7 +113,9 @@ def _is_large_selection(visit: UserContext) -> bool:
     selection = _selected_deliveries(visit)
     if not isinstance(selection, DeliveryFilter):
         return False
-    page = BoundedQueries(visit.app.ledger, visit.actor).deliveries(selection, after=None, limit=min(QUICK, _PAGE_SIZE))
+    page = BoundedQueries(visit.app.ledger, visit.actor).deliveries(
+        selection, after=None, limit=min(MAX_INLINE_DELIVERIES, _PAGE_SIZE)
+    )
     return page.next is not None
 
 
@@ -128,8 +130,8 @@ def _with_sample(visit: UserContext, report: BulkReport) -> dict[str, Any]:
 
 def _confirmed_preview(visit: UserContext) -> BulkReport:
     """Return the time and count of the preview that the form confirms."""
-    filters.check_posted(visit)
-    at, count = visit.seen.get("at", ""), visit.seen.get("count", "")
+    filters.check_bulk_filters(visit)
+    at, count = visit.displayed_values.get("at", ""), visit.displayed_values.get("count", "")
     if not _selection_query(visit) or not all(text.isdecimal() and len(text) < 19 for text in (at, count)):
         raise InvalidInput("the form does not identify a preview", hint="review the preview and submit it again")
     return BulkReport(int(at), int(count))
@@ -193,22 +195,27 @@ def preview_discard(visit: UserContext) -> Response:
             "seen": replace(preview, numbers=()),
             "groups": visit.app.operations.dead_letter_counts(selection.filter),
             "own_approval": is_same_person(visit.actor, preview.approver or ""),
-            "may_approve": visit.may(Role.APPROVER),
-            "address": visit.public(visit.href("/bulk/discard", **_selection_query(visit)).removeprefix(visit.base)),
+            "may_approve": visit.has_role(Role.APPROVER),
+            "address": visit.absolute_url(
+                visit.href("/bulk/discard", **_selection_query(visit)).removeprefix(visit.base)
+            ),
         }
 
     queries = BoundedQueries(visit.app.ledger, visit.actor)
     return _render_preview(
-        visit, "discard", load, lambda: queries.count(replace(selection.filter, ambiguous=None)).count > QUICK
+        visit,
+        "discard",
+        load,
+        lambda: queries.count(replace(selection.filter, ambiguous=None)).count > MAX_INLINE_DELIVERIES,
     )
 
 
 def _require_unchanged_selection(visit: UserContext) -> tuple[Selection, DiscardPreview]:
     """Return the selected dead letters. Raise :class:`Conflict` unless they are the ones that the page showed."""
-    filters.check_posted(visit)
+    filters.check_bulk_filters(visit)
     selection = _selected_dead_letters(visit)
     preview = visit.app.dead_letters.preview(selection, actor=visit.actor)
-    if preview.digest != visit.seen.get("digest"):
+    if preview.digest != visit.displayed_values.get("digest"):
         raise Conflict("the selection has changed since the preview", hint="review it and submit again")
     return selection, preview
 
@@ -223,9 +230,9 @@ def discard(visit: UserContext) -> Response:
 
 def approve_discard(visit: UserContext) -> Response:
     """Allow another user to discard the previewed dead letters."""
-    permit(visit.actor, Role.APPROVER, "approve a discard")
+    require_permission(visit.actor, Role.APPROVER, "approve a discard")
     selection, preview = _require_unchanged_selection(visit)
     visit.app.dead_letters.approve_discard(
         selection, reason=visit.form.get("reason", ""), actor=visit.actor, seen=preview
     )
-    return visit.go("/bulk/discard", **_selection_query(visit))
+    return visit.redirect("/bulk/discard", **_selection_query(visit))

@@ -6,7 +6,7 @@ from urllib.parse import quote_plus
 
 from starlette.responses import Response
 
-from redrive.console.access import MOST_POSTED
+from redrive.console.access import MAX_FORM_BYTES
 from redrive.console.request_context import UserContext
 from redrive.domain.payload import parse_json_bytes
 from redrive.errors import InvalidInput
@@ -15,7 +15,7 @@ from redrive.ledger.records import DeliveryView
 
 def _get_delivery(visit: UserContext) -> DeliveryView:
     view = visit.app.operations.show(visit.request.path_params["id"], actor=visit.actor)
-    visit.about(view.tenant)
+    visit.select_tenant(view.tenant)
     return view
 
 
@@ -38,13 +38,13 @@ def submit(visit: UserContext) -> Response:
         actor=visit.actor,
         doubts_settled="settled" in visit.form,
     )
-    return visit.go(f"/deliveries/{new_delivery_id}")
+    return visit.redirect(f"/deliveries/{new_delivery_id}")
 
 
 def _original_payload(visit: UserContext, view: DeliveryView) -> str:
     _, body = visit.app.operations.payload(view.id, actor=visit.actor)
     hint = f"run: redrive dead correct {view.id} @FILE --reason ..."
-    if len(quote_plus(body)) > MOST_POSTED:
+    if len(quote_plus(body)) > MAX_FORM_BYTES:
         raise InvalidInput("the payload is too large to edit in the console", hint=hint)
     try:
         return body.decode()

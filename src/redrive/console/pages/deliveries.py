@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from starlette.responses import RedirectResponse, Response
 
 from redrive.console import filters
-from redrive.console.filters import CATEGORIES, DOUBTS, WINDOWS
+from redrive.console.filters import AMBIGUITY_CHOICES, CATEGORIES, WINDOWS
 from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Badge
 from redrive.console.request_context import UserContext
 from redrive.domain.delivery import Disposition
@@ -116,18 +116,18 @@ class TextSearchResult(NamedTuple):
 
 def search(visit: UserContext) -> Response:
     """List deliveries, or redirect if the search text is an ID or a destination name."""
-    search_text, state, after = visit.given("q"), visit.given("state") or "all", visit.given("after")
+    search_text, state, after = visit.param("q"), visit.param("state") or "all", visit.param("after")
     if state not in STATES:
         raise InvalidInput(f"state must be one of: {', '.join(STATES)}", param="state")
     after = visit.app.operations.decode_cursor(after)
     query, relaxed_filters, destination_matches = (
-        filters.query(visit),
+        filters.filter_params(visit),
         list[FilterSuggestion](),
         list[tuple[str, str]](),
     )
-    has_more_to_hold = visit.given("more") is not None  # the previous bulk hold reached its limit
-    if (time_range := filters.between(visit)) is not None:
-        return visit.go("/deliveries", q=search_text, state=visit.given("state"), **{**query, **time_range})
+    has_more_to_hold = visit.param("more") is not None  # the previous bulk hold reached its limit
+    if (time_range := filters.time_range_params(visit)) is not None:
+        return visit.redirect("/deliveries", q=search_text, state=visit.param("state"), **{**query, **time_range})
     if search_text is None:
         rows, next_cursor = (
             _list_dead_letters(visit, after) if state == "dead" else _list_deliveries(visit, state, after)
@@ -166,7 +166,7 @@ def search(visit: UserContext) -> Response:
         if rows or next_cursor or search_text is not None
         else list(_relaxed_filter_counts(visit, state, query)),
         windows=WINDOWS,
-        doubts=DOUBTS,
+        doubts=AMBIGUITY_CHOICES,
         more_fields=filters.more_fields(),
         categories=CATEGORIES,
         tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
@@ -175,7 +175,7 @@ def search(visit: UserContext) -> Response:
 
 
 def _result_messages(visit: UserContext) -> list[str]:
-    counts = {name: visit.given(name) or "" for name in _RESULT_MESSAGES}
+    counts = {name: visit.param(name) or "" for name in _RESULT_MESSAGES}
     return [
         _RESULT_MESSAGES[name].format(int(text)) for name, text in counts.items() if text.isdecimal() and len(text) < 19
     ]
@@ -184,15 +184,15 @@ def _result_messages(visit: UserContext) -> list[str]:
 def _text_search(visit: UserContext, search_text: str, state: str) -> TextSearchResult | Response:
     """Search by text. Return a redirect if the text identifies one object or an event type."""
     if (kind := _PREFIXES.get(search_text[:3].lower()) if search_text[3:4] == "_" else None) is not None:
-        return visit.go(f"/{kind}/{search_text}")
-    destination_matches = _find_destinations(visit, search_text, visit.given("state"))
+        return visit.redirect(f"/{kind}/{search_text}")
+    destination_matches = _find_destinations(visit, search_text, visit.param("state"))
     if len(destination_matches) == 1:
         return RedirectResponse(destination_matches[0][1], 303)
     key_matches = _find_by_key(visit, search_text)
     if not key_matches and not destination_matches and "." in search_text:  # looks like an event type
         # Default to the last day, because this search scans all deliveries.
-        query = {**filters.query(visit), "event": search_text, "since": visit.given("since") or "24h"}
-        return visit.go("/deliveries", **query, state=visit.given("state"))
+        query = {**filters.filter_params(visit), "event": search_text, "since": visit.param("since") or "24h"}
+        return visit.redirect("/deliveries", **query, state=visit.param("state"))
     rows = [_delivery_row(visit, delivery) for delivery in key_matches if _in_tab(visit, delivery, state)]
     return TextSearchResult(rows, destination_matches, 0 if rows else len(key_matches))
 
@@ -202,9 +202,9 @@ def hold(visit: UserContext) -> Response:
 
     At most ``_MAX_HOLDS`` are held. If more remain, the next page offers the button again.
     """
-    filters.check_posted(visit)
+    filters.check_bulk_filters(visit)
     check_reason(visit.form.get("reason", ""))
-    state = "due" if visit.given("state") == "due" else "waiting"
+    state = "due" if visit.param("state") == "due" else "waiting"
     delivery_filter, queries = (
         replace(_delivery_filter(visit, state), held=False),
         BoundedQueries(visit.app.ledger, visit.actor),
@@ -218,19 +218,19 @@ def hold(visit: UserContext) -> Response:
             break
     _apply_to_each(visit, visit.app.operations.pausing.hold, delivery_ids)
     params = {"state": "waiting"} if after is None else {"state": state, "more": 1}
-    return visit.go("/deliveries", **params, **filters.query(visit))
+    return visit.redirect("/deliveries", **params, **filters.filter_params(visit))
 
 
 def release(visit: UserContext) -> Response:
     """Release only the deliveries that the page listed, not any that were held later."""
-    filters.check_posted(visit)
+    filters.check_bulk_filters(visit)
     check_reason(visit.form.get("reason", ""))
-    listed_ids = visit.seen.get("held", "").split()[:_PAGE]
+    listed_ids = visit.displayed_values.get("held", "").split()[:_PAGE]
     checked_ids = [
         visit.app.operations.show(delivery_id, actor=visit.actor).id for delivery_id in listed_ids
     ]  # checks access to each
     _apply_to_each(visit, visit.app.operations.pausing.release, checked_ids)
-    return visit.go("/deliveries", state="waiting", **filters.query(visit))
+    return visit.redirect("/deliveries", state="waiting", **filters.filter_params(visit))
 
 
 def _apply_to_each(visit: UserContext, operation: Callable[..., object], delivery_ids: Sequence[str]) -> None:
@@ -253,7 +253,7 @@ def _find_destinations(visit: UserContext, name: str, state: str | None) -> list
         if state is not None or visit.event_types is not None:
             tenant_filter = None if visit.tenant is None else tenant
             url = visit.href("/deliveries", destination=destination_id, tenant=tenant_filter, state=state)
-        links.append((visit.called(destination_id), url))
+        links.append((visit.destination_label(destination_id), url))
     return links
 
 
@@ -267,7 +267,7 @@ def _count_by_state(visit: UserContext, query: Mapping[str, str]) -> dict[str, C
     counts = {"dead": queries.count(filters.dead_filter(visit))}
     if _COUNTABLE_FILTERS.issuperset(query) and visit.actor.is_unrestricted:
         dead_filter = filters.dead_filter(visit)
-        live_counts = queries.live(
+        live_counts = queries.count_unfinished(
             tenant=dead_filter.tenant, destination=dead_filter.destination, handler=dead_filter.handler
         )
         counts |= {state: count for state, count in live_counts.items() if count.count or not count.more}
@@ -287,10 +287,10 @@ def _relaxed_filter_counts(visit: UserContext, state: str, query: Mapping[str, s
             return None
         if state == "dead":
             dead_filter = filters.dead_filter(visit)
-            return queries.count(dead_filter if name is None else filters.without(dead_filter, name))
+            return queries.count(dead_filter if name is None else filters.remove_filter(dead_filter, name))
         tab_filter = _delivery_filter(visit, state)
         page = queries.deliveries(
-            tab_filter if name is None else filters.without(tab_filter, name), after=None, limit=_PAGE
+            tab_filter if name is None else filters.remove_filter(tab_filter, name), after=None, limit=_PAGE
         )
         return Count(len(page.items), more=page.next is not None) if page.items or page.next is None else None
 
@@ -335,7 +335,7 @@ def _list_deliveries(visit: UserContext, state: str, after: str | None) -> tuple
 def _delivery_filter(visit: UserContext, state: str) -> DeliveryFilter:
     """Build a delivery filter from the request and the tab ``state``."""
     return DeliveryFilter(
-        **filters.common(visit),
+        **filters.common_filters(visit),
         dispositions=_DISPOSITIONS.get(state),
         held=True if state == "held" else None,
         due_at=visit.now if state == "due" else None,
@@ -349,7 +349,7 @@ def _dead_letter_row(visit: UserContext, dead_letter: DeadLetterView) -> Deliver
         tenant=dead_letter.tenant,
         key=dead_letter.key,
         what=dead_letter.event_type or dead_letter.handler,
-        to=visit.called(dead_letter.destination),
+        to=visit.destination_label(dead_letter.destination),
         scope=dead_letter.scope,
         attempts=str(dead_letter.attempts),
         reason=last_result(dead_letter),
@@ -373,7 +373,7 @@ def _delivery_row(visit: UserContext, delivery: DeliveryView) -> DeliveryListRow
         tenant=delivery.tenant,
         key=delivery.event_key or delivery.key,
         what=delivery.event_type or delivery.handler,
-        to=visit.called(delivery.destination),
+        to=visit.destination_label(delivery.destination),
         scope=delivery.scope,
         attempts=f"{delivery.attempt} of {delivery.max_attempts}{request_count(delivery)}",
         reason=None if delivery.last_category is None else last_result(delivery),

@@ -8,16 +8,24 @@ from typing import Final, NamedTuple
 
 from starlette.responses import JSONResponse, Response
 
-from redrive.console.formatting import AMBIGUITIES, Badge, ago, clock, dated, lasting, sentence
+from redrive.console.formatting import (
+    AMBIGUITIES,
+    Badge,
+    capitalize_first,
+    clock,
+    format_duration,
+    format_relative_time,
+    shorten_timestamps,
+)
 from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, ambiguity_of
 from redrive.domain.policy import OnUnknown, Policy
-from redrive.domain.recovery import ExclusionReason, ReplayEligibility, left_out
+from redrive.domain.recovery import ExclusionReason, ReplayEligibility, exclusion_reason
 from redrive.domain.values import check_reason
 from redrive.insight.explanation import Explanation, request_count
 from redrive.insight.why import StatusExplanation
-from redrive.ledger.queries.ambiguity import as_tried, effect_of
+from redrive.ledger.queries.ambiguity import attempt_evidence, effect_of
 from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
 from redrive.recovery.preview import Selection
 
@@ -65,21 +73,21 @@ def show(visit: UserContext) -> Response:
     """Render a delivery's page."""
     operations, delivery_id = visit.app.operations, visit.request.path_params["id"]
     view = operations.show(delivery_id, actor=visit.actor)
-    visit.about(view.tenant)
+    visit.select_tenant(view.tenant)
     attempts, entries = operations.attempts(view.id), operations.timeline(view.id, actor=visit.actor)
     policy = operations.policy(view.id)
     explanation = visit.app.insight.explain(view.id, actor=visit.actor)
-    repeats = visit.repeats(view.destination, view.first_queued_at)
+    repeats = visit.count_duplicates(view.destination, view.first_queued_at)
     return visit.page(
         "delivery.html",
         "deliveries",
-        f"{view.event_type or view.handler} to {visit.called(view.destination)}",
+        f"{view.event_type or view.handler} to {visit.destination_label(view.destination)}",
         state=f"{view.disposition} {view.generation} {view.attempt} {view.hold} {view.cancel_requested}",
         view=view,
         headline=_headline(explanation, visit.now),
         explanation=explanation,
         closed=_is_discarded(entries),
-        may=may(view, policy, repeats),
+        may=replay_safety(view, policy, repeats),
         policy=policy,
         size=operations.payload_size(view.id),
         has_result=operations.has_result(view.id),
@@ -90,7 +98,7 @@ def show(visit: UserContext) -> Response:
         requests=request_count(view),
         absent=ABSENT,
         repeats=repeats,
-        items=list(items(view, entries, visit.now)),
+        items=list(timeline_rows(view, entries, visit.now)),
     )
 
 
@@ -100,7 +108,8 @@ def _badges(view: DeliveryView, attempts: Sequence[AttemptView], entries: Sequen
     return {
         attempt.id: AMBIGUITIES[reason if view.ambiguous else Ambiguity.IDEMPOTENT]
         for attempt in attempts
-        if (attempt.generation, attempt.number) in unknown_attempts and (reason := ambiguity_of([as_tried(attempt)]))
+        if (attempt.generation, attempt.number) in unknown_attempts
+        and (reason := ambiguity_of([attempt_evidence(attempt)]))
     }
 
 
@@ -129,12 +138,12 @@ def download(visit: UserContext) -> Response:
     return JSONResponse({**view.as_dict(), "timeline": entries})
 
 
-def may(view: DeliveryView, policy: Policy, repeats: int) -> str:
+def replay_safety(view: DeliveryView, policy: Policy, repeats: int) -> str:
     """Return whether a replay is safe from duplicate effects: ``yes``, ``no`` or ``ask`` (check with the receiver).
 
     A policy that retries unknown outcomes does not prove that the receiver deduplicates. Only reported duplicates do.
     """
-    exclusion = left_out(ReplayEligibility(view.effect, 0), policy)
+    exclusion = exclusion_reason(ReplayEligibility(view.effect, 0), policy)
     if exclusion is ExclusionReason.APPLIED:
         return "no"
     needs_check = view.ambiguous and policy.on_unknown is not OnUnknown.CONFIRM and not repeats
@@ -144,7 +153,7 @@ def may(view: DeliveryView, policy: Policy, repeats: int) -> str:
 def _form_target(visit: UserContext) -> tuple[DeliveryView, str]:
     """Return the form's delivery and reason. Raises :class:`NotFound` if the user cannot see the delivery."""
     view = visit.app.operations.show(visit.request.path_params["id"], actor=visit.actor)
-    visit.about(view.tenant)
+    visit.select_tenant(view.tenant)
     return view, visit.form.get("reason", "")
 
 
@@ -152,33 +161,33 @@ def hold(visit: UserContext) -> Response:
     """Hold the delivery until an operator releases it."""
     view, reason = _form_target(visit)
     visit.app.operations.pausing.hold(view.id, reason=reason, actor=visit.actor)
-    return visit.go(f"/deliveries/{view.id}")
+    return visit.redirect(f"/deliveries/{view.id}")
 
 
 def release(visit: UserContext) -> Response:
     """Remove the delivery's hold."""
     view, reason = _form_target(visit)
     visit.app.operations.pausing.release(view.id, reason=reason, actor=visit.actor)
-    return visit.go(f"/deliveries/{view.id}")
+    return visit.redirect(f"/deliveries/{view.id}")
 
 
 def cancel(visit: UserContext) -> Response:
     """Cancel the delivery permanently. A running attempt finishes first and can still succeed."""
     view, reason = _form_target(visit)
     visit.app.operations.cancel(view.id, reason=reason, actor=visit.actor)
-    return visit.go(f"/deliveries/{view.id}")
+    return visit.redirect(f"/deliveries/{view.id}")
 
 
-def settle(visit: UserContext) -> Response:
+def resolve_dead_letter(visit: UserContext) -> Response:
     """Resolve a dead letter: go on to plan a replay, or discard it as already applied or no longer needed."""
     view, reason = _form_target(visit)
     check_reason(reason)
     effect = visit.form.get("effect")
     if effect == "none":
-        return visit.go("/redrives/new", delivery=view.id, settled=1, reason=reason)
+        return visit.redirect("/redrives/new", delivery=view.id, settled=1, reason=reason)
     selection = Selection(deliveries=(view.id,))
     visit.app.dead_letters.discard(selection, reason=reason, actor=visit.actor, applied=effect == "applied")
-    return visit.go(f"/deliveries/{view.id}")
+    return visit.redirect(f"/deliveries/{view.id}")
 
 
 def headline(
@@ -191,26 +200,26 @@ def headline(
 def _headline(explanation: Explanation, now: int) -> Headline:
     """Lay out a delivery's explanation as the page's headline."""
     icon, tone = _ICONS.get(explanation.code, ("wait", ""))
-    lead = f"{sentence(explanation.state)}. {sentence(explanation.next_step)}."
-    return Headline(icon, tone, dated(explanation.summary, now), dated(lead, now))
+    lead = f"{capitalize_first(explanation.state)}. {capitalize_first(explanation.next_step)}."
+    return Headline(icon, tone, shorten_timestamps(explanation.summary, now), shorten_timestamps(lead, now))
 
 
-def items(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Iterator[TimelineRow]:
+def timeline_rows(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Iterator[TimelineRow]:
     """Yield a row for each timeline entry, with a heading for each replay and a marker for idle gaps."""
     dead_lettered_at: int | None = None
     for entry in entries:
         if dead_lettered_at is not None and entry.at - dead_lettered_at > _MIN_GAP_US:
-            yield TimelineRow("gap", lasting(entry.at - dead_lettered_at), lead="in the dead-letter queue")
+            yield TimelineRow("gap", format_duration(entry.at - dead_lettered_at), lead="in the dead-letter queue")
         dead_lettered_at = entry.at if entry.kind == "dead_letter" else None
         if entry.kind in ("accepted", "generation"):
             generation = entry.facts["generation"]
             yield TimelineRow("gen", lead=f"Replay {generation}" if generation else "Original delivery")
         kind = "open" if entry.kind in ("reserved", "leased") else ""
         icon, tone = _ICONS.get(entry.facts.get("outcome", entry.kind), ("", ""))
-        yield TimelineRow(kind, "", entry.at, icon, tone, sentence(dated(entry.text, now)))
+        yield TimelineRow(kind, "", entry.at, icon, tone, capitalize_first(shorten_timestamps(entry.text, now)))
     if view.disposition == "waiting" and view.available_at > now:
         text = f"Attempt {view.attempt + 1} of {view.max_attempts} at {clock(view.available_at, now)}"
-        yield TimelineRow("ahead", ago(view.available_at, now), view.available_at, "wait", lead=text)
+        yield TimelineRow("ahead", format_relative_time(view.available_at, now), view.available_at, "wait", lead=text)
     elif view.disposition == "dead" and not _is_discarded(entries):
         yield TimelineRow("ahead", "now", now, lead="In the dead-letter queue until replayed or discarded")
 

@@ -7,9 +7,24 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.console.charts import StepChart, bars, lines, steps
-from redrive.console.formatting import clock, dated, minute, plural, said, sentence, tries_again
-from redrive.console.pages.home import Headline, failure, link, reason, sign, waiting
+from redrive.console.charts import StepChart, build_bar_chart, build_duration_chart, build_step_chart
+from redrive.console.formatting import (
+    capitalize_first,
+    clock,
+    describe_failure,
+    format_minute,
+    format_next_attempt,
+    plural,
+    shorten_timestamps,
+)
+from redrive.console.pages.home import (
+    Headline,
+    describe_last_failure,
+    destination_param,
+    format_backlog,
+    status_badge,
+    suggest_pause_reason,
+)
 from redrive.console.request_context import UserContext
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.policy import Policy
@@ -20,10 +35,10 @@ from redrive.insight.situation import DestinationSummary, HealthLevel
 from redrive.insight.tuning.advice import Advice, advise
 from redrive.insight.tuning.history import read_histories
 from redrive.insight.tuning.recovery import RecoveryEstimate
-from redrive.ledger.limits.gates import ANSWERS, OPERATOR, GateView
+from redrive.ledger.limits.gates import ADAPTIVE, OPERATOR, GateView
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.stats.attempt_history import HistoryFilter
-from redrive.ledger.tables.destinations import REMOVED
+from redrive.ledger.tables.destinations import REMOVED_SUFFIX
 from redrive.operations.history import History
 from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.url import parse_url
@@ -52,7 +67,7 @@ class RecoveryPanel(NamedTuple):
     chart: StepChart
 
 
-def listed(visit: UserContext) -> Response:
+def list_destinations(visit: UserContext) -> Response:
     """List destinations, least healthy first."""
     destinations = [
         health for health in Overview(visit.app.ledger).destinations(tenant=visit.tenant) if health.destination
@@ -80,15 +95,15 @@ def listed(visit: UserContext) -> Response:
         else "All destinations are healthy"
         if destinations
         else "No destinations yet",
-        sign=sign,
-        link=link,
-        why=why,
+        sign=status_badge,
+        link=destination_param,
+        why=unhealthy_reason,
     )
 
 
-def why(one: DestinationSummary) -> str:
+def unhealthy_reason(one: DestinationSummary) -> str:
     """Return the reason that a destination is unhealthy, or an empty string."""
-    return one.why or reason(one) if one.does else ""
+    return one.why or suggest_pause_reason(one) if one.does else ""
 
 
 def _destination_id(visit: UserContext) -> str:
@@ -101,7 +116,7 @@ def _get_health(visit: UserContext) -> DestinationSummary:
     if destination_id not in visit.destinations and visit.actor.tenants is not None:
         raise NotFound(f"there is no destination {destination_id}", param="id")
     if destination_id in visit.destinations:
-        visit.about(visit.destinations[destination_id][0])
+        visit.select_tenant(visit.destinations[destination_id][0])
     (health,) = Overview(visit.app.ledger).destinations(tenant=visit.tenant, only=destination_id)
     if health.tenant is None and not (
         health.total or health.waits or health.running or health.does or (health.answers and health.answers.looked)
@@ -113,46 +128,48 @@ def _get_health(visit: UserContext) -> DestinationSummary:
 def show(visit: UserContext) -> Response:
     """Render a destination's page."""
     health = _get_health(visit)
-    if health.tenant is not None and REMOVED in health.name:
-        return visit.go(f"/destinations/{health.destination}/remove")
+    if health.tenant is not None and REMOVED_SUFFIX in health.name:
+        return visit.redirect(f"/destinations/{health.destination}/remove")
     failing_since = health.since_at if health.does is HealthLevel.FAILS else None
     responses, slices = Overview(visit.app.ledger).history(
         health.destination, _WINDOW_US, failing_since_at=failing_since
     )
     destination = visit.app.destinations.get(health.destination) if health.tenant is not None else None
     history = History(visit.app.ledger).destination(health.destination, actor=visit.actor)[::-1]
-    gate = gate_at(visit, _limit_scope(visit))
+    gate = load_gate(visit, _limit_scope(visit))
     last_test = next((entry for entry in history if entry.kind == "destination.tested"), None)
-    test_result = trial(history, health.since_at or 0)
+    test_result = last_test_result(history, health.since_at or 0)
     marker_at = health.since_at if health.does else None
-    marker_text = failure(health) if health.does >= HealthLevel.BREAKER else sign(health).word
+    marker_text = describe_last_failure(health) if health.does >= HealthLevel.BREAKER else status_badge(health).word
     return visit.page(
         "destination.html",
         "destinations",
-        visit.called(health.destination),
-        told=visit.paused(health.destination),
+        visit.destination_label(health.destination),
+        told=visit.pause_ids(health.destination),
         state=f"{health.does.label} {last_test.at if last_test else ''}",
         one=health,
-        link=link(health),
-        name=visit.called(health.destination),
+        link=destination_param(health),
+        name=visit.destination_label(health.destination),
         headline=_headline(visit, health, test_result),
         trial=test_result,
-        sign=sign(health),
+        sign=status_badge(health),
         answers=responses,
-        chart=bars(slices, visit.now, marker_at),
-        happened="" if marker_at is None else f"{minute(marker_at, visit.now).removesuffix(' UTC')} {marker_text}",
-        times=lines(slices),
+        chart=build_bar_chart(slices, visit.now, marker_at),
+        happened=""
+        if marker_at is None
+        else f"{format_minute(marker_at, visit.now).removesuffix(' UTC')} {marker_text}",
+        times=build_duration_chart(slices),
         recovery=_recovery_panel(visit, None if destination is None else destination.settings.policy),
         registered=destination,
         origin=parse_url(destination.settings.url).origin if destination is not None else None,
-        whose=visit.whose(health.destination),
+        whose=visit.tenant_option(health.destination),
         rotates=may_set_all(visit.actor),
         gate=gate,
         set_by=_describe_limit_origin(visit, gate),
         rules=visit.app.worker_settings.breaker,
         done=[_history_row(visit, health, entry) for entry in history[:_HISTORY_ROWS]],
         tested=last_test,
-        why=reason(health),
+        why=suggest_pause_reason(health),
     )
 
 
@@ -169,10 +186,10 @@ def _recovery_panel(visit: UserContext, policy: Policy | None) -> RecoveryPanel 
         return None
     advice = advise(estimate)
     cap = None if advice.recommendation is None else advice.recommendation.max_attempts
-    return RecoveryPanel(estimate, advice, steps(estimate.attempt_curve, cap))
+    return RecoveryPanel(estimate, advice, build_step_chart(estimate.attempt_curve, cap))
 
 
-def gate_at(visit: UserContext, gate: Gate) -> GateView | None:
+def load_gate(visit: UserContext, gate: Gate) -> GateView | None:
     """Return the current limits and state of a limit scope."""
     return next((view for view in visit.app.limits.list() if view.gate == gate), None)
 
@@ -182,11 +199,11 @@ def _describe_limit_origin(visit: UserContext, gate: GateView | None) -> str:
     if gate is None or gate.origin is None:
         return ""
     if gate.origin != OPERATOR:
-        return "adaptive, from 429 responses" if gate.origin == ANSWERS else "configuration"
+        return "adaptive, from 429 responses" if gate.origin == ADAPTIVE else "configuration"
     return f"{gate.limited_by}, {clock(gate.limited_at or visit.now, visit.now)}"
 
 
-def trial(done: Iterable[TimelineEntry], since: int) -> LastTestResult:
+def last_test_result(done: Iterable[TimelineEntry], since: int) -> LastTestResult:
     """Return the result of the last test after ``since``. ``done`` is the destination's history, newest first."""
     changed = False
     for entry in done:
@@ -213,13 +230,13 @@ def _history_row(visit: UserContext, health: DestinationSummary, entry: Timeline
         icon, text = "breaker", f"circuit breaker {text}"
     for name in (f" of destination {health.name}", f" destination {health.name}"):
         text = text.replace(name, "", 1)
-    return entry.at, icon, tone, sentence(dated(text, visit.now))
+    return entry.at, icon, tone, capitalize_first(shorten_timestamps(text, visit.now))
 
 
 def _headline(visit: UserContext, health: DestinationSummary, test_result: LastTestResult) -> Headline:
     now = visit.now
-    since = "" if health.since_at is None else f" since {minute(health.since_at, now)}"
-    backlog_text = f"{waiting(health)}." if health.waits else "No deliveries are waiting."
+    since = "" if health.since_at is None else f" since {format_minute(health.since_at, now)}"
+    backlog_text = f"{format_backlog(health)}." if health.waits else "No deliveries are waiting."
     if health.more and not health.waits:
         backlog_text = "Waiting deliveries were not counted."
     if health.does is HealthLevel.PAUSED:
@@ -228,13 +245,13 @@ def _headline(visit: UserContext, health: DestinationSummary, test_result: LastT
         elif health.until_at is None:
             until = "until resumed"
         else:
-            until = f"until {minute(health.until_at, now)}"
+            until = f"until {format_minute(health.until_at, now)}"
         return Headline("pause", "warn", f"Paused{since}, {until}", f"Paused by {health.why}. {backlog_text}")
     if health.does is HealthLevel.DISABLED:
-        retry_text = "" if health.until_at is None else f" {tries_again(health.until_at, now)}."
+        retry_text = "" if health.until_at is None else f" {format_next_attempt(health.until_at, now)}."
         return Headline("off", "warn", f"Disabled{since}: {health.why}", f"{backlog_text}{retry_text}")
     if health.does is HealthLevel.BREAKER:
-        retry_text = "" if health.until_at is None else f" {tries_again(health.until_at, now)}."
+        retry_text = "" if health.until_at is None else f" {format_next_attempt(health.until_at, now)}."
         return Headline(
             "breaker",
             "warn",
@@ -242,10 +259,10 @@ def _headline(visit: UserContext, health: DestinationSummary, test_result: LastT
             f"{backlog_text}{retry_text}",
         )
     if health.does is HealthLevel.FAILS and health.answers is not None:
-        lead = f"The destination {said(health.answers.category, health.answers.status)}. {backlog_text}"
+        lead = f"The destination {describe_failure(health.answers.category, health.answers.status)}. {backlog_text}"
         return Headline("dead", "bad", f"Every attempt{since} has failed", lead)
     if health.does is HealthLevel.BLOCKED:
-        until = "" if health.until_at is None else f" until {minute(health.until_at, now)}"
+        until = "" if health.until_at is None else f" until {format_minute(health.until_at, now)}"
         return Headline("wait", "warn", f"The receiver is rate limiting us{until}", backlog_text)
     if health.tested_at is not None:
         title = f"Recovered: the test at {clock(health.tested_at, now)} succeeded"
@@ -264,7 +281,7 @@ def _limit_scope(visit: UserContext) -> Gate:
 
 
 def _redirect_to_destination(visit: UserContext) -> Response:
-    return visit.go(f"/destinations/{_destination_id(visit)}")
+    return visit.redirect(f"/destinations/{_destination_id(visit)}")
 
 
 def pause(visit: UserContext) -> Response:

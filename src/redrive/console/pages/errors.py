@@ -9,10 +9,10 @@ from redrive.console.request_context import UserContext
 from redrive.insight.bounded_queries import BoundedQueries
 
 
-def listed(visit: UserContext) -> Response:
+def list_error_groups(visit: UserContext) -> Response:
     """List the groups, largest first. Only the newest dead letters are counted unless the user asks for all."""
-    dead_filter, query = filters.dead_filter(visit), filters.query(visit)
-    if visit.given("all") is None:
+    dead_filter, query = filters.dead_filter(visit), filters.filter_params(visit)
+    if visit.param("all") is None:
         groups, is_truncated = BoundedQueries(visit.app.ledger, visit.actor).errors(dead_filter)
     else:
         groups, is_truncated = list(visit.app.operations.dead_letter_errors(dead_filter, actor=visit.actor)), False

@@ -8,22 +8,22 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.console.charts import bars
-from redrive.console.filters import NOWHERE, WINDOWS
+from redrive.console.charts import build_bar_chart
+from redrive.console.filters import NO_DESTINATION_LABEL, WINDOWS
 from redrive.console.formatting import (
-    DOES,
-    REFUSALS,
-    REFUSES,
+    HEALTH_BADGES,
+    REJECTING_BADGE,
+    REJECTION_CATEGORIES,
     Badge,
-    ago,
-    dated,
-    lasting,
-    minute,
+    capitalize_first,
+    describe_failure,
+    format_duration,
+    format_minute,
+    format_next_attempt,
+    format_relative_time,
     plural,
-    quoted,
-    said,
-    sentence,
-    tries_again,
+    shell_quote,
+    shorten_timestamps,
 )
 from redrive.console.request_context import UserContext
 from redrive.domain.gates import Gate, GateKind
@@ -32,7 +32,7 @@ from redrive.domain.values import duration_us
 from redrive.insight.destination_health import ResponseSummary
 from redrive.insight.overview import Overview
 from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
-from redrive.insight.stuck import LONG_US, StuckDelivery
+from redrive.insight.stuck import STUCK_AFTER_US, StuckDelivery
 from redrive.ledger.limits.pauses import gate_of
 from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, PauseView
@@ -73,20 +73,20 @@ class Headline(NamedTuple):
 
 def show(visit: UserContext) -> Response:
     """Render the overview page."""
-    since = visit.given("since") or "3h"
+    since = visit.param("since") or "3h"
     overview = Overview(visit.app.ledger)
-    situation = overview.situation(duration_us(since, "since"), tenant=visit.tenant)
+    situation = overview.system_summary(duration_us(since, "since"), tenant=visit.tenant)
     worst, chart, explained_pauses = situation.worst, None, set()
     responses = worst.answers if worst is not None else None
     if situation.cause is OverallStatus.FAILING and worst is not None and responses is not None:
         responses, slices = overview.history(
             worst.destination, duration_us(since, "since"), failing_since_at=worst.since_at
         )
-        chart = bars(slices, situation.now_at, worst.since_at)
+        chart = build_bar_chart(slices, situation.now_at, worst.since_at)
     if situation.cause is OverallStatus.PAUSED and situation.pause is not None:
         explained_pauses.add(str(situation.pause.number))
     if situation.cause is OverallStatus.KEPT_BACK and worst is not None:
-        explained_pauses |= visit.paused(worst.destination)
+        explained_pauses |= visit.pause_ids(worst.destination)
     blocking_pause = _blocking_pause(situation)
     if situation.cause is OverallStatus.WAITS and blocking_pause is not None:
         explained_pauses.add(str(blocking_pause.number))
@@ -101,19 +101,19 @@ def show(visit: UserContext) -> Response:
         worst=worst,
         answers=responses,
         chart=chart,
-        groups=columns(situation.standings),
+        groups=category_columns(situation.standings),
         since=since,
         windows=WINDOWS,
-        sign=sign,
-        link=link,
-        failure=failure(worst) if worst is not None else "",
-        why=reason(worst) if worst is not None else "",
-        matter=matter(worst) if worst is not None else "",
+        sign=status_badge,
+        link=destination_param,
+        failure=describe_last_failure(worst) if worst is not None else "",
+        why=suggest_pause_reason(worst) if worst is not None else "",
+        matter=suggest_cause(worst) if worst is not None else "",
         last=_newest_dead_letter(visit, situation),
         others=[health for health in situation.standings[1:] if health.does >= HealthLevel.BREAKER],
         paused=blocking_pause,
-        over="" if blocking_pause is None else over(visit, blocking_pause),
-        whose=[] if worst is None else visit.whose(worst.destination),
+        over="" if blocking_pause is None else pause_options(visit, blocking_pause),
+        whose=[] if worst is None else visit.tenant_option(worst.destination),
         tenants=sorted(visit.actor.tenants or ()),
         tenant=visit.tenant,
     )
@@ -137,10 +137,10 @@ def _blocking_pause(situation: SystemSummary) -> PauseView | None:
     )
 
 
-def over(visit: UserContext, pause: PauseView) -> str:
+def pause_options(visit: UserContext, pause: PauseView) -> str:
     """Return the CLI options that identify a pause's scope."""
     tenant, name = visit.destinations.get(pause.name, (None, pause.name))
-    return f"--{pause.kind} {quoted(name)}" + (f" --tenant {quoted(tenant)}" if tenant else "")
+    return f"--{pause.kind} {shell_quote(name)}" + (f" --tenant {shell_quote(tenant)}" if tenant else "")
 
 
 def _newest_dead_letter(visit: UserContext, situation: SystemSummary) -> DeadLetterView | None:
@@ -154,19 +154,23 @@ def _newest_dead_letter(visit: UserContext, situation: SystemSummary) -> DeadLet
     return next(iter(visit.app.operations.dead_letters(dead_filter, limit=1).items), None)
 
 
-def link(standing: DestinationSummary) -> str:
+def destination_param(standing: DestinationSummary) -> str:
     """Return a destination's query parameter value."""
-    return standing.destination or NOWHERE
+    return standing.destination or NO_DESTINATION_LABEL
 
 
-def sign(standing: DestinationSummary) -> Badge:
+def status_badge(standing: DestinationSummary) -> Badge:
     """Return a destination's status badge."""
-    if standing.does is HealthLevel.FAILS and standing.answers is not None and standing.answers.category in REFUSALS:
-        return REFUSES
-    return DOES[standing.does]
+    if (
+        standing.does is HealthLevel.FAILS
+        and standing.answers is not None
+        and standing.answers.category in REJECTION_CATEGORIES
+    ):
+        return REJECTING_BADGE
+    return HEALTH_BADGES[standing.does]
 
 
-def columns(standings: Sequence[DestinationSummary]) -> list[tuple[str, list[str]]]:
+def category_columns(standings: Sequence[DestinationSummary]) -> list[tuple[str, list[str]]]:
     """Group the failure categories present into table columns."""
     present_categories = {category for health in standings for category in health.dead}
     grouped_categories = {category for members in _CATEGORY_GROUPS.values() for category in members}
@@ -178,7 +182,7 @@ def columns(standings: Sequence[DestinationSummary]) -> list[tuple[str, list[str
     return [(name, members) for name, members in groups if members]
 
 
-def matter(standing: DestinationSummary) -> str:
+def suggest_cause(standing: DestinationSummary) -> str:
     """Suggest which part of the receiver to check, based on its responses."""
     responses = standing.answers
     if responses is None or responses.category is None:
@@ -186,26 +190,33 @@ def matter(standing: DestinationSummary) -> str:
     return "’s URL" if responses.status == HTTPStatus.NOT_FOUND else _CHECK_HINTS.get(responses.category, "")
 
 
-def failure(standing: DestinationSummary) -> str:
+def describe_last_failure(standing: DestinationSummary) -> str:
     """Describe a destination's latest failure: ``returned 401``."""
     responses = standing.answers
-    return "" if responses is None or responses.category is None else said(responses.category, responses.status)
+    return (
+        ""
+        if responses is None or responses.category is None
+        else describe_failure(responses.category, responses.status)
+    )
 
 
-def reason(standing: DestinationSummary) -> str:
+def suggest_pause_reason(standing: DestinationSummary) -> str:
     """Suggest a reason for pausing a destination: ``returned 401 since 01:52 UTC``."""
     responses = standing.answers
     if responses is None or standing.since_at is None or responses.category is None:
         return ""
     last_failure_at = responses.last_failure_at or standing.since_at
-    return f"{said(responses.category, responses.status)} since {minute(standing.since_at, last_failure_at)}"
+    return (
+        f"{describe_failure(responses.category, responses.status)} since "
+        f"{format_minute(standing.since_at, last_failure_at)}"
+    )
 
 
 def headline(visit: UserContext, found: SystemSummary) -> Headline:
     """Summarize the overall status."""
     worst, now, due = found.worst, found.now_at, found.due
     due_text = plural(due.count, "delivery") if not due.more else f"{due} deliveries"
-    oldest_text = "" if found.oldest_due_us is None else f", the oldest for {lasting(found.oldest_due_us)}"
+    oldest_text = "" if found.oldest_due_us is None else f", the oldest for {format_duration(found.oldest_due_us)}"
     if found.cause is OverallStatus.EMPTY:
         ready_text = f"The ledger is ready, with {plural(found.workers, 'worker')} running."
         return Headline("todo", "", "No deliveries yet", ready_text)
@@ -221,9 +232,11 @@ def headline(visit: UserContext, found: SystemSummary) -> Headline:
         )
     if found.cause is OverallStatus.PAUSED and found.pause is not None:
         pause = found.pause
-        until = "resumed" if pause.until_at is None else f"{minute(pause.until_at, now)}"
+        until = "resumed" if pause.until_at is None else f"{format_minute(pause.until_at, now)}"
         lead = f"Paused by {pause.actor} until {until}: {pause.reason}. {due_text} waiting{oldest_text}."
-        return Headline("pause", "warn", f"Everything has been paused since {minute(pause.paused_at, now)}", lead)
+        return Headline(
+            "pause", "warn", f"Everything has been paused since {format_minute(pause.paused_at, now)}", lead
+        )
     if found.cause is OverallStatus.UNSERVED:
         names = ", ".join(found.unserved[:5])
         return Headline(
@@ -239,15 +252,20 @@ def headline(visit: UserContext, found: SystemSummary) -> Headline:
     if found.cause is OverallStatus.WAITS:
         return _waiting_headline(visit, found, due_text)
     if found.cause is OverallStatus.DYING:
-        title = f"Running, with {plural(found.dead, 'dead letter')} in the last {lasting(now - found.since_at)}"
+        title = f"Running, with {plural(found.dead, 'dead letter')} in the last {format_duration(now - found.since_at)}"
         return Headline(
             "ok", "off", title, "Due deliveries are being processed. Dead letters are sent only if you replay them."
         )
     lead = (
-        "Nothing is due." if not due.count else f"{sentence(due_text)} {_verb_for_count(due.count)} due{oldest_text}."
+        "Nothing is due."
+        if not due.count
+        else f"{capitalize_first(due_text)} {_verb_for_count(due.count)} due{oldest_text}."
     )
     if found.accepted_at is not None and found.delivered_at is not None:
-        accepted, delivered = ago(found.accepted_at, now), ago(found.delivered_at, now)
+        accepted, delivered = (
+            format_relative_time(found.accepted_at, now),
+            format_relative_time(found.delivered_at, now),
+        )
         lead = f"Last delivery accepted {accepted}; last success {delivered}. {lead}"
     return Headline("ok", "off", "Everything is running normally", lead)
 
@@ -256,7 +274,7 @@ def _verb_for_count(count: int, singular: str = "is", plural_form: str = "are") 
     return singular if count == 1 else plural_form
 
 
-def waiting(one: DestinationSummary) -> str:
+def format_backlog(one: DestinationSummary) -> str:
     """Format a backlog as ``1 delivery is waiting`` or ``640 deliveries or more are waiting``."""
     if one.more:
         return f"{plural(one.waits, 'delivery')} or more are waiting"
@@ -269,13 +287,18 @@ def _waiting_headline(visit: UserContext, situation: SystemSummary, due_text: st
     if situation.stuck is not None:
         title = (
             f"{due_text} {_verb_for_count(situation.due.count)} due, "
-            f"the oldest for {lasting(now - situation.stuck.since_at)}"
+            f"the oldest for {format_duration(now - situation.stuck.since_at)}"
         )
-        return Headline("wait", "warn", title, f"{sentence(dated(_explain_stuck(visit, situation.stuck), now))}.")
+        return Headline(
+            "wait",
+            "warn",
+            title,
+            f"{capitalize_first(shorten_timestamps(_explain_stuck(visit, situation.stuck), now))}.",
+        )
     pause, other_count = situation.pauses[0], len(situation.pauses) - 1
-    title = f"{_pause_scope_name(visit, pause)} has been paused since {minute(pause.paused_at, now)}"
+    title = f"{_pause_scope_name(visit, pause)} has been paused since {format_minute(pause.paused_at, now)}"
     title += f" ({plural(other_count, 'other pause')} active)" if other_count else ""
-    until = "resumed" if pause.until_at is None else minute(pause.until_at, now)
+    until = "resumed" if pause.until_at is None else format_minute(pause.until_at, now)
     return Headline(
         "pause", "warn", title, f"Paused by {pause.actor} until {until}: {pause.reason}. No delivery has waited long."
     )
@@ -284,7 +307,9 @@ def _waiting_headline(visit: UserContext, situation: SystemSummary, due_text: st
 def _pause_scope_name(visit: UserContext, pause: PauseView) -> str:
     """Return the display name of a pause's scope."""
     return (
-        visit.called(pause.name) if pause.kind == GateKind.DESTINATION.label else f"{sentence(pause.kind)} {pause.name}"
+        visit.destination_label(pause.name)
+        if pause.kind == GateKind.DESTINATION.label
+        else f"{capitalize_first(pause.kind)} {pause.name}"
     )
 
 
@@ -308,33 +333,33 @@ def _others_unaffected(visit: UserContext, situation: SystemSummary) -> bool:
         return False
     if visit.tenant is not None and situation.stuck is not None:
         return situation.stuck.reason.code in _BLOCKING_CODES
-    return (situation.oldest_due_us or 0) < LONG_US
+    return (situation.oldest_due_us or 0) < STUCK_AFTER_US
 
 
 def _blocked_headline(visit: UserContext, worst: DestinationSummary, situation: SystemSummary) -> Headline:
     now = situation.now_at
-    since = "" if worst.since_at is None else f" since {minute(worst.since_at, now)}"
-    status_text = f"{visit.called(worst.destination)} {_BLOCKED_TEXT[worst.does]}{since}"
+    since = "" if worst.since_at is None else f" since {format_minute(worst.since_at, now)}"
+    status_text = f"{visit.destination_label(worst.destination)} {_BLOCKED_TEXT[worst.does]}{since}"
     dead_text = plural(worst.total, "dead letter")
-    title = f"{waiting(worst)}: {status_text}" if worst.waits else f"{status_text} and has {dead_text}"
-    until = "" if worst.until_at is None else f", until {minute(worst.until_at, now)}"
+    title = f"{format_backlog(worst)}: {status_text}" if worst.waits else f"{status_text} and has {dead_text}"
+    until = "" if worst.until_at is None else f", until {format_minute(worst.until_at, now)}"
     prefix = "Paused by " if worst.does is HealthLevel.PAUSED else ""
     reason_text = f"{prefix}{worst.why}{until}. " if worst.why else ""
     others_note = "Other destinations are not affected." if _others_unaffected(visit, situation) else ""
-    return Headline(DOES[worst.does].icon, "warn", title, f"{reason_text}{others_note}".strip())
+    return Headline(HEALTH_BADGES[worst.does].icon, "warn", title, f"{reason_text}{others_note}".strip())
 
 
 def _failing_headline(visit: UserContext, worst: DestinationSummary, now: int) -> Headline:
-    name = visit.called(worst.destination)
-    since = "" if worst.since_at is None else f" since {minute(worst.since_at, now)}"
+    name = visit.destination_label(worst.destination)
+    since = "" if worst.since_at is None else f" since {format_minute(worst.since_at, now)}"
     responses = worst.answers
     if worst.does is HealthLevel.BREAKER:
-        title = sentence(f"the circuit breaker for {name} has been open{since}")
+        title = capitalize_first(f"the circuit breaker for {name} has been open{since}")
     else:
-        is_rejected = responses is not None and responses.category in REFUSALS
-        title = sentence(f"every request to {name} has {'been rejected' if is_rejected else 'failed'}{since}")
+        is_rejected = responses is not None and responses.category in REJECTION_CATEGORIES
+        title = capitalize_first(f"every request to {name} has {'been rejected' if is_rejected else 'failed'}{since}")
         if not worst.destination:
-            title = sentence(f"every job has failed{since}")
+            title = capitalize_first(f"every job has failed{since}")
     return Headline("dead", "bad", title, _describe_consequence(responses, worst, now))
 
 
@@ -343,15 +368,16 @@ def _describe_consequence(responses: ResponseSummary | None, worst: DestinationS
     retry_text = "Deliveries are retried until they run out of attempts or expire, and then become dead letters."
     if worst.does is HealthLevel.BREAKER and worst.until_at is not None:
         waiting_note = "; the others wait without using attempts" if worst.waits else ""
-        retry_text = f"{tries_again(worst.until_at, now)}{waiting_note}."
+        retry_text = f"{format_next_attempt(worst.until_at, now)}{waiting_note}."
     if responses is None or responses.category is None:
         return retry_text
     failure_text = (
-        f"The {'destination' if worst.destination else 'handler'} {said(responses.category, responses.status)}"
+        f"The {'destination' if worst.destination else 'handler'} "
+        f"{describe_failure(responses.category, responses.status)}"
     )
     if responses.category == Category.CREDENTIAL_REFUSED:
         return f"{failure_text}: it rejects our credentials. {retry_text}"
-    if responses.category in REFUSALS:
+    if responses.category in REJECTION_CATEGORIES:
         return (
             f"{failure_text}. This is a permanent failure, so new deliveries are dead-lettered on their first attempt."
         )

@@ -13,7 +13,7 @@ from redrive.errors import InvalidInput
 _KINDS: Final = {kind.label: kind for kind in GateKind}
 
 
-def listed(visit: UserContext) -> Response:
+def list_pauses(visit: UserContext) -> Response:
     """List the pauses visible to the user."""
     return visit.page(
         "pauses.html",
@@ -32,4 +32,4 @@ def resume(visit: UserContext) -> Response:
         raise InvalidInput(f"kind must be one of: {', '.join(_KINDS)}", param="kind")
     gate = Gate(kind, visit.form.get("name", ""))
     visit.app.operations.pausing.resume(gate, reason=visit.form.get("reason", ""), actor=visit.actor)
-    return visit.go("/")
+    return visit.redirect("/")

@@ -11,39 +11,39 @@ from typing import Any, Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.console import background_queries, filters
-from redrive.console.filters import CATEGORIES, DOUBTS, WINDOWS
-from redrive.console.formatting import LEFT_OUT, dated
-from redrive.console.pages.destinations import trial
-from redrive.console.pages.redrives import checks, twice
+from redrive.console.filters import AMBIGUITY_CHOICES, CATEGORIES, WINDOWS
+from redrive.console.formatting import EXCLUSION_LABELS, shorten_timestamps
+from redrive.console.pages.destinations import last_test_result
+from redrive.console.pages.redrives import check_duplicate_risk, preflight_checks
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
-from redrive.domain.recovery import ATTEMPTS, ExclusionReason
-from redrive.domain.release import CANARY, HALT_PERCENT
+from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, ExclusionReason
+from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.records import DeadLetterCount
 from redrive.operations.history import History
-from redrive.recovery.bulk_selection import still_waiting
+from redrive.recovery.bulk_selection import to_waiting_filter
 from redrive.recovery.evidence import ORIGIN_DEPTH
-from redrive.recovery.plans import RATE, Pacing
+from redrive.recovery.plans import DEFAULT_RATE, Pacing
 from redrive.recovery.preview import PlanPreview, Selection
 
 _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
 
 
-def selection(visit: UserContext) -> Selection:
+def parse_selection(visit: UserContext) -> Selection:
     """Build the dead-letter selection from the request."""
     ids = filters.delivery_ids(visit)
-    doubts_settled = visit.given("settled") is not None
+    doubts_settled = visit.param("settled") is not None
     if ids is None:
         return Selection(filters.dead_filter(visit), doubts_settled=doubts_settled)
     return Selection(deliveries=ids, doubts_settled=doubts_settled)
 
 
-def pacing(visit: UserContext) -> Pacing:
+def parse_pacing(visit: UserContext) -> Pacing:
     """Parse the form's rate, canary size, halt threshold and attempts. Raises :class:`InvalidInput`."""
     rate = visit.form.get("rate", "").strip()
     return Pacing(
@@ -92,7 +92,7 @@ class SelectionPreview(NamedTuple):
     consent: str | None = None
     """The value of the ``settled`` parameter that includes them: a digest of exactly these deliveries."""
 
-    def summed(self) -> SelectionPreview:
+    def without_items(self) -> SelectionPreview:
         """Return a copy of the replay preview without its individual dead letters, small enough to cache."""
         return self._replace(now=_summarize(self.now), found=_summarize(self.found))
 
@@ -118,7 +118,7 @@ def _preview_with_consent(visit: UserContext, selected: Selection) -> SelectionP
     preview = _preview(visit, selected)
     if selected.doubts_settled:
         consent_digest = preview.found.digest
-        if selected.deliveries or visit.given("settled") == consent_digest:
+        if selected.deliveries or visit.param("settled") == consent_digest:
             return preview._replace(settled=True, consent=consent_digest)
         return _preview(visit, replace(selected, doubts_settled=False))._replace(consent=consent_digest)
     if ExclusionReason.IN_DOUBT in preview.found.left_out:
@@ -169,29 +169,33 @@ def _cache_key(visit: UserContext, query: Mapping[str, str]) -> Hashable:
         "look",
         *access_scope,
         active_pauses,
-        visit.given("settled"),
+        visit.param("settled"),
         frozenset(query.items() - {("tenant", visit.tenant)}),
     )
 
 
-def new(visit: UserContext) -> Response:
+def preview_plan(visit: UserContext) -> Response:
     """Preview a replay without changing anything. Large selections are inspected in the background."""
-    selected, query = selection(visit), filters.query(visit)
-    task = visit.late.find(_cache_key(visit, query)) if visit.form or visit.given("each") is not None else None
-    if task is None or (task.age_s > background_queries.GOOD_S and not visit.form):
+    selected, query = parse_selection(visit), filters.filter_params(visit)
+    task = (
+        visit.background_queries.find(_cache_key(visit, query))
+        if visit.form or visit.param("each") is not None
+        else None
+    )
+    if task is None or (task.age_s > background_queries.RESULT_TTL_S and not visit.form):
         counts = _count_dead_letters(visit, selected)
         frozen_selection, frozen_query = _freeze_selection(visit, selected, query)
-        if sum(group.count for group in counts) <= background_queries.QUICK:
+        if sum(group.count for group in counts) <= background_queries.MAX_INLINE_DELIVERIES:
             return _render_preview(
                 visit, frozen_selection, _preview_with_consent(visit, frozen_selection), frozen_query
             )
-        task = visit.late.begin(
+        task = visit.background_queries.begin(
             [_cache_key(visit, query), _cache_key(visit, frozen_query)],
-            lambda: _preview_with_consent(visit, frozen_selection).summed(),
+            lambda: _preview_with_consent(visit, frozen_selection).without_items(),
             about=PendingPreview(counts, frozen_query, visit.now),
         )
         if not visit.form:
-            return visit.go("/redrives/new", **_preview_params(visit, query), each=1)
+            return visit.redirect("/redrives/new", **_preview_params(visit, query), each=1)
     counts, frozen_query, previewed_at = task.about
     is_done, ledger_error = task.done, task.lost
     if is_done and ledger_error is None:
@@ -209,7 +213,7 @@ def new(visit: UserContext) -> Response:
         again=visit.href("/redrives/new", **_preview_params(visit, query)) if ledger_error else None,
         many=total,
         matches=matches.most_common(),
-        takes=background_queries.takes_us(total),
+        takes=background_queries.estimate_duration_us(total),
         query=query,
         making=False,
     )
@@ -217,7 +221,7 @@ def new(visit: UserContext) -> Response:
 
 def _preview_params(visit: UserContext, query: Mapping[str, str]) -> dict[str, str | None]:
     """Return the query parameters for a link back to this replay preview, without the ``each`` parameter."""
-    return {**query, "settled": visit.given("settled"), "reason": visit.request.query_params.get("reason")}
+    return {**query, "settled": visit.param("settled"), "reason": visit.request.query_params.get("reason")}
 
 
 def _render_preview(
@@ -229,7 +233,7 @@ def _render_preview(
 ) -> Response:
     """Render the preview. ``previewed_at`` is the start time of a background preview."""
     current_survey, survey = preview.now, preview.found
-    query = filters.query(visit)
+    query = filters.filter_params(visit)
     blockers = [
         cause
         for cause in (ExclusionReason.PAUSED, ExclusionReason.DESTINATION_DISABLED)
@@ -243,46 +247,51 @@ def _render_preview(
         "New replay",
         found=survey,
         looked_at=previewed_at,
-        to=visit.several(group.destination for group in survey.groups if group.again),
+        to=visit.name_or_count(group.destination for group in survey.groups if group.again),
         to_one=next((group.destination for group in survey.groups if group.again), None),
         options=options(visit, query),
         second=needs_approval,
         shown=_fingerprint(survey, needs_approval=needs_approval),
         over=rules.approve_over,
         good_for=rules.good_for,
-        delivery=visit.given("delivery"),
+        delivery=visit.param("delivery"),
         waiting=_has_waiting_matches(visit, survey),
         bound=_violated_rule(visit, survey),
-        reason=visit.given("reason") or "",
+        reason=visit.param("reason") or "",
         mended=_suggested_reason(visit, survey),
         settled=preview.consent if preview.settled else None,
         consent=preview.consent,
         consent_lapsed=selected.doubts_settled and not preview.settled,
         frozen=frozen_query,
         query=query,
-        defaults={"rate": RATE.tokens, "canary": CANARY, "halt": f"{HALT_PERCENT}%", "attempts": ATTEMPTS},
-        left_out=[(count, *LEFT_OUT.get(cause, (cause, ""))) for cause, count in survey.left_out.items()],
+        defaults={
+            "rate": DEFAULT_RATE.tokens,
+            "canary": DEFAULT_CANARY_SIZE,
+            "halt": f"{HALT_PERCENT}%",
+            "attempts": DEFAULT_REPLAY_ATTEMPTS,
+        },
+        left_out=[(count, *EXCLUSION_LABELS.get(cause, (cause, ""))) for cause, count in survey.left_out.items()],
         checks=[
-            twice(visit, survey.groups, previewed_at or visit.now, survey.ambiguities),
-            *checks(visit, survey, needs_approval),
+            check_duplicate_risk(visit, survey.groups, previewed_at or visit.now, survey.ambiguities),
+            *preflight_checks(visit, survey, needs_approval),
         ],
         windows=WINDOWS,
-        doubts=DOUBTS,
+        doubts=AMBIGUITY_CHOICES,
         more_fields=filters.more_fields(),
         later=bool(survey.selected and not current_survey.selected),
         kept=blockers[0] if blockers and not current_survey.selected else None,
         **_blocked_destination(visit, current_survey),
         categories=CATEGORIES,
         tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
-        takes=round(survey.selected * 1e6 / RATE.per_second),
+        takes=round(survey.selected * 1e6 / DEFAULT_RATE.per_second),
     )
 
 
 def _has_waiting_matches(visit: UserContext, survey: PlanPreview) -> bool:
     """Return whether the selection matches waiting deliveries, which need a retry instead of a replay."""
-    if visit.given("delivery") is not None:
+    if visit.param("delivery") is not None:
         return ExclusionReason.UNDER_WAY in survey.left_out
-    waiting_filter = still_waiting(filters.dead_filter(visit))
+    waiting_filter = to_waiting_filter(filters.dead_filter(visit))
     return bool(BoundedQueries(visit.app.ledger, visit.actor).deliveries(waiting_filter, after=None, limit=1).items)
 
 
@@ -305,7 +314,7 @@ def _blocked_destination(visit: UserContext, survey: PlanPreview) -> dict[str, A
     if pause is None or blocked_id not in visit.destinations or visit.event_types is not None:
         return {"shut": blocked_id, "trial": None}
     history = History(visit.app.ledger).destination(pause.name, actor=visit.actor)[::-1]
-    return {"shut": blocked_id, "trial": trial(history, pause.paused_at)}
+    return {"shut": blocked_id, "trial": last_test_result(history, pause.paused_at)}
 
 
 def _violated_rule(visit: UserContext, survey: PlanPreview) -> str | None:
@@ -325,7 +334,9 @@ def _violated_rule(visit: UserContext, survey: PlanPreview) -> str | None:
 
 def _suggested_reason(visit: UserContext, survey: PlanPreview) -> str:
     """Suggest a replay reason from the fixes recorded in the ledger."""
-    fixes = [dated(evidence.text, visit.now) for evidence in survey.evidence if evidence.name != ORIGIN_DEPTH]
+    fixes = [
+        shorten_timestamps(evidence.text, visit.now) for evidence in survey.evidence if evidence.name != ORIGIN_DEPTH
+    ]
     return "; ".join(fixes[:3]) if all(evidence.ok for evidence in survey.evidence) else ""
 
 
@@ -343,27 +354,27 @@ def create(visit: UserContext) -> Response:
 
     If the selection no longer matches the preview, nothing is created and the updated preview is shown.
     """
-    filters.check_posted(visit)
-    selected, replay_pacing, reason = selection(visit), pacing(visit), visit.form.get("reason", "")
+    filters.check_bulk_filters(visit)
+    selected, replay_pacing, reason = parse_selection(visit), parse_pacing(visit), visit.form.get("reason", "")
     check_reason(reason)
-    preview_task = visit.late.find(_cache_key(visit, filters.query(visit)))
+    preview_task = visit.background_queries.find(_cache_key(visit, filters.filter_params(visit)))
     total = sum(
         group.count
         for group in (_count_dead_letters(visit, selected) if preview_task is None else preview_task.about.counts)
     )
-    in_background = total > background_queries.QUICK
+    in_background = total > background_queries.MAX_INLINE_DELIVERIES
 
     def create_plan() -> str:
         try:
             return _create_plan(visit, selected, replay_pacing, reason, in_background=in_background)
         except Forbidden as exc:
             if in_background:  # audit here, because the progress page only displays the error
-                visit.refusals.tell(visit.actor, "plan a replay", exc.message)
+                visit.denials.record(visit.actor, "plan a replay", exc.message)
             raise
 
-    submission_key = (str(visit.actor), visit.asked, frozenset(visit.form.items()))
+    submission_key = (str(visit.actor), visit.requested_path, frozenset(visit.form.items()))
     task_id = secrets.token_hex(8)
-    task = visit.late.begin(
+    task = visit.background_queries.begin(
         [submission_key, (str(visit.actor), task_id)],
         create_plan,
         about=PendingPlan(visit.form, total, task_id),
@@ -372,8 +383,10 @@ def create(visit: UserContext) -> Response:
         decided=True,
     )
     if not in_background:
-        return visit.go(f"/redrives/{task.result()}")
-    return visit.go(f"/redrives/making/{task.about.number}", **_preview_params(visit, filters.query(visit)))
+        return visit.redirect(f"/redrives/{task.result()}")
+    return visit.redirect(
+        f"/redrives/making/{task.about.number}", **_preview_params(visit, filters.filter_params(visit))
+    )
 
 
 def _create_plan(
@@ -382,11 +395,15 @@ def _create_plan(
     """Create the plan if it matches the preview, start it unless it needs approval, and return its ID."""
     preview = _preview_with_consent(visit, selected)
     needs_approval = visit.app.plans.rules().needs_second(preview.now.selected)
-    if preview.now.selected and visit.seen.get("plan") != _fingerprint(preview.now, needs_approval=needs_approval):
+    if preview.now.selected and visit.displayed_values.get("plan") != _fingerprint(
+        preview.now, needs_approval=needs_approval
+    ):
         if in_background:  # replace the cached preview, so that the next page shows the current selection
-            query = filters.query(visit)
+            query = filters.filter_params(visit)
             preview_info = PendingPreview(_count_dead_letters(visit, selected), query, visit.now)
-            visit.late.begin([_cache_key(visit, query)], preview.summed, about=preview_info, beside=False)
+            visit.background_queries.begin(
+                [_cache_key(visit, query)], preview.without_items, about=preview_info, beside=False
+            )
         raise Conflict("the plan has changed since the preview", param="plan", hint="review it and submit again")
     selected = replace(selected, doubts_settled=preview.settled)
     view = visit.app.plans.create(selected, reason=reason, actor=visit.actor, pacing=replay_pacing, seen=preview.now)
@@ -395,9 +412,9 @@ def _create_plan(
     return view.id
 
 
-def making(visit: UserContext) -> Response:
+def show_progress(visit: UserContext) -> Response:
     """Show progress while a large plan is created, then redirect to the plan or show the error."""
-    task = visit.late.find((str(visit.actor), visit.request.path_params["number"]))
+    task = visit.background_queries.find((str(visit.actor), visit.request.path_params["number"]))
     if task is None:
         raise NotFound("this progress page has expired", hint="if the plan was created, it is listed under Replays")
     visit.form, total, _ = task.about
@@ -410,12 +427,12 @@ def making(visit: UserContext) -> Response:
             again=None,
             many=total,
             matches=(),
-            takes=2 * background_queries.takes_us(total),
+            takes=2 * background_queries.estimate_duration_us(total),
             query={},
             making=True,
         )
     try:
-        return visit.go(f"/redrives/{task.result()}")
+        return visit.redirect(f"/redrives/{task.result()}")
     except RedriveError as exc:
         visit.error = exc
-        return new(visit)
+        return preview_plan(visit)

@@ -8,7 +8,7 @@ from starlette.responses import Response
 
 from redrive.console.formatting import Badge, plural
 from redrive.console.request_context import UserContext
-from redrive.domain.actor import Role, permit
+from redrive.domain.actor import Role, require_permission
 
 _BADGES: Final = {
     "unavailable": Badge("dead", "bad", "unavailable"),
@@ -23,9 +23,9 @@ _BADGES: Final = {
 """The badge of each state, most serious first."""
 
 
-def listed(visit: UserContext) -> Response:
+def list_queues(visit: UserContext) -> Response:
     """List the configured queues, least healthy first."""
-    permit(visit.actor, Role.VIEWER, "view queues", None)
+    require_permission(visit.actor, Role.VIEWER, "view queues", None)
     queues = sorted(visit.app.queue_status(), key=lambda queue: list(_BADGES).index(queue.state))
     heading = "All queues are healthy" if queues else "No queues are configured"
     if unhealthy_count := sum(queue.state != "ok" for queue in queues):

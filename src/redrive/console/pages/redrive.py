@@ -10,12 +10,20 @@ from starlette.responses import Response, StreamingResponse
 
 from redrive.console import background_queries, filters
 from redrive.console.background_queries import BackgroundQuery
-from redrive.console.charts import BarChart, pace, portions
-from redrive.console.formatting import LEFT_OUT, SKIPPED, ago, clock, dated, plural, sentence
+from redrive.console.charts import BarChart, build_rate_chart, progress_segments
+from redrive.console.formatting import (
+    EXCLUSION_LABELS,
+    SKIP_LABELS,
+    capitalize_first,
+    clock,
+    format_relative_time,
+    plural,
+    shorten_timestamps,
+)
 from redrive.console.pages.home import Headline
-from redrive.console.pages.redrives import PreflightCheck, bounds, sign, twice
+from redrive.console.pages.redrives import PreflightCheck, check_duplicate_risk, limit_checks, status_badge
 from redrive.console.request_context import UserContext
-from redrive.domain.actor import Role, permit
+from redrive.domain.actor import Role, require_permission
 from redrive.domain.gates import Rate
 from redrive.domain.recovery_rules import is_same_person
 from redrive.domain.release import ReplayState
@@ -55,47 +63,48 @@ def show(visit: UserContext) -> Response:
     audit_entries = visit.app.audit.list(AuditFilter(target=view.id), limit=100, actor=visit.actor).items
     is_planned = state is ReplayState.PLANNED
     reasons = [] if is_planned else visit.app.releases.reasons(view.id)
-    changes_param = visit.given("changes") if is_planned and view.needs_approval else None
+    changes_param = visit.param("changes") if is_planned and view.needs_approval else None
     changes = None if changes_param is None else _diff_task(visit, view, use_cached=changes_param == _SEEN)
-    if changes is not None and view.selected > background_queries.QUICK and changes_param != _SEEN:
-        return visit.go(f"/redrives/{view.id}", changes=_SEEN)  # refreshing this URL reuses the result
+    if changes is not None and view.selected > background_queries.MAX_INLINE_DELIVERIES and changes_param != _SEEN:
+        return visit.redirect(f"/redrives/{view.id}", changes=_SEEN)  # refreshing this URL reuses the result
     obstacles = visit.app.releases.obstacles(view.id, actor=visit.actor)
     return visit.page(
         "redrive-plan.html" if is_planned else "redrive.html",
         "redrives",
-        f"{visit.targets(view)}, {view.selected:,}",
+        f"{visit.describe_destinations(view)}, {view.selected:,}",
         state=f"{state} {view.approver} {bool(reasons)}",
         view=view,
         standing=state.value,
         progress=view.progress,
-        portions=portions,
-        sign=sign(view, now),
+        portions=progress_segments,
+        sign=status_badge(view, now),
         headline=headline(visit, view, obstacles),
-        typed=typed(visit, view),
+        typed=required_confirmation(visit, view),
         own=is_same_person(visit.actor, view.author),
-        approver=visit.may(Role.APPROVER),
+        approver=visit.has_role(Role.APPROVER),
         left_out=[
-            (count, *LEFT_OUT.get(cause, (cause, ""))) for cause, count in view.shown.get("left_out", {}).items()
+            (count, *EXCLUSION_LABELS.get(cause, (cause, "")))
+            for cause, count in view.shown.get("left_out", {}).items()
         ],
         changes=changes,
-        twice=twice(
+        twice=check_duplicate_risk(
             visit,
             [PreviewGroup(**group) for group in view.shown.get("groups", ())],
             view.created_at,
             view.shown.get("ambiguities", {}),
         ),
         reasons=reasons,
-        rest=view.progress.to_go + sum(reason.count for reason in reasons if reason.why in _STILL_DEAD),
+        rest=view.progress.remaining + sum(reason.count for reason in reasons if reason.why in _STILL_DEAD),
         again=filters.as_query(visit, view),
-        checks=[*bounds(visit, view.shown.get("tenants", ()), view.selected), *_approval_check(visit, view)],
-        canary=None if is_planned or not view.canary else canary(visit.app.releases.canary(view.id)),
-        skipped=SKIPPED,
+        checks=[*limit_checks(visit, view.shown.get("tenants", ()), view.selected), *_approval_check(visit, view)],
+        canary=None if is_planned or not view.canary else summarize_canary(visit.app.releases.canary(view.id)),
+        skipped=SKIP_LABELS,
         pace=None
         if view.is_resend or any(obstacle.code != "no_worker" for obstacle in obstacles)
         else _throughput_chart(visit, view),
-        steps=[step(change) for change in reversed(audit_entries)],
+        steps=[format_audit_step(change) for change in reversed(audit_entries)],
         takes=round(view.selected * 1e6 / view.rate.per_second),
-        address=visit.public(f"/redrives/{view.id}"),
+        address=visit.absolute_url(f"/redrives/{view.id}"),
     )
 
 
@@ -105,26 +114,26 @@ def _diff_task(visit: UserContext, view: RedriveView, *, use_cached: bool) -> Ba
     If ``use_cached`` is true, a recent task is reused.
     """
     cache_key = ("changes", view.id, visit.actor.tenants, visit.actor.event_types)
-    cached_task = visit.late.find(cache_key) if use_cached else None
-    if cached_task is not None and cached_task.age_s <= background_queries.GOOD_S:
+    cached_task = visit.background_queries.find(cache_key) if use_cached else None
+    if cached_task is not None and cached_task.age_s <= background_queries.RESULT_TTL_S:
         return cached_task
-    return visit.late.begin(
+    return visit.background_queries.begin(
         [cache_key],
         lambda: visit.app.plans.diff(view.id, actor=visit.actor),
         about=visit.now,
-        beside=view.selected > background_queries.QUICK,
+        beside=view.selected > background_queries.MAX_INLINE_DELIVERIES,
     )
 
 
 def _approval_check(visit: UserContext, view: RedriveView) -> Iterator[PreflightCheck]:
     """Yield the approval check, if the plan is awaiting approval."""
-    if view.awaits_approval and visit.may(Role.APPROVER) and not is_same_person(visit.actor, view.author):
+    if view.awaits_approval and visit.has_role(Role.APPROVER) and not is_same_person(visit.actor, view.author):
         yield PreflightCheck("yes", "ok", "Approval", "You can approve: you are an approver and not the requester")
     elif view.awaits_approval:
         yield PreflightCheck("todo", "warn", "Approval required", f"An approver other than {view.author} must approve")
 
 
-def canary(first: Mapping[str, int]) -> str:
+def summarize_canary(first: Mapping[str, int]) -> str:
     """Summarize the outcomes of the canary batch."""
     delivered_text = f"{first.get('delivered', 0):,} of {sum(first.values()):,} were delivered"
     state_labels = {"failed": "failed again", "skipped": "skipped", "under_way": "in progress", "to_go": "remaining"}
@@ -138,7 +147,7 @@ def _throughput_chart(visit: UserContext, view: RedriveView) -> BarChart | None:
     if view.standing(visit.now) not in (ReplayState.RELEASING, ReplayState.HALTED) or view.started_at is None:
         return None
     since, sent_attempts = Overview(visit.app.ledger).replay_history(view.number, view.reached)
-    return pace(sent_attempts, max(since, view.started_at), visit.now, view.rate)
+    return build_rate_chart(sent_attempts, max(since, view.started_at), visit.now, view.rate)
 
 
 def download(visit: UserContext) -> Response:
@@ -161,17 +170,17 @@ def download(visit: UserContext) -> Response:
 def _get_replay(visit: UserContext) -> RedriveView:
     view = visit.app.plans.show(visit.request.path_params["id"], actor=visit.actor)
     if len(tenants := view.shown.get("tenants", ())) == 1:
-        visit.about(tenants[0])
+        visit.select_tenant(tenants[0])
     return view
 
 
-def typed(visit: UserContext, view: RedriveView) -> str:
+def required_confirmation(visit: UserContext, view: RedriveView) -> str:
     """Return the confirmation text that prevents accidental approval: the destination name or the delivery count."""
     destination_ids = {group["destination"] for group in view.shown.get("groups", ()) if group["again"]}
-    return visit.called(destination_ids.pop()) if len(destination_ids) == 1 else str(view.selected)
+    return visit.destination_label(destination_ids.pop()) if len(destination_ids) == 1 else str(view.selected)
 
 
-def step(one: AuditChange) -> tuple[int, str, str, str]:
+def format_audit_step(one: AuditChange) -> tuple[int, str, str, str]:
     """Format an audit entry as (time, icon, tone, text)."""
     entry = one.entry
     icon, tone, action_text = _STEPS.get(entry.action, ("", "", one.did))
@@ -183,7 +192,7 @@ def step(one: AuditChange) -> tuple[int, str, str, str]:
 
 def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle] = ()) -> Headline:
     """Summarize a replay's progress."""
-    now, progress, target_text = visit.now, view.progress, visit.targets(view)
+    now, progress, target_text = visit.now, view.progress, visit.describe_destinations(view)
     state = view.standing(now)
     noun, verb = "dead letter", "replay"
     if view.is_resend:
@@ -195,7 +204,7 @@ def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle
             return Headline("todo", "warn", f"{verb.capitalize()} {count_text} to {target_text}?", request_note)
         return Headline("plan", "", f"Ready to {verb} {count_text} to {target_text}", request_note)
     if state is ReplayState.RELEASING and all(worker.stale for worker in visit.app.operations.workers()):
-        waiting_text = plural(progress.to_go + progress.under_way, "delivery")
+        waiting_text = plural(progress.remaining + progress.in_flight, "delivery")
         title = f"No worker is running: {waiting_text} waiting"
         return Headline(
             "dead", "bad", title, f"{progress.delivered:,} delivered so far. Start a worker to send the rest."
@@ -203,13 +212,16 @@ def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle
     if obstacles:
         title = f"{progress.delivered:,} of {progress.selected:,} delivered; the {verb} is delayed"
         return Headline(
-            "pause", "warn", title, " ".join(f"{sentence(dated(obstacle.text, now))}." for obstacle in obstacles)
+            "pause",
+            "warn",
+            title,
+            " ".join(f"{capitalize_first(shorten_timestamps(obstacle.text, now))}." for obstacle in obstacles),
         )
     if state is ReplayState.RELEASING:
-        remaining_us = round(progress.to_go * 1e6 / view.pace.per_second)
+        remaining_us = round(progress.remaining * 1e6 / view.pace.per_second)
         eta_text = (
             f"; finishing at about {clock(now + remaining_us, now)}"
-            if progress.to_go
+            if progress.remaining
             else "; the last deliveries are in progress"
         )
         failure_rate_text = (
@@ -225,24 +237,27 @@ def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle
     if state is ReplayState.HALTED:
         decider = "you" if view.decided_by == visit.actor else view.decided_by
         halted_by = "automatically" if view.decided_by == "redrive" else f"by {decider}"
-        title = f"Halted {halted_by} at {clock(view.decided_at or now, now)}: {progress.to_go:,} not sent"
+        title = f"Halted {halted_by} at {clock(view.decided_at or now, now)}: {progress.remaining:,} not sent"
         in_progress_note = (
-            f" Deliveries in progress ({progress.under_way:,}) keep retrying." if progress.under_way else ""
+            f" Deliveries in progress ({progress.in_flight:,}) keep retrying." if progress.in_flight else ""
         )
         return Headline(
-            "halt", "bad", title, f"{sentence(view.decided_why or '')}. No more {noun}s will be sent.{in_progress_note}"
+            "halt",
+            "bad",
+            title,
+            f"{capitalize_first(view.decided_why or '')}. No more {noun}s will be sent.{in_progress_note}",
         )
     ended_at = view.ended_at or now
     start_text = (
         f"Started at {clock(view.started_at, now)} and ended at " if view.started_at is not None else "Ended at "
     )
-    lead = f"{start_text}{clock(ended_at, now)} ({ago(ended_at, now)})."
+    lead = f"{start_text}{clock(ended_at, now)} ({format_relative_time(ended_at, now)})."
     if state is ReplayState.DONE:
         result = "published and not seen again" if view.has_imports else "delivered"
         title = f"Done: {progress.delivered:,} of {progress.selected:,} were {result}"
         title += f", {progress.failed:,} failed again" if progress.failed else ""
         return Headline("ok", "ok", title, lead)
-    title = f"{state.capitalize()}: {progress.to_go:,} of {progress.selected:,} not sent"
+    title = f"{state.capitalize()}: {progress.remaining:,} of {progress.selected:,} not sent"
     return Headline("off", "off", title, f"{lead} Unsent {noun}s can be included in another {verb}.")
 
 
@@ -258,21 +273,21 @@ def decide(visit: UserContext) -> Response:
     view, plans = _get_replay(visit), visit.app.plans
     if visit.form.get("decision") == "reject":
         plans.reject(view.id, reason=_form_reason(visit), actor=visit.actor)
-        return visit.go(f"/redrives/{view.id}")
-    permit(visit.actor, Role.APPROVER, "approve replays")
+        return visit.redirect(f"/redrives/{view.id}")
+    require_permission(visit.actor, Role.APPROVER, "approve replays")
     if not is_same_person(visit.actor, view.author):  # the author gets the self-approval error instead
-        confirmation_text = typed(visit, view)
+        confirmation_text = required_confirmation(visit, view)
         if visit.form.get("name", "").strip().replace(",", "") != confirmation_text.replace(",", ""):  # allow 1,200
             raise InvalidInput(f"to approve, type {confirmation_text}", param="name")
-    plans.approve(view.id, reason=_form_reason(visit), actor=visit.actor, digest=visit.seen.get("digest"))
+    plans.approve(view.id, reason=_form_reason(visit), actor=visit.actor, digest=visit.displayed_values.get("digest"))
     visit.app.releases.start(view.id, actor=visit.actor, attended=True)
-    return visit.go(f"/redrives/{view.id}")
+    return visit.redirect(f"/redrives/{view.id}")
 
 
 def start(visit: UserContext) -> Response:
     """Start a plan that is approved or needs no approval."""
     view = visit.app.releases.start(_get_replay(visit).id, actor=visit.actor, attended=True)
-    return visit.go(f"/redrives/{view.id}")
+    return visit.redirect(f"/redrives/{view.id}")
 
 
 def halt(visit: UserContext) -> Response:
@@ -283,7 +298,7 @@ def halt(visit: UserContext) -> Response:
     except Conflict:
         if _get_replay(visit).state is ReplayState.RELEASING:
             raise
-    return visit.go(f"/redrives/{view.id}")
+    return visit.redirect(f"/redrives/{view.id}")
 
 
 def _form_rate(visit: UserContext) -> Rate | None:
@@ -296,7 +311,7 @@ def resume(visit: UserContext) -> Response:
     view = visit.app.releases.resume(
         _get_replay(visit).id, reason=_form_reason(visit), actor=visit.actor, rate=_form_rate(visit), attended=True
     )
-    return visit.go(f"/redrives/{view.id}")
+    return visit.redirect(f"/redrives/{view.id}")
 
 
 def set_rate(visit: UserContext) -> Response:
@@ -305,10 +320,10 @@ def set_rate(visit: UserContext) -> Response:
     if rate is None:
         raise InvalidInput("rate is required", param="rate")
     view = visit.app.releases.set_rate(_get_replay(visit).id, rate, reason=_form_reason(visit), actor=visit.actor)
-    return visit.go(f"/redrives/{view.id}")
+    return visit.redirect(f"/redrives/{view.id}")
 
 
 def end(visit: UserContext) -> Response:
     """End the replay permanently. Unsent deliveries remain dead letters."""
     view = visit.app.releases.end(_get_replay(visit).id, reason=_form_reason(visit), actor=visit.actor)
-    return visit.go(f"/redrives/{view.id}")
+    return visit.redirect(f"/redrives/{view.id}")

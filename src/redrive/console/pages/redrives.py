@@ -7,8 +7,15 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.console.charts import portions
-from redrive.console.formatting import AWAITS, REDRIVES, Badge, dated, plural, sentence
+from redrive.console.charts import progress_segments
+from redrive.console.formatting import (
+    AWAITING_APPROVAL_BADGE,
+    REPLAY_BADGES,
+    Badge,
+    capitalize_first,
+    plural,
+    shorten_timestamps,
+)
 from redrive.console.request_context import UserContext
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity
 from redrive.domain.release import ReplayState
@@ -30,9 +37,9 @@ class PreflightCheck(NamedTuple):
     text: str
 
 
-def listed(visit: UserContext) -> Response:
+def list_replays(visit: UserContext) -> Response:
     """List replays, newest first."""
-    after, before = visit.given("after"), None
+    after, before = visit.param("after"), None
     if after is not None:
         before = visit.app.plans.show(after, actor=visit.actor).number
     replays = visit.app.plans.list(before=before, limit=_PAGE_SIZE, actor=visit.actor)
@@ -47,19 +54,19 @@ def listed(visit: UserContext) -> Response:
         state=" ".join(view.state for view in replays),
         found=replays,
         title_text=", ".join(parts) or "No replays running",
-        sign=lambda view: sign(view, visit.now),
-        portions=portions,
+        sign=lambda view: status_badge(view, visit.now),
+        portions=progress_segments,
         more=replays[-1].id if len(replays) == _PAGE_SIZE else None,
     )
 
 
-def sign(view: RedriveView, now: int) -> Badge:
+def status_badge(view: RedriveView, now: int) -> Badge:
     """Return a replay's status badge."""
     state = view.standing(now)
-    return AWAITS if view.awaits_approval and state is ReplayState.PLANNED else REDRIVES[state]
+    return AWAITING_APPROVAL_BADGE if view.awaits_approval and state is ReplayState.PLANNED else REPLAY_BADGES[state]
 
 
-def twice(
+def check_duplicate_risk(
     visit: UserContext, groups: Iterable[PreviewGroup], seen_at: int, ambiguities: Mapping[str, int]
 ) -> PreflightCheck:
     """Check whether the replay could cause duplicate effects. ``seen_at`` is the time of the preview."""
@@ -69,12 +76,12 @@ def twice(
         sum(group.in_doubt for group in unknown_groups),
     )
     if not unknown_count and Ambiguity.IDEMPOTENT in ambiguities:
-        return PreflightCheck("yes", "ok", "Safe to run again", sentence(AMBIGUITY_TEXT[Ambiguity.IDEMPOTENT]))
+        return PreflightCheck("yes", "ok", "Safe to run again", capitalize_first(AMBIGUITY_TEXT[Ambiguity.IDEMPOTENT]))
     if not unknown_count:
         return PreflightCheck("yes", "ok", "No earlier side effects", "No previous attempt took effect")
     target_text, duplicate_counts = (
-        visit.several(destination_ids),
-        [visit.repeats(dst_id, seen_at) for dst_id in list(destination_ids)[:_MAX_CHECKED]],
+        visit.name_or_count(destination_ids),
+        [visit.count_duplicates(dst_id, seen_at) for dst_id in list(destination_ids)[:_MAX_CHECKED]],
     )
     if (
         all(group.recognised for group in unknown_groups)
@@ -88,7 +95,9 @@ def twice(
         return PreflightCheck("yes", "ok", "Receiver deduplicates", message)
     error_count, lower_risk = ambiguities.get(Ambiguity.ERROR_RESPONSE, 0), AMBIGUITY_TEXT[Ambiguity.ERROR_RESPONSE]
     if error_count == unknown_count:
-        return PreflightCheck("unsure", "off", f"{unknown_count:,} failed with an error response", sentence(lower_risk))
+        return PreflightCheck(
+            "unsure", "off", f"{unknown_count:,} failed with an error response", capitalize_first(lower_risk)
+        )
     message = f"Earlier attempts may have taken effect, and there is no evidence of deduplication by {target_text}"
     message += ". Check for side effects first, or exclude these deliveries"
     if error_count:
@@ -96,7 +105,7 @@ def twice(
     return PreflightCheck("unsure", "warn", f"{unknown_count - error_count:,} may be processed twice", message)
 
 
-def checks(visit: UserContext, found: PlanPreview, second: bool) -> Iterator[PreflightCheck]:
+def preflight_checks(visit: UserContext, found: PlanPreview, second: bool) -> Iterator[PreflightCheck]:
     """Yield a replay's pre-flight checks: whether a fix was recorded, the user's role limits, and required approval."""
     for evidence in found.evidence:
         icon, tone = ("yes", "ok") if evidence.ok else ("warn", "warn")
@@ -108,7 +117,9 @@ def checks(visit: UserContext, found: PlanPreview, second: bool) -> Iterator[Pre
             ORIGIN_DEPTH: "No backlog",
         }.get(evidence.name, evidence.name)
         problem = "Backlog in the origin queue" if evidence.name == ORIGIN_DEPTH else "Not fixed yet"
-        yield PreflightCheck(icon, tone, name if evidence.ok else problem, sentence(dated(evidence.text, visit.now)))
+        yield PreflightCheck(
+            icon, tone, name if evidence.ok else problem, capitalize_first(shorten_timestamps(evidence.text, visit.now))
+        )
     if all(evidence.name == ORIGIN_DEPTH for evidence in found.evidence):
         yield PreflightCheck(
             "todo",
@@ -116,12 +127,12 @@ def checks(visit: UserContext, found: PlanPreview, second: bool) -> Iterator[Pre
             "No fix recorded",
             "No change has been recorded since these deliveries failed. Describe the fix in the reason field",
         )
-    yield from bounds(visit, found.tenants, found.selected)
+    yield from limit_checks(visit, found.tenants, found.selected)
     if second:
         yield PreflightCheck("todo", "warn", "Approval required", "An approver other than you must approve")
 
 
-def bounds(visit: UserContext, tenants: Sequence[str], selected: int) -> Iterator[PreflightCheck]:
+def limit_checks(visit: UserContext, tenants: Sequence[str], selected: int) -> Iterator[PreflightCheck]:
     """Yield the checks for the number of tenants and the user's replay size limit."""
     tenant_text = f"All deliveries belong to {tenants[0]}" if len(tenants) == 1 else f"{len(tenants)} tenants"
     yield (
@@ -145,4 +156,4 @@ def bounds(visit: UserContext, tenants: Sequence[str], selected: int) -> Iterato
 def halt_all(visit: UserContext) -> Response:
     """Halt every replay that the user is allowed to control."""
     visit.app.releases.halt_all(reason="halted from the console", actor=visit.actor)
-    return visit.go("/redrives")
+    return visit.redirect("/redrives")

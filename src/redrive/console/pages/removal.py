@@ -18,7 +18,7 @@ def show(visit: UserContext) -> Response:
         destination.name if destination.removed else f"Remove {destination.name}",
         found=destination,
         affected=visit.app.destinations.preview_removal(destination.destination_id, actor=visit.actor),
-        whose=visit.whose(destination.destination_id),
+        whose=visit.tenant_option(destination.destination_id),
     )
 
 
@@ -28,4 +28,4 @@ def remove(visit: UserContext) -> Response:
     if not destination.removed and visit.form.get("name", "").strip() != destination.name:
         raise InvalidInput(f"to remove the destination, type {destination.name}", param="name")
     visit.app.destinations.remove(destination.destination_id, reason=visit.form.get("reason", ""), actor=visit.actor)
-    return visit.go(f"/destinations/{destination.destination_id}")
+    return visit.redirect(f"/destinations/{destination.destination_id}")

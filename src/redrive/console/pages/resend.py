@@ -7,14 +7,14 @@ from typing import Any, Final
 from starlette.responses import Response
 
 from redrive.console import filters
-from redrive.console.formatting import LEFT_OUT
-from redrive.console.pages.plan import pacing
+from redrive.console.formatting import EXCLUSION_LABELS
+from redrive.console.pages.plan import parse_pacing
 from redrive.console.request_context import UserContext
-from redrive.domain.recovery import ATTEMPTS
-from redrive.domain.release import CANARY, HALT_PERCENT
+from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
+from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.errors import Conflict, InvalidInput
-from redrive.ledger.times import iso
-from redrive.recovery.plans import RATE
+from redrive.ledger.times import format_iso
+from redrive.recovery.plans import DEFAULT_RATE
 from redrive.recovery.resend import Resend
 
 _PARAMETERS: Final = ("delivery", "destination", "event", "event_id", "since", "until", "backfill", "include")
@@ -24,26 +24,26 @@ _RESUBMIT_S: Final = 60
 
 def _selection(visit: UserContext) -> Resend | None:
     """Build the selection, with a fixed end time. Return None until the user has chosen a destination and a start."""
-    if delivery := visit.given("delivery"):
+    if delivery := visit.param("delivery"):
         return Resend(deliveries=(visit.app.operations.show(delivery, actor=visit.actor).id,))
-    if not (visit.given("destination") and (visit.given("since") or visit.given("event_id"))):
+    if not (visit.param("destination") and (visit.param("since") or visit.param("event_id"))):
         return None
-    backfill = visit.given("backfill") == "1"
+    backfill = visit.param("backfill") == "1"
     return Resend(
-        destination=visit.given("destination"),
-        event_type=visit.given("event"),
-        event_id=visit.given("event_id"),
-        since=filters.past(visit, "since", visit.now),
-        until=filters.past(visit, "until", visit.now) or visit.now + 1,
+        destination=visit.param("destination"),
+        event_type=visit.param("event"),
+        event_id=visit.param("event_id"),
+        since=filters.parse_past_time(visit, "since", visit.now),
+        until=filters.parse_past_time(visit, "until", visit.now) or visit.now + 1,
         backfill=backfill,
-        include_received=backfill and visit.given("include") == "received",
-        doubts_settled=backfill and visit.given("include") == "in_doubt",
+        include_received=backfill and visit.param("include") == "received",
+        doubts_settled=backfill and visit.param("include") == "in_doubt",
     )
 
 
 def new(visit: UserContext) -> Response:
     """Render the filters and, once they are set, the preview."""
-    query = {name: visit.given(name) for name in _PARAMETERS}
+    query = {name: visit.param(name) for name in _PARAMETERS}
     preview: dict[str, Any] = {"found": None}
     try:
         if selection := _selection(visit):
@@ -51,35 +51,40 @@ def new(visit: UserContext) -> Response:
             times = {"since": selection.since, "until": selection.until}
             preview = {
                 "found": survey,
-                "to": visit.several(group.destination for group in survey.groups),
-                "frozen": query | {name: iso(at) for name, at in times.items() if at is not None},
+                "to": visit.name_or_count(group.destination for group in survey.groups),
+                "frozen": query | {name: format_iso(at) for name, at in times.items() if at is not None},
                 "second": visit.app.plans.rules().needs_second(survey.selected),
-                "left_out": [(count, *LEFT_OUT[cause]) for cause, count in survey.left_out.items()],
-                "takes": round(survey.selected * 1e6 / RATE.per_second),
+                "left_out": [(count, *EXCLUSION_LABELS[cause]) for cause, count in survey.left_out.items()],
+                "takes": round(survey.selected * 1e6 / DEFAULT_RATE.per_second),
             }
     except InvalidInput as exc:
         visit.error = visit.error or exc
-    defaults = {"rate": RATE.tokens, "canary": CANARY, "halt": f"{HALT_PERCENT}%", "attempts": ATTEMPTS}
+    defaults = {
+        "rate": DEFAULT_RATE.tokens,
+        "canary": DEFAULT_CANARY_SIZE,
+        "halt": f"{HALT_PERCENT}%",
+        "attempts": DEFAULT_REPLAY_ATTEMPTS,
+    }
     return visit.page("resend.html", "redrives", "Resend events", query=query, defaults=defaults, **preview)
 
 
 def create(visit: UserContext) -> Response:
     """Create the previewed plan, and start it unless it needs approval. A double submission creates one plan."""
-    filters.check_posted(visit)
+    filters.check_bulk_filters(visit)
     selection, plans = _selection(visit), visit.app.plans
     if selection is None:
         raise InvalidInput("choose a destination and a start time")
-    replay_pacing, reason = pacing(visit), visit.form.get("reason", "")
+    replay_pacing, reason = parse_pacing(visit), visit.form.get("reason", "")
 
     def create_plan() -> str:
         survey = plans.preview(selection, actor=visit.actor)
-        if visit.seen.get("digest") != survey.digest:
+        if visit.displayed_values.get("digest") != survey.digest:
             raise Conflict("the selection has changed since the preview", hint="review it and submit again")
-        should_start = visit.seen.get("action") == "send"
+        should_start = visit.displayed_values.get("action") == "send"
         return plans.create(
             selection, reason=reason, actor=visit.actor, pacing=replay_pacing, seen=survey, start=should_start
         ).id
 
-    submission = (str(visit.actor), visit.asked, frozenset(visit.form.items()))
-    task = visit.late.begin([submission], create_plan, good_s=_RESUBMIT_S, beside=False, decided=True)
-    return visit.go(f"/redrives/{task.result()}")
+    submission = (str(visit.actor), visit.requested_path, frozenset(visit.form.items()))
+    task = visit.background_queries.begin([submission], create_plan, good_s=_RESUBMIT_S, beside=False, decided=True)
+    return visit.redirect(f"/redrives/{task.result()}")

@@ -7,14 +7,14 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
-from redrive.console.pages.destinations import gate_at
+from redrive.console.pages.destinations import load_gate
 from redrive.console.request_context import UserContext
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import ConfigError, Conflict, InvalidInput
 from redrive.ledger.limits.gates import GateView
-from redrive.ledger.times import span
+from redrive.ledger.times import format_span
 from redrive.webhooks.destinations import Destination
 from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.settings import DestinationSettings
@@ -30,28 +30,28 @@ _CONFLICT_HINT: Final = (
 def requested_destination(visit: UserContext) -> Destination:
     """Return the requested destination. Raises :class:`NotFound` if it is unknown or another tenant's."""
     destination = visit.app.destinations.get(str(visit.request.path_params["id"]), actor=visit.actor)
-    visit.about(destination.tenant)
+    visit.select_tenant(destination.tenant)
     return destination
 
 
 def show(visit: UserContext) -> Response:
     """Render the settings forms."""
     destination = requested_destination(visit)
-    gate = gate_at(visit, Gate(GateKind.DESTINATION, destination.destination_id))
+    gate = load_gate(visit, Gate(GateKind.DESTINATION, destination.destination_id))
     if isinstance(visit.error, Conflict):  # show the other user's values in fields that this user did not edit
-        visit.form = {name: text for name, text in visit.form.items() if text != visit.seen.get(name)}
+        visit.form = {name: text for name, text in visit.form.items() if text != visit.displayed_values.get(name)}
     return visit.page(
         "settings.html",
         "destinations",
-        f"Settings for {visit.called(destination.destination_id)}",
+        f"Settings for {visit.destination_label(destination.destination_id)}",
         found=destination,
-        name=visit.called(destination.destination_id),
+        name=visit.destination_label(destination.destination_id),
         origin=parse_url(destination.settings.url).origin,
         shown=_initial_form_values(destination.settings),
         times=_DURATION_LABELS,
         unknown=[mode.value for mode in OnUnknown if mode is not OnUnknown.CONFIRM or destination.settings.confirm],
         edition=destination.settings.digest(),
-        whose=visit.whose(destination.destination_id),
+        whose=visit.tenant_option(destination.destination_id),
         rotates=may_set_all(visit.actor),
         limits={**_limit_form_values(gate), "limits": _configured_limit(gate).digest},
     )
@@ -73,8 +73,8 @@ def limit(visit: UserContext) -> Response:
     destination, reason = requested_destination(visit), visit.form.get("reason", "")
     check_reason(reason)
     gate = Gate(GateKind.DESTINATION, destination.destination_id)
-    view = gate_at(visit, gate)
-    current_limit, displayed_values = _configured_limit(view), {**_limit_form_values(view), **visit.seen}
+    view = load_gate(visit, gate)
+    current_limit, displayed_values = _configured_limit(view), {**_limit_form_values(view), **visit.displayed_values}
     if displayed_values.get("limits", current_limit.digest) != current_limit.digest:
         raise Conflict("someone else changed the limits while you were editing", hint=_CONFLICT_HINT)
     edits = {
@@ -89,7 +89,7 @@ def limit(visit: UserContext) -> Response:
             raise InvalidInput("max concurrency must be a whole number", param="concurrency")
         changes["concurrency"] = int(text) if text else None
     visit.app.limits.set(gate, reason=reason, actor=visit.actor, seen=current_limit, **changes)
-    return visit.go(f"/destinations/{destination.destination_id}")
+    return visit.redirect(f"/destinations/{destination.destination_id}")
 
 
 def _initial_form_values(settings: DestinationSettings) -> dict[str, str]:
@@ -107,19 +107,19 @@ def _initial_form_values(settings: DestinationSettings) -> dict[str, str]:
 
 def _format_duration(us: int) -> str:
     """Format a duration in input syntax, such as ``1h30m``."""
-    return span(us).replace("min", "m").replace(" ", "")
+    return format_span(us).replace("min", "m").replace(" ", "")
 
 
 def change(visit: UserContext) -> Response:
     """Save the edited fields. Raises :class:`Conflict` after a concurrent edit."""
     destination = requested_destination(visit)
-    if visit.seen.get("edition") != destination.settings.digest():
+    if visit.displayed_values.get("edition") != destination.settings.digest():
         raise Conflict("someone else changed the settings while you were editing", hint=_CONFLICT_HINT)
     new_settings = _parse_form(destination.settings, visit)
     if new_settings == destination.settings:
         raise InvalidInput("no changes to save", hint="edit a setting first")
     _save(visit, destination, new_settings)
-    return visit.go(f"/destinations/{destination.destination_id}")
+    return visit.redirect(f"/destinations/{destination.destination_id}")
 
 
 def _save(visit: UserContext, destination: Destination, new_settings: DestinationSettings) -> None:
@@ -188,4 +188,4 @@ def rotate(visit: UserContext) -> Response:
         actor=visit.actor,
         reason=reason,
     )
-    return visit.go(f"/destinations/{destination.destination_id}")
+    return visit.redirect(f"/destinations/{destination.destination_id}")

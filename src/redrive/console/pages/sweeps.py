@@ -10,12 +10,12 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.cleanup.report import SweepView, TenantView
-from redrive.console.formatting import Badge, ago, clock, lasting, plural, sentence
+from redrive.console.formatting import Badge, capitalize_first, clock, format_duration, format_relative_time, plural
 from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
-from redrive.domain.actor import Role, permit
+from redrive.domain.actor import Role, require_permission
 from redrive.domain.handlers import SWEEP
-from redrive.domain.schedule import CatchUp, Schedule, instant
+from redrive.domain.schedule import CatchUp, Schedule, format_due_time
 from redrive.errors import InvalidInput, RedriveError
 from redrive.scheduling.schedules import OccurrenceView, ScheduleView
 
@@ -91,14 +91,14 @@ class RunSummary(NamedTuple):
     """Why the run was skipped or is incomplete."""
 
 
-def sign(one: OccurrenceView) -> Badge:
+def run_badge(one: OccurrenceView) -> Badge:
     """Return a scheduled run's status badge."""
     if one.decision == "run":
         return _OUTCOME_BADGES.get(one.disposition or "delivered", _OUTCOME_BADGES["delivered"])
     return _DECISION_BADGES.get(one.decision, _DECISION_BADGES["edited"])
 
 
-def stands(one: SweepView) -> Badge:
+def sweep_badge(one: SweepView) -> Badge:
     """Return a sweep's status badge."""
     if one.cancelled_at is not None:
         return Badge("off", "warn", "cancelled")
@@ -118,9 +118,9 @@ def _disabled_reason(sweep: SweepView) -> str | None:
     return f"the policy was disabled or changed before {plural(sweep.disabled, 'partition')} finished"
 
 
-def listed(visit: UserContext) -> Response:
+def list_sweeps(visit: UserContext) -> Response:
     """List schedules, their runs and sweeps."""
-    permit(visit.actor, Role.VIEWER, "view schedules", None)
+    require_permission(visit.actor, Role.VIEWER, "view schedules", None)
     schedules, run_limit = visit.app.schedules, _parse_run_limit(visit)
     sweeps: Sequence[SweepView] = ()
     load_error: RedriveError | None = None
@@ -143,14 +143,14 @@ def listed(visit: UserContext) -> Response:
         runs=runs[:run_limit],
         more=min(run_limit * 4, _MAX_RUNS) if len(runs) >= run_limit < _MAX_RUNS else None,
         missing=load_error,
-        sign=sign,
-        took=took,
+        sign=run_badge,
+        took=format_sweep_duration,
     )
 
 
 def _parse_run_limit(visit: UserContext) -> int:
     """Parse the ``last`` parameter: the number of runs to list."""
-    text = visit.given("last") or str(_DEFAULT_RUNS)
+    text = visit.param("last") or str(_DEFAULT_RUNS)
     if not text.isdecimal() or not 1 <= int(text[:9]) <= _MAX_RUNS:
         raise InvalidInput(f"last must be a whole number from 1 to {_MAX_RUNS}", param="last")
     return int(text)
@@ -164,7 +164,7 @@ def _unfinished_sweeps(visit: UserContext, rules: Schedule | None) -> dict[int, 
         sweeps = visit.app.sweeps.latest(rules.payload.get("policy"), _DEFAULT_RUNS)
     except RedriveError:  # the page reports an unreachable database separately
         return {}
-    return {sweep.due_at: stands(sweep) for sweep in sweeps if not sweep.is_whole}
+    return {sweep.due_at: sweep_badge(sweep) for sweep in sweeps if not sweep.is_whole}
 
 
 def _schedule_row(
@@ -177,7 +177,7 @@ def _schedule_row(
     if rules is not None:
         catch_up_labels = {CatchUp.LATEST: "run the latest", CatchUp.ALL: "run all", CatchUp.SKIP: "skip"}
         catch_up_text = catch_up_labels[rules.catch_up]
-        catch_up_text += "" if rules.catch_up is CatchUp.SKIP else f", up to {lasting(rules.window_us)} late"
+        catch_up_text += "" if rules.catch_up is CatchUp.SKIP else f", up to {format_duration(rules.window_us)} late"
     return ScheduleRow(schedule, history[:_RECENT_RUNS][::-1], complete_at, catch_up_text, unfinished)
 
 
@@ -192,7 +192,7 @@ def _merge_runs(
         RunSummary(
             sweep.due_at,
             sweep.id,
-            SOME_DEAD if failures[sweep.id] else stands(sweep),
+            SOME_DEAD if failures[sweep.id] else sweep_badge(sweep),
             None,
             sweep,
             _disabled_reason(sweep) or sweep.problem,
@@ -204,14 +204,14 @@ def _merge_runs(
         schedule = rules[name]
         policy = schedule.payload.get("policy") if schedule is not None and schedule.handler == SWEEP else name
         for occurrence in histories[name]:
-            if f"{policy}:{instant(occurrence.due_at)}" in sweep_ids:
+            if f"{policy}:{format_due_time(occurrence.due_at)}" in sweep_ids:
                 continue
             did_run = occurrence.decision in ("run", "requested")
             runs.append(
                 RunSummary(
                     occurrence.due_at,
-                    f"{name}:{instant(occurrence.due_at)}",
-                    sign(occurrence) if did_run else _DID_NOT_RUN,
+                    f"{name}:{format_due_time(occurrence.due_at)}",
+                    run_badge(occurrence) if did_run else _DID_NOT_RUN,
                     occurrence.delivery,
                     None,
                     _DECISION_REASONS.get(occurrence.decision),
@@ -221,15 +221,15 @@ def _merge_runs(
 
 
 def _headline(rows: Sequence[ScheduleRow], failed_run: RunSummary | None, sweeps: Sequence[SweepView]) -> Headline:
-    failed_names = [row.schedule.name for row in rows if row.runs and sign(row.runs[-1]).tone == "bad"]
+    failed_names = [row.schedule.name for row in rows if row.runs and run_badge(row.runs[-1]).tone == "bad"]
     unserved_names = [row.schedule.name for row in rows if not row.schedule.live and row.schedule.paused_at is None]
     if failed_run is not None:
-        lead = f"{sentence(failed_run.why or '')}. The failed partition will not be retried automatically."
+        lead = f"{capitalize_first(failed_run.why or '')}. The failed partition will not be retried automatically."
         return Headline("dead", "bad", f"Sweep {failed_run.name} partly failed", lead)
     for latest in {sweep.policy: sweep for sweep in reversed(sweeps)}.values():
         if latest.problem is not None:
             state = "awaits confirmation" if latest.awaits_confirmation else "is incomplete"
-            return Headline("warn", "warn", f"{latest.id} {state}", f"{sentence(latest.problem)}.")
+            return Headline("warn", "warn", f"{latest.id} {state}", f"{capitalize_first(latest.problem)}.")
     if not rows:
         return Headline("todo", "", "No schedules yet", "Define a schedule in code or in redrive.toml.")
     if failed_names:
@@ -249,14 +249,14 @@ def _headline(rows: Sequence[ScheduleRow], failed_run: RunSummary | None, sweeps
     )
 
 
-def took(one: SweepView) -> str | None:
+def format_sweep_duration(one: SweepView) -> str | None:
     """Format a sweep's duration, or return None if it has not finished."""
-    return None if one.ended_at is None else lasting(max(0, one.ended_at - one.began_at))
+    return None if one.ended_at is None else format_duration(max(0, one.ended_at - one.began_at))
 
 
 def show(visit: UserContext) -> Response:
     """Render a sweep's page."""
-    permit(visit.actor, Role.VIEWER, "view sweeps", None)
+    require_permission(visit.actor, Role.VIEWER, "view sweeps", None)
     sweeps = visit.app.sweeps
     view = sweeps.show(visit.request.path_params["id"])
     policy = sweeps.policy(view.policy)
@@ -268,7 +268,7 @@ def show(visit: UserContext) -> Response:
         "sweep.html",
         "sweeps",
         view.id,
-        state=stands(view).word,
+        state=sweep_badge(view).word,
         view=view,
         rule=policy,
         receipts=sweeps.receipts(view.id),
@@ -277,9 +277,9 @@ def show(visit: UserContext) -> Response:
         totals=totals,
         broken=failed_tenant,
         gone=state_counts["gone"],
-        took=took(view),
+        took=format_sweep_duration(view),
         states=_STATE_BADGES,
-        admin=visit.may(Role.ADMIN),
+        admin=visit.has_role(Role.ADMIN),
     )
 
 
@@ -287,7 +287,7 @@ def confirm(visit: UserContext) -> Response:
     """Confirm and start a sweep that would delete a larger fraction of the rows than ``max_share`` allows."""
     sweep = visit.request.path_params["id"]
     visit.app.sweeps.confirm(sweep, reason=visit.form.get("reason", ""), actor=visit.actor)
-    return visit.go(f"/sweeps/{sweep}")
+    return visit.redirect(f"/sweeps/{sweep}")
 
 
 def _worst_tenants(tenants: Iterable[TenantView], totals: dict[str, int], states: Counter[str]) -> list[TenantView]:
@@ -320,12 +320,14 @@ def _sweep_headline(view: SweepView, failed_tenant: TenantView | None, now: int,
         progress_text = f"{view.done:,} of {plural(view.partitions, 'partition')} done"
         return Headline("dead", "bad", f"{progress_text}; {failed_tenant.tenant} failed", f"{rows_text}{held_text}.")
     if view.awaits_confirmation:
-        return Headline("pause", "warn", "Awaiting confirmation", f"{sentence(view.problem or '')}.")
+        return Headline("pause", "warn", "Awaiting confirmation", f"{capitalize_first(view.problem or '')}.")
     if view.problem is not None and not view.disabled:
         return Headline("warn", "warn", f"Incomplete: {view.problem}", f"{rows_text}{held_text}.")
     if view.ended_at is None:
         title = f"{view.done:,} of {plural(view.partitions, 'partition')} done"
-        return Headline("run", "run", title, f"Started {ago(view.began_at, now)}. {rows_text}{held_text}.")
+        return Headline(
+            "run", "run", title, f"Started {format_relative_time(view.began_at, now)}. {rows_text}{held_text}."
+        )
     if (disabled_reason := _disabled_reason(view)) is not None:
         return Headline("off", "warn", f"Incomplete: {disabled_reason}", f"{rows_text}{held_text}.")
-    return Headline("ok", "off", f"Done: {rows_text}", f"Finished in {took(view)}{held_text}.")
+    return Headline("ok", "off", f"Done: {rows_text}", f"Finished in {format_sweep_duration(view)}{held_text}.")

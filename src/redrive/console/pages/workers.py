@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from redrive.console.formatting import Badge, ago, plural
+from redrive.console.formatting import Badge, format_relative_time, plural
 from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
-from redrive.domain.actor import Role, permit
+from redrive.domain.actor import Role, require_permission
 from redrive.insight.overview import Overview
 from redrive.insight.storage import read_storage, size_text
 from redrive.insight.why import Insight
@@ -20,13 +20,13 @@ RUNNING, SILENT, GONE = (
 )
 
 
-def listed(visit: UserContext) -> Response:
+def list_workers(visit: UserContext) -> Response:
     """List the workers that have not shut down cleanly."""
-    permit(visit.actor, Role.VIEWER, "view workers", None)
+    require_permission(visit.actor, Role.VIEWER, "view workers", None)
     workers, now = visit.app.operations.workers(), visit.now
     statistics = Insight(visit.app.ledger).statistics()
     healthy_workers = [worker for worker in workers if not worker.silent]
-    unserved = Overview(visit.app.ledger).unserved()
+    unserved = Overview(visit.app.ledger).handlers_without_worker()
     next_runs = [
         (schedule.next_at, schedule.name) for schedule in visit.app.schedules.list() if schedule.paused_at is None
     ]
@@ -36,7 +36,7 @@ def listed(visit: UserContext) -> Response:
             "dead", "bad", "No worker is running", "Nothing will be delivered until you start a worker."
         )
     elif silent_worker is not None:
-        last_seen_text = f"one on {silent_worker.host} was last seen {ago(silent_worker.seen_at, now)}"
+        last_seen_text = f"one on {silent_worker.host} was last seen {format_relative_time(silent_worker.seen_at, now)}"
         title = (
             f"{len(healthy_workers)} of {len(workers)} workers "
             f"{'is' if len(healthy_workers) == 1 else 'are'} healthy; {last_seen_text}"
@@ -61,13 +61,13 @@ def listed(visit: UserContext) -> Response:
         figures=statistics,
         unserved=unserved,
         next_run=min(next_runs, default=None),
-        sign=sign,
+        sign=status_badge,
         lost=silent_worker,
         storage=read_storage(visit.app.ledger, visit.app.retention),
         size_text=size_text,
     )
 
 
-def sign(one: ListedWorker) -> Badge:
+def status_badge(one: ListedWorker) -> Badge:
     """Return a worker's status badge."""
     return GONE if one.stale else SILENT if one.silent else RUNNING

@@ -87,7 +87,7 @@ class DjangoRedrive(Redrive):
     def url(self, url: str) -> None:
         if url:  # settle the default first, so that it does not replace this URL later
             self._follow_database()
-        self._url, self._place, self._in_use = url, opening.located(url), False
+        self._url, self._place, self._in_use = url, opening.with_absolute_path(url), False
 
     @property
     def ledger(self) -> Ledger:

@@ -9,7 +9,7 @@ from typing import Any
 from django.db import connections
 
 from redrive.worker.django import MAX_QUERY_THREADS, pool_options, pool_size
-from redrive.worker.settings import SLOTS_OF_THREADS, WorkerSettings
+from redrive.worker.settings import SYNC_HANDLER_SLOTS, WorkerSettings
 
 _log = logging.getLogger("redrive.django")
 
@@ -17,7 +17,7 @@ _log = logging.getLogger("redrive.django")
 def fit_to_pools(settings: WorkerSettings) -> WorkerSettings:
     """Lower the default number of slots to the smallest configured pool size, so that no job waits for a connection."""
     smallest = min(filter(None, map(pool_size, connections.settings.values())), default=settings.slots)
-    is_default = settings.slots is SLOTS_OF_THREADS
+    is_default = settings.slots is SYNC_HANDLER_SLOTS
     return settings.with_default_slots(smallest) if is_default and smallest < settings.slots else settings
 
 

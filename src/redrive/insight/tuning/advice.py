@@ -13,7 +13,7 @@ from redrive.insight.tuning.history import RetryResult
 from redrive.insight.tuning.recovery import AGES_US, EXHAUSTED, MIN_INCIDENTS, RecoveryEstimate, age_bracket
 from redrive.insight.tuning.survival import EPSILON, interval
 from redrive.ledger.records import Record
-from redrive.ledger.times import span, utc
+from redrive.ledger.times import format_span, format_utc
 
 TARGET: Final = 0.99
 _MIN_AGE_US: Final = HOUR
@@ -88,7 +88,7 @@ def advise(recovery: RecoveryEstimate, target: float = TARGET, touch_cost: int =
     budget = _build_budget(recovery, _cheapest_cap(recovery, attempts, touch_cost), target)
     summary = (
         f"Counting each incident once, {budget.max_attempts} attempts capture {budget.captured:.1%} of recoveries, "
-        f"with a backoff ceiling of {span(budget.cap_us)} and an age budget of {span(budget.max_age_us)}."
+        f"with a backoff ceiling of {format_span(budget.cap_us)} and an age budget of {format_span(budget.max_age_us)}."
     )
     return Advice(AdviceVerdict.RECOMMENDED, summary, budget, (*_risk_caveats(recovery, budget, target), *caveats))
 
@@ -196,14 +196,15 @@ def _risk_caveats(recovery: RecoveryEstimate, budget: RecommendedBudget, target:
     if proposed_us < current_us:
         yield Caveat(
             "shorter_cover",
-            f"Retries would end after about {span(proposed_us)} instead of {span(current_us)}, "
+            f"Retries would end after about {format_span(proposed_us)} instead of {format_span(current_us)}, "
             "so a longer outage would need a "
-            f"replay. This history spans {span(max(arrivals) - min(arrivals))} and cannot show rarer outages.",
+            f"replay. This history spans {format_span(max(arrivals) - min(arrivals))} and cannot show rarer outages.",
         )
     if budget.max_age_us < recovery.policy.max_age:
         yield Caveat(
             "shorter_age",
-            f"Deliveries would also expire after {span(budget.max_age_us)} in a backlog, behind a circuit breaker or "
+            f"Deliveries would also expire after {format_span(budget.max_age_us)} in a backlog, "
+            "behind a circuit breaker or "
             "without a worker. If they must survive longer waits, keep your current max_age when you apply the change.",
         )
     lost_share = budget.recoveries_lost / recovery.fates[RetryResult.RECOVERED]
@@ -232,7 +233,8 @@ def _evidence_caveats(recovery: RecoveryEstimate) -> Iterator[Caveat]:
     if history.retained_since is not None:
         yield Caveat(
             "retention",
-            f"Deliveries enqueued before {utc(history.retained_since)} are left out, because ledger retention has "
+            f"Deliveries enqueued before {format_utc(history.retained_since)} are left out, "
+            "because ledger retention has "
             "deleted part of that history.",
         )
     if excluded := totals.failed_first - recovery.failed:

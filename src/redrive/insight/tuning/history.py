@@ -26,7 +26,7 @@ from redrive.ledger.stats.attempt_history import (
     complete_since,
     pages,
 )
-from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tables.policies import load_policy
 
 # Plain values, because enum operations are slow in a loop over every attempt.
 _UNCOUNTED: Final = Flag.TOLD_TO_WAIT.value
@@ -235,7 +235,7 @@ def read_histories(
             histories[owner] = RetryHistory(source.handler, retained_since)
         history, version = histories[owner], source.policy_version
         if version not in history.policies:
-            history.policies[version] = ledger.read_sync(partial(policy_of, version=version))
+            history.policies[version] = ledger.read_sync(partial(load_policy, version=version))
         if source.seq >= history.newest[0]:
             history.newest = source.seq, version
         return history

@@ -17,7 +17,7 @@ from typing import Any, Final, Self
 from redrive.domain.values import utc_us
 from redrive.errors import EnvironmentMismatch, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.records import Record, iso
+from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import GENESIS, audit_digest
 from redrive.ledger.tx import Row, Tx
@@ -61,7 +61,7 @@ class Checkpoint:
     digest: bytes
 
     def __str__(self) -> str:
-        return f"{_CHECKPOINT_PREFIX} {self.environment} {self.entry} {iso(self.at)} {self.digest.hex()}"
+        return f"{_CHECKPOINT_PREFIX} {self.environment} {self.entry} {format_iso(self.at)} {self.digest.hex()}"
 
     @classmethod
     def parse(cls, text: str) -> Self:
@@ -124,7 +124,7 @@ def checkpoint(ledger: Ledger) -> Checkpoint:
     return Checkpoint(ledger.environment, entry, ledger.estimate(), bytes(digest))
 
 
-def examine(
+def verify_chain(
     ledger: Ledger, checkpoints: Iterable[Checkpoint] = (), progress: Callable[[int, int], None] | None = None
 ) -> ChainReport:
     """Verify the whole audit chain and compare it with checkpoints. Read-only and safe on a live ledger.
@@ -233,7 +233,7 @@ def _checkpoint_mismatch(
         if digests[point.entry] == point.digest:
             last_verified = point.entry
             continue
-        subject, new_number = f"entry {point.entry:,} of {iso(point.at)}", numbers[point.digest]
+        subject, new_number = f"entry {point.entry:,} of {format_iso(point.at)}", numbers[point.digest]
         if new_number:
             damage, direction = (
                 (TamperingKind.REMOVED, "fewer") if new_number < point.entry else (TamperingKind.INSERTED, "more")
@@ -246,7 +246,7 @@ def _checkpoint_mismatch(
         if last_entry < point.entry:
             text = (
                 f"{_range_subject(last_entry + 1, point.entry)} missing from the end, "
-                f"according to the checkpoint of {iso(point.at)}"
+                f"according to the checkpoint of {format_iso(point.at)}"
             )
             return InvalidAuditEntry(last_entry + 1, TamperingKind.TRUNCATED, text)
         text = f"{subject} has changed: the chain was rewritten from entry {last_verified + 1:,} or later"

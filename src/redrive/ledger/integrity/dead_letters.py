@@ -9,7 +9,7 @@ from redrive.domain.outcome import Flag, OutcomeKind
 from redrive.ledger.tables.history import DeadLetter, DeliveryRecord, Generation, RuleViolation, StoredAttempt
 
 
-def borne_out(
+def find_mismatches(
     letter: DeadLetter,
     grant: Generation,
     facts: DeliveryRecord,
@@ -39,7 +39,7 @@ def borne_out(
             yield RuleViolation(
                 "dead_letter", f"{name} is {getattr(letter, name)!r}, but the history implies {value!r}"
             )
-    is_exhausted = counted(attempts) == grant.max_attempts or any(
+    is_exhausted = count_charged_attempts(attempts) == grant.max_attempts or any(
         attempt.flags & Flag.FINAL for attempt in attempts[-1:]
     )
     is_permanent = bool(attempts) and attempts[-1].outcome == OutcomeKind.PERMANENT
@@ -58,6 +58,6 @@ def borne_out(
         yield RuleViolation("dead_letter", f"the dead letter is {letter.state}, but its delivery {verb} replayed")
 
 
-def counted(attempts: Sequence[StoredAttempt]) -> int:
+def count_charged_attempts(attempts: Sequence[StoredAttempt]) -> int:
     """Count the attempts that use up the retry budget, which excludes rate-limited ones."""
     return sum(not attempt.flags & Flag.TOLD_TO_WAIT for attempt in attempts)

@@ -11,20 +11,20 @@ from typing import Final
 
 from redrive.domain import identity
 from redrive.domain.decide import MIN_DEFERRAL
-from redrive.domain.delivery import AFTER_SUCCESS, REPEATS_LISTED, Disposition, HoldReason, Lane
-from redrive.domain.effect import AttemptRecord, leaves_open, may_have_acted
+from redrive.domain.delivery import AFTER_SUCCESS, MAX_RECORDED_DUPLICATES, Disposition, HoldReason, Lane
+from redrive.domain.effect import AttemptRecord, leaves_open, may_have_taken_effect
 from redrive.domain.outcome import Category, Flag, OutcomeKind
 from redrive.domain.pending import REPLACES
 from redrive.domain.policy import Policy
-from redrive.ledger.integrity.dead_letters import borne_out, counted
-from redrive.ledger.records import iso
+from redrive.ledger.integrity.dead_letters import count_charged_attempts, find_mismatches
+from redrive.ledger.records import format_iso
 from redrive.ledger.tables.history import (
     ClockHistory,
     DeliveryHistory,
     Generation,
     RuleViolation,
     StoredAttempt,
-    hold_of,
+    hold_reason,
 )
 
 _FINAL_STATES: Final = {
@@ -40,24 +40,24 @@ _DEFERRALS: Final = ("deferred", "interrupted")
 
 @lru_cache(maxsize=4096)
 def _route(handler: str, envelope_version: int) -> int:
-    return identity.route_of(handler, envelope_version)
+    return identity.compute_route_id(handler, envelope_version)
 
 
 @lru_cache(maxsize=16384)
 def _flow(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
-    return identity.flow_of(handler, envelope_version, destination, tenant)
+    return identity.compute_flow_id(handler, envelope_version, destination, tenant)
 
 
 @lru_cache(maxsize=16384)
 def _share(tenant: str) -> int:
-    return identity.share_of(tenant)
+    return identity.compute_share_id(tenant)
 
 
 class ConsistencyRules:
     """The consistency rules for one delivery. Each rule is a method that yields its violations."""
 
     def __init__(self, entries: DeliveryHistory, policies: Mapping[int, Policy], times: ClockHistory) -> None:
-        self.e = entries
+        self.history = entries
         self.facts, self.state = entries.facts, entries.state
         self.policies = policies
         self.times = times
@@ -115,7 +115,7 @@ class ConsistencyRules:
         policy = self.policies.get(facts.policy_version)
         if policy is not None:
             deadline = max(facts.first_due_at, facts.first_queued_at) + policy.max_age
-            inherited_deadlines = [entry.amount for entry in self.e.transitions if entry.kind == REPLACES]
+            inherited_deadlines = [entry.amount for entry in self.history.transitions if entry.kind == REPLACES]
             if inherited_deadlines:
                 if facts.max_attempts > policy.max_attempts or inherited_deadlines != [facts.deadline_at]:
                     yield RuleViolation(
@@ -124,7 +124,7 @@ class ConsistencyRules:
             elif (facts.max_attempts, facts.deadline_at) != (policy.max_attempts, deadline):
                 yield RuleViolation("grant", "the initial retry budget does not match the delivery's policy")
         latest = self.grants[-1]
-        expected = (latest.generation, latest.max_attempts, self.e.deadline(latest))
+        expected = (latest.generation, latest.max_attempts, self.history.deadline(latest))
         actual = (state.generation, state.max_attempts, state.deadline_at)
         if actual != expected:
             names = ("generation", "max_attempts", "deadline_at")
@@ -137,7 +137,7 @@ class ConsistencyRules:
 
     def numbering(self) -> Iterator[RuleViolation]:
         max_generation = 0
-        for attempt in self.e.attempts:
+        for attempt in self.history.attempts:
             if not max_generation <= attempt.generation <= self.latest:
                 yield RuleViolation(
                     "numbering", f"fence {attempt.fence} has out-of-order generation {attempt.generation}"
@@ -145,25 +145,25 @@ class ConsistencyRules:
             max_generation = max(max_generation, attempt.generation)
         for generation, attempts in self.by_generation.items():
             numbers = [record.number for record in attempts]
-            if numbers != [1 + counted(attempts[:index]) for index in range(len(numbers))]:
+            if numbers != [1 + count_charged_attempts(attempts[:index]) for index in range(len(numbers))]:
                 yield RuleViolation("numbering", f"attempts of generation {generation} are numbered {numbers}")
         for grant in self.grants:
-            count = counted(self.by_generation.get(grant.generation, ()))
+            count = count_charged_attempts(self.by_generation.get(grant.generation, ()))
             if count > grant.max_attempts:
                 text = f"{count} attempts in generation {grant.generation}, but the maximum is {grant.max_attempts}"
                 yield RuleViolation("budget", text)
-        expected = counted(self.current) + self.leased
+        expected = count_charged_attempts(self.current) + self.leased
         if self.state.attempt != expected:
             yield RuleViolation("attempt", f"attempt is {self.state.attempt}, but the history implies {expected}")
 
     def fence(self) -> Iterator[RuleViolation]:
         previous_fence = 0
         previous_start = None
-        for attempt in self.e.attempts:
+        for attempt in self.history.attempts:
             if attempt.fence != previous_fence + 1 + attempt.deferrals:
                 text = f"fence {attempt.fence} follows {previous_fence} with {attempt.deferrals} deferrals between"
                 yield RuleViolation("fence", text)
-            if previous_start is not None and self.times.backwards(previous_start, attempt.started_at):
+            if previous_start is not None and self.times.is_out_of_order(previous_start, attempt.started_at):
                 yield RuleViolation(
                     "fence", f"the attempt with fence {attempt.fence} started before the previous attempt"
                 )
@@ -171,31 +171,31 @@ class ConsistencyRules:
         expected = previous_fence + self.state.deferrals + self.leased
         if self.state.fence != expected:
             yield RuleViolation("fence", f"fence is {self.state.fence}, but the history implies {expected}")
-        max_fence = max((entry.fence for entry in self.e.transitions), default=0)
+        max_fence = max((entry.fence for entry in self.history.transitions), default=0)
         if max_fence > max(self.state.fence, expected):
             yield RuleViolation("fence", f"a transition has fence {max_fence}, which was never issued")
 
     def age(self) -> Iterator[RuleViolation]:
         grants = {generation.generation: generation for generation in self.grants}
-        for attempt in self.e.attempts:
+        for attempt in self.history.attempts:
             grant = grants.get(attempt.generation)
             if grant is None:
                 continue
-            if attempt.started_at >= self.e.deadline(grant, attempt.fence):
+            if attempt.started_at >= self.history.deadline(grant, attempt.fence):
                 yield RuleViolation("age", f"attempt {attempt.number} started at or after its deadline")
-            if attempt.next_at is not None and attempt.next_at >= self.e.deadline(
+            if attempt.next_at is not None and attempt.next_at >= self.history.deadline(
                 grant, attempt.fence, attempt.ended_at
             ):
                 yield RuleViolation("age", f"attempt {attempt.number} scheduled a retry at or after the deadline")
         started_at = self.state.started_at
-        if started_at is not None and started_at >= self.e.deadline(self.grants[-1], self.state.fence):
+        if started_at is not None and started_at >= self.history.deadline(self.grants[-1], self.state.fence):
             yield RuleViolation("age", "the running attempt started at or after its deadline")
 
     def early(self) -> Iterator[RuleViolation]:
         opened_at = {grant.generation: grant.opened_at for grant in self.grants}
         opened_at[0] = self.facts.first_due_at
         previous: StoredAttempt | None = None
-        for attempt in self.e.attempts:
+        for attempt in self.history.attempts:
             yield from self._check_not_early(
                 f"attempt {attempt.number}", attempt.fence, attempt.generation, attempt.started_at, previous, opened_at
             )
@@ -203,8 +203,8 @@ class ConsistencyRules:
         if self.state.started_at is not None:
             subject, generation = "the running attempt", self.latest
             started_at = self.state.started_at
-            if self.times.backwards(self.state.available_at, started_at):
-                yield RuleViolation("early", f"{subject} started before {iso(self.state.available_at)}")
+            if self.times.is_out_of_order(self.state.available_at, started_at):
+                yield RuleViolation("early", f"{subject} started before {format_iso(self.state.available_at)}")
             yield from self._check_not_early(subject, self.state.fence, generation, started_at, previous, opened_at)
 
     def _check_not_early(
@@ -216,7 +216,7 @@ class ConsistencyRules:
         previous: StoredAttempt | None,
         opened_at: Mapping[int, int],
     ) -> Iterator[RuleViolation]:
-        min_fence, first_due = self.e.rescheduled(generation, fence) or (0, opened_at.get(generation, 0))
+        min_fence, first_due = self.history.rescheduled(generation, fence) or (0, opened_at.get(generation, 0))
         due_times = [first_due]
         if previous is not None and previous.fence > min_fence:
             min_fence = previous.fence
@@ -224,8 +224,10 @@ class ConsistencyRules:
                 due_times.append(previous.next_at)
         due_times += [entry.at + MIN_DEFERRAL for entry in self.deferred if min_fence < entry.fence < fence]
         for due_at in due_times:
-            if self.times.backwards(due_at, started_at):
-                yield RuleViolation("early", f"{subject} started at {iso(started_at)}, not due before {iso(due_at)}")
+            if self.times.is_out_of_order(due_at, started_at):
+                yield RuleViolation(
+                    "early", f"{subject} started at {format_iso(started_at)}, not due before {format_iso(due_at)}"
+                )
                 return
 
     def terminal(self) -> Iterator[RuleViolation]:
@@ -243,7 +245,7 @@ class ConsistencyRules:
                     yield RuleViolation("terminal", text)
                 elif attempt.outcome in AFTER_SUCCESS and generation < self.latest:
                     yield RuleViolation("terminal", f"generation {generation} succeeded, but the delivery was replayed")
-        for transition in self.e.transitions:
+        for transition in self.history.transitions:
             final_state = _FINAL_STATES.get(transition.kind)
             if final_state is None:
                 continue
@@ -260,7 +262,7 @@ class ConsistencyRules:
 
         The state is derived from the delivery's history.
         """
-        for transition in self.e.transitions:
+        for transition in self.history.transitions:
             if transition.generation == generation and transition.kind in _FINAL_STATES:
                 return _FINAL_STATES[transition.kind]
         attempts = self.by_generation.get(generation)
@@ -268,7 +270,7 @@ class ConsistencyRules:
             return AFTER_SUCCESS[attempts[-1].outcome]
         if attempts and attempts[-1].next_at is None:
             return Disposition.DEAD
-        if self.state.deferrals and any(dead_letter.generation == generation for dead_letter in self.e.dead):
+        if self.state.deferrals and any(dead_letter.generation == generation for dead_letter in self.history.dead):
             return Disposition.DEAD  # a deferral past the deadline leaves only a dead letter
         return None
 
@@ -284,7 +286,7 @@ class ConsistencyRules:
             yield RuleViolation("disposition", f"disposition is {label}, but the history implies {expected.label}")
 
     def dead_letter(self) -> Iterator[RuleViolation]:
-        dead_letters = {record.generation: record for record in self.e.dead}
+        dead_letters = {record.generation: record for record in self.history.dead}
         for grant in self.grants:
             generation = grant.generation
             has_failed = generation not in self.withdrawn and (
@@ -304,7 +306,7 @@ class ConsistencyRules:
                     }
                 was_replayed = any(later not in self.withdrawn for later in range(generation + 1, self.latest + 1))
                 attempts = self.by_generation.get(generation, [])
-                yield from borne_out(record, grant, self.facts, attempts, expected, brought_back=was_replayed)
+                yield from find_mismatches(record, grant, self.facts, attempts, expected, brought_back=was_replayed)
         for generation in dead_letters:
             yield RuleViolation("dead_letter", f"a dead letter refers to generation {generation}, which does not exist")
 
@@ -316,7 +318,7 @@ class ConsistencyRules:
         actual = self.state.available_at
         expected: int | None = self.facts.first_due_at if self.latest == 0 else None
         earliest = self.grants[-1].opened_at if self.latest else 0
-        moved_after, expected = self.e.rescheduled(self.latest, self.state.fence + 1) or (-1, expected)
+        moved_after, expected = self.history.rescheduled(self.latest, self.state.fence + 1) or (-1, expected)
         for attempt in self.current:
             if attempt.fence <= moved_after:
                 continue
@@ -331,13 +333,17 @@ class ConsistencyRules:
                 deferral_ends = [entry.at + MIN_DEFERRAL for entry in self.deferred if entry.fence > last_fence]
                 earliest = max([earliest, *deferral_ends])
         if expected is not None and actual != expected:
-            yield RuleViolation("available", f"available_at is {iso(actual)}, but the history implies {iso(expected)}")
-        elif expected is None and self.times.backwards(earliest, actual):
-            yield RuleViolation("available", f"available_at is {iso(actual)}, but must be {iso(earliest)} or later")
+            yield RuleViolation(
+                "available", f"available_at is {format_iso(actual)}, but the history implies {format_iso(expected)}"
+            )
+        elif expected is None and self.times.is_out_of_order(earliest, actual):
+            yield RuleViolation(
+                "available", f"available_at is {format_iso(actual)}, but must be {format_iso(earliest)} or later"
+            )
 
     def _expected_category(self) -> str | None:
-        candidates = [(attempt.fence, 0, attempt.category) for attempt in self.e.attempts]
-        for transition in self.e.transitions:
+        candidates = [(attempt.fence, 0, attempt.category) for attempt in self.history.attempts]
+        for transition in self.history.transitions:
             if (
                 transition.kind in _DEFERRALS
                 or transition.kind in ("expired", "imported")
@@ -354,18 +360,20 @@ class ConsistencyRules:
         Up to 0.3.0, only an unknown outcome set the flag. A replay also sets it for outcomes that retries do not treat
         as ambiguous, such as a 500 response.
         """
-        ambiguous = had_unknown = is_left_open = int(any(entry.kind == "imported" for entry in self.e.transitions))
-        for attempt in self.e.attempts:
+        ambiguous = had_unknown = is_left_open = int(
+            any(entry.kind == "imported" for entry in self.history.transitions)
+        )
+        for attempt in self.history.attempts:
             if attempt.outcome in AFTER_SUCCESS or attempt.flags & Flag.RULED_OUT:
                 ambiguous = had_unknown = is_left_open = 0
-            ambiguous |= may_have_acted(attempt.outcome, attempt.category) or bool(attempt.flags & Flag.LATE)
+            ambiguous |= may_have_taken_effect(attempt.outcome, attempt.category) or bool(attempt.flags & Flag.LATE)
             had_unknown |= attempt.outcome == OutcomeKind.UNKNOWN
             is_left_open |= leaves_open(
                 AttemptRecord(
                     attempt.generation, attempt.number, attempt.outcome, attempt.category, attempt.flags, attempt.status
                 )
             )
-        if any(entry.kind in ("late_delivered", "late_no_op") for entry in self.e.transitions):
+        if any(entry.kind in ("late_delivered", "late_no_op") for entry in self.history.transitions):
             ambiguous = had_unknown = is_left_open = 0
         return stored if stored in (ambiguous, had_unknown, is_left_open) else ambiguous
 
@@ -374,11 +382,11 @@ class ConsistencyRules:
             return int(HoldReason.NONE)
         hold = self.facts.first_hold if self.latest == 0 and not self.current else int(HoldReason.NONE)
         last_fence = self.last.fence if self.last else 0
-        for transition in self.e.transitions:
+        for transition in self.history.transitions:
             if transition.generation != self.latest or transition.fence < last_fence:
                 continue
             if transition.kind == "held":
-                hold = int(hold_of(transition.category))
+                hold = int(hold_reason(transition.category))
             elif transition.kind == "released":
                 hold = int(HoldReason.NONE)
             elif transition.kind in _DEFERRALS:
@@ -391,7 +399,7 @@ class ConsistencyRules:
         lane = Lane.REDRIVE if self.latest else Lane.FRESH
         if any(attempt.next_at is not None for attempt in self.current):
             lane = Lane.RETRY
-        cancel_requested = any(entry.kind == "cancel_requested" for entry in self.e.transitions)
+        cancel_requested = any(entry.kind == "cancel_requested" for entry in self.history.transitions)
         route = _route(facts.handler, facts.envelope_version)
         flow = _flow(facts.handler, facts.envelope_version, facts.destination, facts.tenant)
         for rule, name, expected in (
@@ -415,7 +423,7 @@ class ConsistencyRules:
         One history entry covers consecutive deferrals up to the next entry's fencing token.
         """
         previous_fence = 0
-        for attempt in self.e.attempts:
+        for attempt in self.history.attempts:
             yield from self._check_deferral_series(previous_fence, attempt.fence)
             previous_fence = attempt.fence
         end_fence = min(self.state.fence + (not self.leased), previous_fence + self.state.deferrals + 1)
@@ -444,36 +452,37 @@ class ConsistencyRules:
             yield RuleViolation("lease", "only some of leased_by, leased_until and started_at are set")
         if state.started_at is None or state.leased_until is None:
             return
-        if self.times.future(state.started_at):
+        if self.times.is_in_future(state.started_at):
             yield RuleViolation("lease", "the running attempt has a start time in the future")
         if state.leased_until <= state.started_at:
             yield RuleViolation("lease", "the lease ended before it began")
 
     def clock(self) -> Iterator[RuleViolation]:
-        entries = self.e
+        entries = self.history
         timestamps = [self.facts.first_queued_at]
         for attempt in entries.attempts:
             timestamps += (attempt.started_at, attempt.ended_at)
             if attempt.ended_at < attempt.started_at:
                 yield RuleViolation("clock", f"attempt {attempt.number} ended before it started")
-            if attempt.next_at is not None and self.times.backwards(attempt.ended_at, attempt.next_at):
+            if attempt.next_at is not None and self.times.is_out_of_order(attempt.ended_at, attempt.next_at):
                 yield RuleViolation("clock", f"attempt {attempt.number} scheduled a retry in the past")
         timestamps += [entry.at for entry in entries.transitions] + [grant.opened_at for grant in entries.generations]
         timestamps += [dead_letter.died_at for dead_letter in entries.dead] + [at for _, at, _ in entries.repeats]
-        future_times = [at for at in timestamps if self.times.future(at)]
+        future_times = [at for at in timestamps if self.times.is_in_future(at)]
         if future_times:
             yield RuleViolation(
-                "clock", f"an entry is dated {iso(max(future_times))}, but ledger time is {iso(self.times.now)}"
+                "clock",
+                f"an entry is dated {format_iso(max(future_times))}, but ledger time is {format_iso(self.times.now)}",
             )
 
     def repeats(self) -> Iterator[RuleViolation]:
-        rows = self.e.repeats
-        duplicates, conflicts = self.e.totals
+        rows = self.history.repeats
+        duplicates, conflicts = self.history.totals
         numbers = [number for number, _, _ in rows]
         listed_duplicates = sum(decided == "duplicate" for _, _, decided in rows)
-        min_rows = min(duplicates + conflicts, REPEATS_LISTED)
+        min_rows = min(duplicates + conflicts, MAX_RECORDED_DUPLICATES)
         if (
-            numbers != list(range(1, max(min_rows, len(numbers) if self.e.racing else 0) + 1))
+            numbers != list(range(1, max(min_rows, len(numbers) if self.history.racing else 0) + 1))
             or listed_duplicates > duplicates
             or len(rows) - listed_duplicates > conflicts
         ):

@@ -63,8 +63,8 @@ from redrive.ledger.integrity import audit_chain
 from redrive.ledger.integrity.clock_repair import ClockRepair as ClockRepair
 from redrive.ledger.integrity.clock_repair import repair_clock as repair_clock
 from redrive.ledger.integrity.fold import ConsistencyRules
-from redrive.ledger.records import Record, iso
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.records import Record, format_iso
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.audit import CLOCK_REPAIRED
 from redrive.ledger.tables.history import (
     ClockHistory,
@@ -233,7 +233,7 @@ def _group_by_seq(rows: Sequence[Row], make_record: Callable[[Row], Any]) -> dic
 
 
 def _read_chunk(tx: Tx, after: int, chunk: int, max_seq: int) -> _Chunk:
-    steady(tx)
+    prefer_index_scans(tx)
     last_seq = min(tx.rows(sql("verify_window"), (after, chunk, max_seq))[0][0], max_seq)
     seq_range = (after, last_seq)
     identities = tx.rows(sql("verify_identity"), seq_range)
@@ -316,7 +316,9 @@ def _check_chunk(batch: _Chunk, problems: _ProblemCollector) -> int:
             problems.add(name, "identity", "identity and delivery disagree about the delivery ID")
         if seq in batch.purged:
             problems.add(
-                name, "identity", f"the delivery is marked as purged at {iso(batch.purged[seq])} but still exists"
+                name,
+                "identity",
+                f"the delivery is marked as purged at {format_iso(batch.purged[seq])} but still exists",
             )
         if facts.event_seq is not None and facts.event_hash is None:
             problems.add(name, "event", f"event {facts.event_seq} is missing from the ledger")
@@ -359,7 +361,7 @@ def _check_orphans(tx: Tx, after: bytes, chunk: int, problems: _ProblemCollector
     """
     if tx.dialect == "sqlite":
         return None, 0
-    steady(tx)
+    prefer_index_scans(tx)
     rows = tx.rows(sql("verify_orphans"), (after, chunk))
     tombstones = 0
     for raw_id, seq, purged_at, delivery_id in rows:
@@ -373,7 +375,7 @@ def _check_orphans(tx: Tx, after: bytes, chunk: int, problems: _ProblemCollector
 
 def _check_events(tx: Tx, after: int, chunk: int, problems: _ProblemCollector) -> int:
     """Check the next chunk of events. Return the last event's number, or 0 if there are no more."""
-    steady(tx)
+    prefer_index_scans(tx)
     times = _read_times(tx)
     rows = tx.rows(sql("verify_event"), (after, chunk))
     hashes = {}
@@ -390,8 +392,10 @@ def _check_events(tx: Tx, after: int, chunk: int, problems: _ProblemCollector) -
             problems.add(
                 None, "event", f"{name} was fanned out to {fan_out} destinations but has {deliveries} deliveries"
             )
-        if times.future(accepted_at):
-            problems.add(None, "clock", f"{name} is dated {iso(accepted_at)}, but ledger time is {iso(times.now)}")
+        if times.is_in_future(accepted_at):
+            problems.add(
+                None, "clock", f"{name} is dated {format_iso(accepted_at)}, but ledger time is {format_iso(times.now)}"
+            )
     for key_range in _batches([(row[0], row[3]) for row in rows]):
         for number, content_type, payload in tx.rows(sql("verify_event_payload"), key_range):
             digest, name = hashes.get(number, (None, ""))
@@ -429,10 +433,12 @@ def _check_duplicate_counters(
 
 
 def _check_audit_log(ledger: Ledger, problems: _ProblemCollector) -> None:
-    for problem in audit_chain.examine(ledger).wrong:
+    for problem in audit_chain.verify_chain(ledger).wrong:
         problems.add(None, "audit", problem.message)
     times, latest = ledger.read_sync(lambda tx: (_read_times(tx), tx.rows(sql("verify_latest"))[0][0]))
-    if times.future(latest):
+    if times.is_in_future(latest):
         problems.add(
-            None, "clock", f"a worker or audit row is dated {iso(latest)}, but ledger time is {iso(times.now)}"
+            None,
+            "clock",
+            f"a worker or audit row is dated {format_iso(latest)}, but ledger time is {format_iso(times.now)}",
         )

@@ -18,14 +18,14 @@ class AbandonedClaims:
         self._claims_by_worker: dict[int, list[asyncio.Future[ClaimResult]]] = {}
 
     async def wait(self, worker: int, claim: asyncio.Future[ClaimResult]) -> ClaimResult:
-        """Await a claim. If the wait is cancelled, keep the claim for :meth:`take`."""
+        """Await a claim. If the wait is cancelled, keep the claim for :meth:`pop_leases`."""
         try:
             return await asyncio.shield(claim)
         except asyncio.CancelledError:
             self._claims_by_worker.setdefault(worker, []).append(claim)
             raise
 
-    async def take(self, worker: int) -> list[Lease]:
+    async def pop_leases(self, worker: int) -> list[Lease]:
         """Remove and return the leases of a worker's cancelled claims, ignoring claims that failed."""
         claims = self._claims_by_worker.pop(worker, [])
         results = await asyncio.gather(*claims, return_exceptions=True)

@@ -24,17 +24,17 @@ from redrive.domain.delivery import (
     LeaseKey,
     lease_key,
 )
-from redrive.domain.gates import UNSAID_US, blocked_until, blocks
+from redrive.domain.gates import DEFAULT_BLOCK_US, blocked_until, blocks_destination
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Policy
 from redrive.ledger.lifecycle import halt as halt
-from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, announce
-from redrive.ledger.lifecycle.dead_letter_log import DEATHS
+from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, notify_subscribers
+from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
 from redrive.ledger.limits import adaptive_rate, gates, pauses
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
-from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Params, Tx
 from redrive.process.failpoint import hit
 
@@ -68,7 +68,7 @@ class StateRow(NamedTuple):
     policy_version: int
 
 
-def state_of(tx: Tx, seq: int) -> StateRow | None:
+def lock_state(tx: Tx, seq: int) -> StateRow | None:
     """Return a delivery's state and lock it until the transaction ends."""
     rows = tx.rows(sql("state_find"), (seq,))
     return StateRow._make(rows[0]) if rows else None
@@ -113,15 +113,17 @@ def close_one(
 
     Pass ``row`` if the state is already read and locked.
     """
-    row = row or state_of(tx, c.seq)
+    row = row or lock_state(tx, c.seq)
     if row is None:
         return CompletionStatus.MISSING
-    if current(c, row):
+    if is_current_lease(c, row):
         retry_state = _retry_state(row)
-        policy = policy_of(tx, row.policy_version)
+        policy = load_policy(tx, row.policy_version)
         decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)
         extension_us = 0
-        if decision.cause is DeadLetterCause.AGE_EXHAUSTED and (extension_us := pauses.lost_of(tx, now, c.seq)):
+        if decision.cause is DeadLetterCause.AGE_EXHAUSTED and (
+            extension_us := pauses.owed_extension_us(tx, now, c.seq)
+        ):
             # The delivery was claimed before its deadline had been extended for a pause.
             retry_state = retry_state._replace(deadline_at=row.deadline_at + extension_us)
             decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)
@@ -129,11 +131,11 @@ def close_one(
         if replay is not None:
             decision = replace(decision, disposition=Disposition.DEAD, hold=HoldReason.NONE)
             _apply_decision(tx, now, worker, c, row, decision, policy, create_dead_letter=False)
-            halt.give_back(tx, now, replay, c.seq, row.generation, c.fence)
+            halt.reopen_dead_letter(tx, now, replay, c.seq, row.generation, c.fence)
             return CompletionStatus.APPLIED
         _apply_decision(tx, now, worker, c, row, decision, policy)
         if extension_us and decision.disposition is Disposition.WAITING:
-            pauses.give_one(tx, now, c.seq, extension_us)
+            pauses.extend_deadline(tx, now, c.seq, extension_us)
         return CompletionStatus.APPLIED
     return _handle_late_outcome(tx, now, c, row)
 
@@ -147,11 +149,11 @@ def _replay_to_withdraw_to(tx: Tx, seq: int, row: StateRow, decision: Decision) 
     is_first_deferral = row.generation > 0 and row.attempt == 1 and decision.entry is EntryKind.DEFERRAL
     if not is_first_deferral or decision.disposition is Disposition.CANCELLED:
         return None
-    replay = halt.unattempted(tx, seq, row.generation)
+    replay = halt.find_unattempted_replay(tx, seq, row.generation)
     return replay if replay and (replay.stopped or decision.disposition is Disposition.DEAD) else None
 
 
-def current(c: AttemptCompletion, row: StateRow) -> bool:
+def is_current_lease(c: AttemptCompletion, row: StateRow) -> bool:
     """Return whether the outcome belongs to the delivery's current lease."""
     return c.fence == row.fence and c.started_at == row.started_at and row.disposition == Disposition.LEASED
 
@@ -161,13 +163,15 @@ def close_held(tx: Tx, now: int, c: AttemptCompletion) -> CompletionStatus:
 
     Otherwise write nothing and return ``CompletionStatus.EVIDENCE``.
     """
-    row = state_of(tx, c.seq)
-    if row is None or not current(c, row):
+    row = lock_state(tx, c.seq)
+    if row is None or not is_current_lease(c, row):
         return CompletionStatus.EVIDENCE
     return close_one(tx, now, row.leased_by, c)
 
 
-def closing_in(lease: Lease, outcome: Outcome, u: float, duration_us: int) -> Callable[[Tx, int], CompletionStatus]:
+def completion_operation(
+    lease: Lease, outcome: Outcome, u: float, duration_us: int
+) -> Callable[[Tx, int], CompletionStatus]:
     """Return an operation that runs :func:`close_held` as the last step of a handler's own transaction."""
     closing = AttemptCompletion.of(lease, outcome, u, duration_us)
 
@@ -196,19 +200,19 @@ def lock_blocked_gates(tx: Tx, closings: Sequence[AttemptCompletion], states: Ma
     throttled_targets = {
         (row.handler, row.destination)
         for closing in closings
-        if blocks(closing.outcome)
+        if blocks_destination(closing.outcome)
         and (row := states.get(closing.seq)) is not None
         and row.destination
-        and current(closing, row)
+        and is_current_lease(closing, row)
     }
-    gates.lock_rows(tx, made={gates.answering(tx, *target) for target in throttled_targets})
+    gates.lock_rows(tx, made={gates.throttling_scope(tx, *target) for target in throttled_targets})
 
 
 def _block_destination(tx: Tx, now: int, closing: AttemptCompletion, row: StateRow, policy: Policy) -> None:
     """Block the destination, or its whole credential scope, until the Retry-After time."""
-    wait_us = min(closing.outcome.retry_after_us or UNSAID_US, policy.retry_after_cap)
-    gate = gates.answering(tx, row.handler, row.destination)
-    if not closing.outcome.retry_after_us and adaptive_rate.is_learnt(tx, gate):
+    wait_us = min(closing.outcome.retry_after_us or DEFAULT_BLOCK_US, policy.retry_after_cap)
+    gate = gates.throttling_scope(tx, row.handler, row.destination)
+    if not closing.outcome.retry_after_us and adaptive_rate.is_adaptive(tx, gate):
         return
     gates.block(tx, now, gate, blocked_until(now, wait_us, closing.u), closing.outcome.category)
 
@@ -243,14 +247,14 @@ def _apply_decision(
         )
         tx.post(sql("attempt_insert"), _attempt_row(stored_closing, now, worker, next_at, decision.flags | late_flag))
         store_results(tx, [closing])
-        if row.destination and blocks(closing.outcome):
+        if row.destination and blocks_destination(closing.outcome):
             _block_destination(tx, now, closing, row, policy)
         if decision.flags & Flag.RECEIVER_DUPLICATE:
             tx.post(sql("receiver_duplicate_add"), (json.dumps({closing.seq: 1}),))
     elif row.deferrals == 0 or row.last_category != decision.category or decision.hold:
         # Repeated deferrals are coalesced: the count is on the state row, then on the attempt that follows.
         kind = "interrupted" if closing.outcome.kind is OutcomeKind.INTERRUPTED else "deferred"
-        note(tx, now, closing.seq, kind, row.generation, closing.fence, decision.category)
+        record_transition(tx, now, closing.seq, kind, row.generation, closing.fence, decision.category)
     tx.post(
         sql("state_close"),
         (
@@ -271,9 +275,11 @@ def _apply_decision(
         _release_if_enabled(tx, now, closing.seq, row.destination)
     if decision.disposition is Disposition.DEAD and create_dead_letter:
         assert decision.cause is not None
-        bury(tx, now, closing.seq, row, decision.cause, decision.category, decision.ambiguous, closing.outcome.error)
+        insert_dead_letter(
+            tx, now, closing.seq, row, decision.cause, decision.category, decision.ambiguous, closing.outcome.error
+        )
     elif decision.disposition is Disposition.CANCELLED:
-        note(tx, now, closing.seq, "cancelled", row.generation, closing.fence, decision.category)
+        record_transition(tx, now, closing.seq, "cancelled", row.generation, closing.fence, decision.category)
 
 
 def _release_if_enabled(tx: Tx, now: int, seq: int, destination: str) -> None:
@@ -286,7 +292,7 @@ def _release_if_enabled(tx: Tx, now: int, seq: int, destination: str) -> None:
         destinations.hold_waiting(tx, now, destination, seq - 1, 1, hold=False, actor="redrive", reason="enabled")
 
 
-def bury(
+def insert_dead_letter(
     tx: Tx,
     now: int,
     seq: int,
@@ -322,11 +328,13 @@ def bury(
     if cause is DeadLetterCause.IMPORTED:
         return  # the import reports its totals
     last_result = category if error is None else f"{category} ({error})"
-    tx.after_commit.append(partial(DEATHS.tell, delivery_id, row.handler, cause, last_result))
-    tx.after_commit.append(partial(announce, DeadLetterRef(delivery_id, row.generation, now)))
+    tx.after_commit.append(partial(DEAD_LETTER_LOGGER.log, delivery_id, row.handler, cause, last_result))
+    tx.after_commit.append(partial(notify_subscribers, DeadLetterRef(delivery_id, row.generation, now)))
 
 
-def end_waiting(tx: Tx, seq: int, row: StateRow, disposition: Disposition, category: str, *, ambiguous: bool) -> None:
+def finish_waiting(
+    tx: Tx, seq: int, row: StateRow, disposition: Disposition, category: str, *, ambiguous: bool
+) -> None:
     """Move a delivery that is not leased to a final state, keeping its attempt and deferral counts."""
     params = (
         seq,
@@ -341,7 +349,7 @@ def end_waiting(tx: Tx, seq: int, row: StateRow, disposition: Disposition, categ
     tx.post(sql("state_close"), (*params, int(ambiguous), category, row.own_faults))
 
 
-def note(
+def record_transition(
     tx: Tx,
     now: int,
     seq: int,
@@ -381,11 +389,11 @@ def _handle_late_outcome(tx: Tx, now: int, closing: AttemptCompletion, row: Stat
     if recorded_kind == closing.outcome.kind:
         return CompletionStatus.ALREADY
     is_current = closing.fence == row.fence and row.disposition != Disposition.LEASED
-    policy = policy_of(tx, row.policy_version)
+    policy = load_policy(tx, row.policy_version)
     decision = decide(_retry_state(row), closing.outcome, policy, now, closing.u) if is_current else None
     if decision is not None and decision.disposition != row.disposition:
-        end_waiting(tx, closing.seq, row, decision.disposition, closing.outcome.category, ambiguous=False)
-        note(
+        finish_waiting(tx, closing.seq, row, decision.disposition, closing.outcome.category, ambiguous=False)
+        record_transition(
             tx,
             now,
             closing.seq,
@@ -400,5 +408,5 @@ def _handle_late_outcome(tx: Tx, now: int, closing: AttemptCompletion, row: Stat
     for transition_kind in (kind, f"late_{closing.outcome.kind}"):
         if tx.rows(sql("transition_known"), (closing.seq, transition_kind, closing.fence, closing.outcome.category)):
             return CompletionStatus.ALREADY
-    note(tx, now, closing.seq, kind, row.generation, closing.fence, closing.outcome.category)
+    record_transition(tx, now, closing.seq, kind, row.generation, closing.fence, closing.outcome.category)
     return CompletionStatus.EVIDENCE

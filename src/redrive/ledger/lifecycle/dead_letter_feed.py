@@ -22,7 +22,7 @@ os.register_at_fork(after_in_child=_subscribers.clear)
 
 
 @contextlib.contextmanager
-def subscribed(group: Hashable, notify: Callable[[DeadLetterRef], None]) -> Iterator[None]:
+def subscription(group: Hashable, notify: Callable[[DeadLetterRef], None]) -> Iterator[None]:
     """Subscribe for the duration of the block. Only the newest subscriber of each ``group`` is notified.
 
     ``notify`` runs in the committing thread, so it must neither block nor raise.
@@ -34,7 +34,7 @@ def subscribed(group: Hashable, notify: Callable[[DeadLetterRef], None]) -> Iter
         _subscribers.remove((group, notify))
 
 
-def announce(letter: DeadLetterRef) -> None:
+def notify_subscribers(letter: DeadLetterRef) -> None:
     """Notify the subscribers. Call this after the commit."""
     announce_all([letter])
 

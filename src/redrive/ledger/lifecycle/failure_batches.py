@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 
 from redrive.domain.decide import decide
 from redrive.domain.delivery import AttemptCompletion, DeadLetterCause, DeliverySnapshot, Disposition
-from redrive.domain.gates import blocks
+from redrive.domain.gates import blocks_destination
 from redrive.domain.outcome import Flag, OutcomeKind
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, announce_all
-from redrive.ledger.lifecycle.dead_letter_log import DEATHS
+from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
 from redrive.ledger.tables import policies
 
 _FAILURES: Final = (OutcomeKind.RETRYABLE, OutcomeKind.PERMANENT, OutcomeKind.UNKNOWN)
@@ -44,7 +44,7 @@ Failure = tuple[AttemptCompletion, int]
 """An outcome and its retry delay in microseconds."""
 
 
-def batches(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKey, list[Failure]]:
+def group_failures(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKey, list[Failure]]:
     """Group the failures that change only their own delivery. Each group is in ``seq`` order, to avoid deadlocks."""
     failures = sorted((c for c in closings if c.outcome.kind in _FAILURES), key=itemgetter(0))
     if not failures or len({c.seq for c in closings}) < len(closings):  # outcomes of one delivery must stay in order
@@ -52,9 +52,9 @@ def batches(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKey, list
     groups: defaultdict[tuple[object, ...], list[Failure]] = defaultdict(list)
     for closing in failures:
         lease, outcome = closing.lease, closing.outcome
-        if lease is None or blocks(outcome) or not 0 <= (outcome.retry_after_us or 0) <= _MAX_BIGINT:
+        if lease is None or blocks_destination(outcome) or not 0 <= (outcome.retry_after_us or 0) <= _MAX_BIGINT:
             continue
-        if (policy := policies.known(lease.policy_version)) is None:
+        if (policy := policies.get_cached(lease.policy_version)) is None:
             continue  # close_one loads it
         state = DeliverySnapshot(
             Disposition.LEASED, lease.attempt, lease.max_attempts, lease.deadline_at, 0, lease.ambiguous
@@ -82,10 +82,10 @@ def batches(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKey, list
 def report_dead_letters(closings: Sequence[AttemptCompletion], cause: str, now: int) -> None:
     """Log and announce the dead letters of a committed batch."""
     for closing in closings:
-        if DEATHS.is_silent:
+        if DEAD_LETTER_LOGGER.is_silent:
             break
         assert closing.lease is not None
         category, error = closing.outcome.category, closing.outcome.error
         last_result = category if error is None else f"{category} ({error})"
-        DEATHS.tell(closing.delivery_id, closing.lease.handler, cause, last_result)
+        DEAD_LETTER_LOGGER.log(closing.delivery_id, closing.lease.handler, cause, last_result)
     announce_all(DeadLetterRef(closing.delivery_id, closing.generation, now) for closing in closings)

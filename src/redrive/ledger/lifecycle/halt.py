@@ -11,14 +11,14 @@ from typing import Final, NamedTuple
 
 from redrive.domain.delivery import DeadLetterState, Disposition, HoldReason
 from redrive.domain.release import ReplayState
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Params, Tx, int_array
 
 WITHDRAWN: Final = "withdrawn"
 """Kind of the history entry for a withdrawn delivery."""
-AGED: Final = "age"
+EXPIRED_WHILE_HALTED: Final = "age"
 """Category of a ``withdrawn`` entry if the delivery expired while the replay was running."""
 HELD: Final = "held"
 """Skip reason for a delivery that an operator was holding when the replay was halted. Replaying it needs a new plan."""
@@ -40,7 +40,7 @@ class RequeuedGeneration(NamedTuple):
         return self.state != ReplayState.RELEASING
 
 
-def unattempted(tx: Tx, seq: int, generation: int) -> RequeuedGeneration | None:
+def find_unattempted_replay(tx: Tx, seq: int, generation: int) -> RequeuedGeneration | None:
     """Return the replay that requeued a delivery, or None if there is none or an attempt has been made since.
 
     The caller must have locked the delivery, so that a concurrent halt cannot finish before this transaction ends.
@@ -49,12 +49,12 @@ def unattempted(tx: Tx, seq: int, generation: int) -> RequeuedGeneration | None:
     return RequeuedGeneration(*rows[0]) if rows else None
 
 
-def give_back(tx: Tx, now: int, opened: RequeuedGeneration, seq: int, generation: int, fence: int) -> None:
+def reopen_dead_letter(tx: Tx, now: int, opened: RequeuedGeneration, seq: int, generation: int, fence: int) -> None:
     """Reopen the previous dead letter of a replayed delivery that expired or was returned unstarted.
 
     The caller must already have marked the delivery dead. The replay updates its counts in its next step.
     """
-    entry: Params = (AGED, None, "expired before its first attempt")
+    entry: Params = (EXPIRED_WHILE_HALTED, None, "expired before its first attempt")
     if opened.stopped:
         entry = (None, opened.decided_by, f"{opened.redrive} is {opened.state}: {opened.decided_why}"[:1000])
     tx.run(sql("redrive_letters"), (int_array(tx, [opened.letter]), DeadLetterState.OPEN.value))
@@ -71,10 +71,10 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     Returns the seqs of deliveries that were skipped because another transaction had locked them. If there are any, call
     again after committing: until the commit, a worker cannot see that the replay has stopped and may requeue them.
     """
-    steady(tx)  # allow sorting, because an index in delivery order would scan every replay's items
+    prefer_index_scans(tx)  # allow sorting, because an index in delivery order would scan every replay's items
     locked_seqs = {row[0] for row in tx.rows(sql("redrive_unbegun_lock"), (redrive.number,))}
-    steady(tx, sort=False)
-    unstarted = redrives.unstarted(tx, redrive.number, resend=redrive.is_resend)
+    prefer_index_scans(tx, sort=False)
+    unstarted = redrives.unstarted_deliveries(tx, redrive.number, resend=redrive.is_resend)
     withdrawn = [item for item in unstarted if item.seq in locked_seqs and item.disposition == Disposition.WAITING]
     busy_seqs = {item.seq for item in unstarted if item.seq not in locked_seqs}
     if not withdrawn:
@@ -95,7 +95,7 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     _set_item_states(tx, now, redrive, held_ids, "skipped", HELD)
     tx.run(
         sql("redrive_withdrawn"),
-        (redrive.number, len(pending_ids), len(held_ids), min(pending_ids, default=redrives.HIGHEST) - 1),
+        (redrive.number, len(pending_ids), len(held_ids), min(pending_ids, default=redrives.MAX_NUMBER) - 1),
     )
     return busy_seqs
 

@@ -17,9 +17,9 @@ from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming
 from redrive.errors import Conflict
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.lifecycle.reschedule import reschedule
-from redrive.ledger.limits.admission import too_much
+from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import ledger_now, sql
-from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx
 
 Insert = Callable[[EnqueueRequest], list[EnqueueResult]]
@@ -104,7 +104,7 @@ class _Merger:
                     hint=f"nothing was enqueued; {fix} for a changed payload",
                 )
             if result.refusal is not None:
-                raise too_much(result.refusal, "enqueued")
+                raise queue_full_error(result.refusal, "enqueued")
         return results
 
     def _read_job(self, seq: int) -> _PendingJob | None:
@@ -119,7 +119,7 @@ class _Merger:
         return None
 
     def _timing(self, job: _PendingJob, item: NewDelivery) -> PendingTiming:
-        policy = item.policy if item.policy.version == job.policy_version else policy_of(self.tx, job.policy_version)
+        policy = item.policy if item.policy.version == job.policy_version else load_policy(self.tx, job.policy_version)
         return PendingTiming(job.due_at, job.deadline_at, policy.max_age, job.attempted)
 
     def _apply_timing(self, job: _PendingJob, timing: PendingTiming, mode: MergeMode, now: int) -> None:

@@ -8,12 +8,19 @@ from collections.abc import Callable, Sequence
 from redrive.domain.delivery import AttemptCompletion, DeadLetterCause, Disposition, HoldReason
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import WORKER_LOST, Category
-from redrive.domain.ports import ReapResult, at_once
+from redrive.domain.ports import ReapResult, no_grace_period
 from redrive.errors import RedriveError
 from redrive.ledger.lifecycle import halt as halt
-from redrive.ledger.lifecycle.close import StateRow, bury, close_one, end_waiting, note, state_of
+from redrive.ledger.lifecycle.close import (
+    StateRow,
+    close_one,
+    finish_waiting,
+    insert_dead_letter,
+    lock_state,
+    record_transition,
+)
 from redrive.ledger.limits import pauses
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Row, Tx, int_array
 
 _log = logging.getLogger("redrive.ledger")
@@ -25,7 +32,7 @@ def reap(
     limit: int,
     u: Sequence[float],
     known: frozenset[tuple[str, int]],
-    lost_by: Callable[[int], int] = at_once,
+    lost_by: Callable[[int], int] = no_grace_period,
 ) -> ReapResult:
     """Fail the attempts of lost workers under the normal retry policy, and expire overdue waiting deliveries.
 
@@ -36,7 +43,7 @@ def reap(
     A delivery under a pause that stops aging has its deadline extended instead of expiring.
     """
     handlers = {handler for handler, _ in known}
-    age_stopping_pauses = pauses.stopping(tx)
+    age_stopping_pauses = pauses.age_stopping_pauses(tx)
     spared_count = 0
     lost_targets: list[tuple[str, str]] = []
 
@@ -47,12 +54,12 @@ def reap(
     def expire_aged(_: int, waiting: Row) -> None:
         nonlocal spared_count
         seq, envelope_version = waiting
-        if age_stopping_pauses and pauses.spare(tx, now, seq, age_stopping_pauses):
+        if age_stopping_pauses and pauses.credit_paused_time(tx, now, seq, age_stopping_pauses):
             spared_count += 1
             return
         _expire(tx, now, seq, envelope_version, handlers, known)
 
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     cutoff = lost_by(now)
     if cutoff < now:
         cutoff = tx.rows(sql("worker_there"), (cutoff,))[0][0] or 0
@@ -77,7 +84,7 @@ def _record_loss(tx: Tx, now: int, lease: Row, jitter_sample: float) -> StateRow
         seq, fence, generation, attempt, started_at, deferrals, WORKER_LOST, jitter_sample, max(0, now - started_at)
     )
     close_one(tx, now, worker, closing)
-    if (row := state_of(tx, seq)) is not None:
+    if (row := lock_state(tx, seq)) is not None:
         _mark_for_isolation(tx, seq, generation, row)
     return row
 
@@ -126,10 +133,10 @@ def _expire(
 ) -> None:
     """Dead-letter a waiting delivery that exceeded its maximum age. If it was never attempted, record why."""
     row = StateRow._make(tx.rows(sql("state_find"), (seq,))[0])
-    replay = halt.unattempted(tx, seq, row.generation) if row.attempt == 0 else None
+    replay = halt.find_unattempted_replay(tx, seq, row.generation) if row.attempt == 0 else None
     if replay is not None:
         tx.run(sql("redrive_withdraw"), (int_array(tx, [seq]),))
-        halt.give_back(tx, now, replay, seq, row.generation, row.fence)
+        halt.reopen_dead_letter(tx, now, replay, seq, row.generation, row.fence)
         return
     category = row.last_category
     if row.attempt == 0:
@@ -140,7 +147,7 @@ def _expire(
         elif row.hold == HoldReason.DESTINATION_DISABLED:
             category = Category.DESTINATION_DISABLED
     category = category or Category.AGE
-    note(tx, now, seq, "expired", row.generation, row.fence, category)
+    record_transition(tx, now, seq, "expired", row.generation, row.fence, category)
     ambiguous = bool(row.ambiguous)
-    end_waiting(tx, seq, row, Disposition.DEAD, category, ambiguous=ambiguous)
-    bury(tx, now, seq, row, DeadLetterCause.AGE_EXHAUSTED, category, ambiguous)
+    finish_waiting(tx, seq, row, Disposition.DEAD, category, ambiguous=ambiguous)
+    insert_dead_letter(tx, now, seq, row, DeadLetterCause.AGE_EXHAUSTED, category, ambiguous)

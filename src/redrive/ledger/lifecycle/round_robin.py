@@ -33,7 +33,7 @@ class RoundRobin:
         start = routes.index(last_route) + 1 if last_route in routes else 0
         return (*routes[start:], *routes[:start])
 
-    def served(self, order: Sequence[Route], wants: LaneDemand, leases: Sequence[Lease]) -> None:
+    def record_served(self, order: Sequence[Route], wants: LaneDemand, leases: Sequence[Lease]) -> None:
         """Remember the first handler version in ``order`` that had work, so that the next claim starts after it."""
         leased_routes = set(map(_ROUTE, leases))
         for route in order:

@@ -6,23 +6,23 @@ import json
 from collections.abc import Sequence
 from typing import Final
 
-from redrive.domain.breaker import BreakerRules, BreakerState, BreakerWindow, LatestAttempts, judge_breaker
+from redrive.domain.breaker import BreakerRules, BreakerState, BreakerWindow, LatestAttempts, evaluate_breaker
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.ledger.limits import adaptive_rate, gates
-from redrive.ledger.limits.credentials import refused
+from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import counters, destinations, stuck
 from redrive.ledger.tx import Tx
 
-KEPT_US: Final = 6 * 60 * MINUTE
+RETENTION_US: Final = 6 * 60 * MINUTE
 """Retention period of per-minute statistics."""
 SLOWEST_US: Final = 60 * MINUTE
 """Minimum retention period of circuit breaker windows, long enough to cover slow attempts."""
 
 
-def report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
+def store_report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
     """Store a worker's statistics and update circuit breakers from its results.
 
     Returns the destinations with recent failures whose circuit breaker is not closed.
@@ -38,11 +38,11 @@ def report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRu
     should_prune = now - minute < 2_000_000
     if should_prune:
         for name in ("tenant_minutes_prune", "worker_minutes_prune"):
-            tx.post(sql(name), (now - KEPT_US,))
+            tx.post(sql(name), (now - RETENTION_US,))
     open_breakers = _update_destinations(tx, now, report.destinations, rules) if report.destinations else frozenset()
     if should_prune:
         tx.post(sql("breaker_windows_prune"), (now - max(rules.window_us, SLOWEST_US),))
-        counters.tidy(tx, now)
+        counters.delete_idle(tx, now)
     counters.add(tx, now, worker, report)
     if report.stuck is not None:
         stuck.record(tx, now, worker, report.stuck)
@@ -66,7 +66,7 @@ def _update_destinations(tx: Tx, now: int, tallies: Sequence[DestinationTally], 
         for tally in relevant
     }
     names_to_open = {name for name, window in windows.items() if _would_open(tx, now, name, window, rules)}
-    rate_changes = adaptive_rate.changes(tx, now, tallies)
+    rate_changes = adaptive_rate.compute_changes(tx, now, tallies)
     gates.lock_rows(tx, [_gate(name) for name in windows], [*map(_gate, names_to_open), *rate_changes])
     adaptive_rate.apply(tx, now, rate_changes)
     return frozenset(
@@ -95,7 +95,7 @@ def _would_open(tx: Tx, now: int, destination: str, window: BreakerWindow, rules
     Attempts that were in flight when a destination was disabled never open it: the destination's deliveries are already
     held, and it is probed later.
     """
-    if judge_breaker(rules, now, BreakerState(), window, LatestAttempts()) is None:
+    if evaluate_breaker(rules, now, BreakerState(), window, LatestAttempts()) is None:
         return False
     row = destinations.find(tx, destination)
     return row is None or bool(row.enabled)
@@ -111,18 +111,18 @@ def _update_breaker(
         breaker, since, _, open_count = rows[0]
         state = BreakerState(Breaker(breaker), since or 0, open_count)
     trial_times = LatestAttempts(tally.succeeded_started_at, tally.failed_started_at)
-    transition = judge_breaker(rules, now, state, window, trial_times)
+    transition = evaluate_breaker(rules, now, state, window, trial_times)
     if transition is None or (state.breaker is Breaker.CLOSED and not may_open):
         return state.breaker
     since = None if transition.breaker is Breaker.CLOSED else now
     tx.rows(sql("breaker_set"), (tally.destination, int(transition.breaker), since, transition.until, transition.opens))
     tx.run(sql("breaker_window_drop"), (tally.destination,))
     reason = (
-        f"{transition.why}: {refused(tx, tally.destination)}"
+        f"{transition.why}: {describe_rejected_credential(tx, tally.destination)}"
         if tally.refused and transition.breaker is Breaker.OPEN
         else transition.why
     )
-    gates.event(tx, now, _gate(tally.destination), transition.what, reason, transition.until or None)
+    gates.record_event(tx, now, _gate(tally.destination), transition.what, reason, transition.until or None)
     if transition.breaker is Breaker.CLOSED:
-        gates.tidy(tx, now)
+        gates.delete_unused(tx, now)
     return transition.breaker

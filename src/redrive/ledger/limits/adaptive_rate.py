@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import Gate, GateKind, Rate, paced
+from redrive.domain.gates import Gate, GateKind, Rate, next_adaptive_rate
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.worker_report import DestinationTally
 from redrive.ledger.limits import gates
@@ -29,13 +29,13 @@ class RateChange(NamedTuple):
     is_new: bool
 
 
-def is_learnt(tx: Tx, gate: Gate) -> bool:
+def is_adaptive(tx: Tx, gate: Gate) -> bool:
     """Return whether the scope has an adaptive rate limit."""
-    row = gates.stored(tx, gate)
-    return row is not None and row.origin == gates.ANSWERS
+    row = gates.load_row(tx, gate)
+    return row is not None and row.origin == gates.ADAPTIVE
 
 
-def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate, RateChange]:
+def compute_changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate, RateChange]:
     """Compute the adaptive rate changes that follow from a worker's report."""
     current_rates = {
         Gate(GateKind(kind), name): (Rate(tokens, per_us), changed_at)
@@ -48,7 +48,7 @@ def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate,
         paced_names |= {name for name, scope in tx.rows(sql("destination_credentials")) if scope in paced_names}
     for tally in tallies:
         if tally.throttled or tally.destination in paced_names:
-            counts = counts_by_gate.setdefault(gates.answering(tx, WEBHOOK, tally.destination), [0, 0])
+            counts = counts_by_gate.setdefault(gates.throttling_scope(tx, WEBHOOK, tally.destination), [0, 0])
             counts[0] += tally.succeeded
             counts[1] += tally.throttled
     rate_changes: dict[Gate, RateChange] = {}
@@ -56,9 +56,9 @@ def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate,
         if gate in current_rates:
             rate, changed_at = current_rates[gate]
             if now >= changed_at + STEP_US and (succeeded or throttled):
-                rate_changes[gate] = RateChange(paced(rate, succeeded, throttled), is_new=False)
+                rate_changes[gate] = RateChange(next_adaptive_rate(rate, succeeded, throttled), is_new=False)
         elif throttled and ((view := gates.find(tx, now, gate)) is None or view.origin is None):
-            rate_changes[gate] = RateChange(paced(None, succeeded, throttled), is_new=True)
+            rate_changes[gate] = RateChange(next_adaptive_rate(None, succeeded, throttled), is_new=True)
     return rate_changes | {
         gate: RateChange(None, is_new=False)
         for gate, (_, changed_at) in current_rates.items()
@@ -69,7 +69,7 @@ def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate,
 def apply(tx: Tx, now: int, changed: Mapping[Gate, RateChange]) -> None:
     """Store new adaptive rate limits. If there are several, the caller must have locked their limit scopes' rows."""
     for gate, (rate, is_new) in changed.items():
-        origin = None if rate is None else gates.ANSWERS
+        origin = None if rate is None else gates.ADAPTIVE
         rate_columns = (
             (None, None, None, None)
             if rate is None
@@ -78,4 +78,4 @@ def apply(tx: Tx, now: int, changed: Mapping[Gate, RateChange]) -> None:
         row = (int(gate.kind), gate.name, *rate_columns, None, 1, None, 0, origin, None, None if rate is None else now)
         tx.rows(sql("gate_limit_set"), row)
         if is_new and rate is not None:
-            gates.event(tx, now, gate, "slowed", f"rate limited (429): {rate}")
+            gates.record_event(tx, now, gate, "slowed", f"rate limited (429): {rate}")

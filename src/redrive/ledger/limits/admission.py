@@ -17,7 +17,7 @@ from typing import Final
 from redrive.domain.delivery import DepthLimitRejection
 from redrive.domain.gates import FOREVER, Gate, GateKind
 from redrive.errors import TooMuchWaiting
-from redrive.ledger.records import iso
+from redrive.ledger.records import format_iso
 
 OVER_CEILING: Final = "over_ceiling"
 """History entry kind and counter name for deliveries accepted above a queue depth limit."""
@@ -31,28 +31,28 @@ ENGINES_PATH: Final = "engine"
 
 An internal event may be reporting the backlog itself, and one tenant's full queue must not block a global sweep.
 """
-VERSIONS: Final = 8
+MAX_COUNTED_VERSIONS: Final = 8
 """Number of a handler's envelope versions that count towards its queue depth: the one enqueued and seven before it."""
 WINDOW_US: Final = 180_000_000
 """Period over which throughput is measured to estimate when a full queue will have capacity."""
-DEFAULT_ROOM_US: Final = 5_000_000
+DEFAULT_RETRY_AFTER_US: Final = 5_000_000
 """Suggested retry delay if throughput is unknown. Every worker polls at least once in this time."""
-MOST_ROOM_US: Final = 3_600_000_000
+MAX_RETRY_AFTER_US: Final = 3_600_000_000
 
 
 def versions_of(envelope_version: int) -> range:
     """Return the payload versions whose deliveries are counted together with this one for a queue depth limit."""
-    return range(max(1, envelope_version - VERSIONS + 1), envelope_version + 1)
+    return range(max(1, envelope_version - MAX_COUNTED_VERSIONS + 1), envelope_version + 1)
 
 
-def room_us(leaving: int, done: int | None, span_us: int) -> int:
+def estimate_retry_after_us(leaving: int, done: int | None, span_us: int) -> int:
     """Estimate the microseconds needed to process ``leaving`` deliveries at a rate of ``done`` per ``span_us``."""
     if not done or done <= 0:
-        return DEFAULT_ROOM_US
-    return max(1_000_000, min(MOST_ROOM_US, math.ceil(leaving * max(span_us, 1_000_000) / done)))
+        return DEFAULT_RETRY_AFTER_US
+    return max(1_000_000, min(MAX_RETRY_AFTER_US, math.ceil(leaving * max(span_us, 1_000_000) / done)))
 
 
-def refused(
+def describe_rejection(
     gate: Gate,
     called: str,
     ceiling: int,
@@ -70,9 +70,9 @@ def refused(
     """
     if needed > ceiling:
         return DepthLimitRejection(gate, ceiling, waiting, needed, None, called)
-    wait_us = room_us(waiting + needed - ceiling, None if closed == FOREVER else done, span_us)
+    wait_us = estimate_retry_after_us(waiting + needed - ceiling, None if closed == FOREVER else done, span_us)
     if now < closed < FOREVER:
-        wait_us = min(MOST_ROOM_US, max(wait_us, closed - now))
+        wait_us = min(MAX_RETRY_AFTER_US, max(wait_us, closed - now))
         return DepthLimitRejection(gate, ceiling, waiting, needed, wait_us, called, closed)
     return DepthLimitRejection(gate, ceiling, waiting, needed, wait_us, called, None, bool(done) and closed != FOREVER)
 
@@ -83,12 +83,12 @@ def flag_reason(gate: Gate, called: str, ceiling: int, waiting: int) -> str:
     return f"{gate.kind.label} {called}: {count_text} waiting, limit {ceiling}"
 
 
-def flagged_by(reason: str) -> str:
+def scope_from_flag(reason: str) -> str:
     """Extract the limit scope, such as ``tenant acme``, from a :func:`flag_reason` string."""
     return reason.rpartition(": ")[0]
 
 
-def refusal_of(info: str | None) -> DepthLimitRejection | None:
+def parse_rejection(info: str | None) -> DepthLimitRejection | None:
     """Parse the JSON that PostgreSQL returns for a rejected enqueue."""
     if info is None:
         return None
@@ -98,7 +98,7 @@ def refusal_of(info: str | None) -> DepthLimitRejection | None:
     return DepthLimitRejection(gate, *numbers, details["called"], details["opens_at"], details["measured"])
 
 
-def too_much(refusal: DepthLimitRejection, done: str) -> TooMuchWaiting:
+def queue_full_error(refusal: DepthLimitRejection, done: str) -> TooMuchWaiting:
     """Build the error for a full queue. ``done`` is the verb for the hint: ``enqueued`` or ``published``."""
     gate, ceiling, waiting, needed, wait_us = refusal[:5]
     count_text = f"more than {ceiling:,}" if waiting > ceiling else f"{waiting:,}"
@@ -114,7 +114,9 @@ def too_much(refusal: DepthLimitRejection, done: str) -> TooMuchWaiting:
     seconds = wait_us / 1e6
     delay_text = f"{math.ceil(seconds):,} s"
     if refusal.opens_at is not None:
-        retry_hint = f"deliveries are paused or blocked until {iso(refusal.opens_at)[:19]}Z: try again after that"
+        retry_hint = (
+            f"deliveries are paused or blocked until {format_iso(refusal.opens_at)[:19]}Z: try again after that"
+        )
     elif refusal.measured:
         retry_hint = f"capacity is expected in about {delay_text}: try again then"
     else:

@@ -10,19 +10,19 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
-SHARING: Final = 100
+MAX_DESTINATIONS: Final = 100
 """Maximum number of destinations returned for one credential scope."""
 
 
-def sharing(tx: Tx, scope: str) -> tuple[list[str], bool]:
+def destinations_sharing(tx: Tx, scope: str) -> tuple[list[str], bool]:
     """Return the destinations in a credential scope, and whether the list was truncated."""
     destination_ids = [
-        dst_id for dst_id, dst_scope in tx.rows(sql("pause_credentials"), (gates.LISTED,)) if dst_scope == scope
+        dst_id for dst_id, dst_scope in tx.rows(sql("pause_credentials"), (gates.MAX_LISTED,)) if dst_scope == scope
     ]
-    return destination_ids[:SHARING], len(destination_ids) > SHARING
+    return destination_ids[:MAX_DESTINATIONS], len(destination_ids) > MAX_DESTINATIONS
 
 
-def refused(tx: Tx, destination: str) -> str:
+def describe_rejected_credential(tx: Tx, destination: str) -> str:
     """Describe a destination's rejected credential by its reference, such as ``Authorization from env:ACME_TOKEN``."""
     row = destinations.find(tx, destination)
     settings = {} if row is None else json.loads(row.settings)

@@ -20,12 +20,12 @@ Each later delay equals the time that the destination has been disabled so far, 
 """
 
 
-def disabled(tx: Tx, now: int, destination_id: str, why: str, probe_us: int = FIRST_PROBE_US) -> None:
+def record_disabled(tx: Tx, now: int, destination_id: str, why: str, probe_us: int = FIRST_PROBE_US) -> None:
     """Record an automatic disable, close the circuit breaker and schedule a trial delivery in ``probe_us``."""
     tx.run(sql("destination_probe"), (destination_id, now + probe_us, None))
     # This waits for any claim that is probing the destination, so that its history entry precedes the one below.
     close_breaker(tx, now, destination_id)
-    gates.event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
+    gates.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
 
 
 def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
@@ -38,7 +38,7 @@ def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
     if not rows or rows[0][0] == Breaker.CLOSED:
         return False
     tx.rows(sql("breaker_set"), (destination_id, int(Breaker.CLOSED), None, 0, 0))
-    gates.tidy(tx, now)
+    gates.delete_unused(tx, now)
     return True
 
 
@@ -49,12 +49,12 @@ def taken_over(tx: Tx, now: int, destination_id: str, why: str) -> bool:
     """
     if not tx.run(sql("destination_taken_over"), (destination_id, why, now)):
         return False
-    gates.event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
+    gates.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
     return True
 
 
-def enabled(tx: Tx, now: int, destination_id: str, why: str) -> None:
+def record_enabled(tx: Tx, now: int, destination_id: str, why: str) -> None:
     """Record that a destination was enabled, cancel its trial delivery and close its circuit breaker."""
     tx.run(sql("destination_probe"), (destination_id, None, None))
     close_breaker(tx, now, destination_id)
-    gates.event(tx, now, Gate(GateKind.DESTINATION, destination_id), "enabled", why)
+    gates.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "enabled", why)

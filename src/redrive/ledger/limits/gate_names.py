@@ -60,13 +60,13 @@ class ScopeFormatter:
         return f"--{gate.kind.label} {shlex.quote(gate.name)}"
 
 
-def labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
+def destination_labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
     """Map destination scope names to unambiguous labels, for the ``tenants`` that the caller may see.
 
     A label includes the tenant if several tenants use the name, and marks a job destination that shares its name with a
     webhook destination. Names that are not in the result need no label.
     """
-    rows = [row for row in destinations.listed(tx, None) if tenants is None or row.tenant in tenants]
+    rows = [row for row in destinations.list_destinations(tx, None) if tenants is None or row.tenant in tenants]
     name_counts = Counter(row.name for row in rows)
     labels_by_name = {name: f"{name} (job destination)" for name in name_counts}
     for row in rows:
@@ -75,29 +75,29 @@ def labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
     return labels_by_name
 
 
-def called(tx: Tx, gate: Gate) -> str:
+def display_name(tx: Tx, gate: Gate) -> str:
     """Return the display name of one limit scope, such as ``destination acme``."""
     return ScopeFormatter(tx).gate(gate)
 
 
-def unknown(tx: Tx, *, destination: str | None, handler: str | None, tenant: str | None) -> NotFound | None:
+def unknown_name_error(tx: Tx, *, destination: str | None, handler: str | None, tenant: str | None) -> NotFound | None:
     """Explain an empty search result: return an error for the first unknown name, with a spelling suggestion.
 
     Returns None if all names are known. ``destination`` is a webhook destination's ID or a job destination's name.
     """
     for kind, name in ((GateKind.DESTINATION, destination), (GateKind.HANDLER, handler), (GateKind.TENANT, tenant)):
-        if not name or seen(tx, Gate(kind, name)):
+        if not name or is_known_name(tx, Gate(kind, name)):
             continue
         kind_text, owner = kind.label, None
         if kind is GateKind.DESTINATION:
             kind_text, owner = f"registered destination{f' of tenant {tenant!r}' if tenant else ''}", tenant
-        suggestion = near(tx, Gate(kind, name), owner)
+        suggestion = suggest_name(tx, Gate(kind, name), owner)
         hint = None if suggestion is None else f"did you mean {suggestion}?"
         return NotFound(f"no {kind_text} is called {name!r}", param=kind.label, hint=hint)
     return None
 
 
-def seen(tx: Tx, gate: Gate) -> bool:
+def is_known_name(tx: Tx, gate: Gate) -> bool:
     """Return whether a handler, tenant or other limit scope is named by any delivery, destination, worker or limit."""
     if gate in (Gate(GateKind.ALL), Gate(GateKind.HANDLER, WEBHOOK)):
         return True
@@ -108,7 +108,7 @@ def seen(tx: Tx, gate: Gate) -> bool:
     return gate.kind is GateKind.HANDLER and gate.name in _waiting_handlers(tx)
 
 
-def tenants(tx: Tx) -> list[str]:
+def list_tenants(tx: Tx) -> list[str]:
     """Return the names of the tenants that the ledger knows, including at most 10,000 taken from deliveries."""
     return [row[0] for row in tx.rows(sql("gate_names"), (int(GateKind.TENANT),))]
 
@@ -118,10 +118,10 @@ def _waiting_handlers(tx: Tx) -> set[str]:
     return {tx.rows(sql("route_name"), (route,))[0][0] for (route,) in tx.rows(sql("routes_waiting"), (_MAX_ROUTES,))}
 
 
-def near(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
+def suggest_name(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
     """Return the most similar known name of the same kind. With ``tenant``, search only that tenant's destinations."""
     if tenant is not None:
-        known_names = [row.name for row in destinations.listed(tx, tenant)]
+        known_names = [row.name for row in destinations.list_destinations(tx, tenant)]
     else:
         known_names = [row[0] for row in tx.rows(sql("gate_names"), (int(gate.kind),))]
         known_names += _waiting_handlers(tx) if gate.kind is GateKind.HANDLER else []

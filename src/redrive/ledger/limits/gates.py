@@ -18,17 +18,17 @@ from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.units import Microseconds
 from redrive.domain.values import check_label
 from redrive.errors import Conflict, InvalidInput, NotFound
-from redrive.ledger.limits.gate_names import called
-from redrive.ledger.records import Record, iso
+from redrive.ledger.limits.gate_names import display_name
+from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 
 OPERATOR: Final = "operator"
 CONFIGURATION: Final = "configuration"
-ANSWERS: Final = "answers"
+ADAPTIVE: Final = "answers"
 """Origin of an adaptive rate limit derived from 429 responses. See :mod:`redrive.ledger.limits.adaptive_rate`."""
-LISTED: Final = 10_000
+MAX_LISTED: Final = 10_000
 _MIN_EXTENSION_US: Final = 1_000_000
 """Minimum extension of a block that gets its own history entry."""
 
@@ -75,7 +75,7 @@ class StoredGate(NamedTuple):
     @property
     def limit(self) -> Limit:
         """The limit set by an operator or the configuration. Excludes adaptive rate limits."""
-        if self.origin == ANSWERS:
+        if self.origin == ADAPTIVE:
             return Limit()
         return Limit(self.rate, self.burst, self.concurrency, self.weight, self.max_waiting, WhenFull(self.when_full))
 
@@ -122,7 +122,7 @@ class GateView(Record):
     @property
     def limit(self) -> Limit:
         """The limit set by an operator or the configuration. Excludes adaptive rate limits."""
-        if self.origin == ANSWERS:
+        if self.origin == ADAPTIVE:
             return Limit()
         rate, when_full = None if self.rate is None else Rate.parse(self.rate), WhenFull[self.when_full.upper()]
         return Limit(rate, self.burst, self.concurrency, self.weight, self.max_waiting, when_full)
@@ -138,12 +138,12 @@ class GateView(Record):
         return self.concurrency is not None and self.in_use >= self.concurrency
 
 
-def view(row: StoredGate, now: int) -> GateView:
+def build_view(row: StoredGate, now: int) -> GateView:
     """Compute a scope's state at ``now`` from its stored row."""
     tokens_left = next_token_at = None
     utilisations = []
     if row.interval_ns is not None and row.burst is not None:
-        tokens_left = gates.tokens(row.tat_ns, row.interval_ns, row.burst, now)
+        tokens_left = gates.available_tokens(row.tat_ns, row.interval_ns, row.burst, now)
         utilisations.append(1 - tokens_left / row.burst)
         if tokens_left == 0:
             next_token_at = gates.refilled_at(row.tat_ns, row.interval_ns, row.burst, 1)
@@ -179,7 +179,7 @@ def view(row: StoredGate, now: int) -> GateView:
     )
 
 
-def check(gate: Gate, limit: Limit) -> None:
+def validate_limit(gate: Gate, limit: Limit) -> None:
     """Raise :class:`InvalidInput` if the limit is not valid for this kind of scope."""
     if limit.weight != 1 and gate.kind is not GateKind.TENANT:
         raise InvalidInput("a weight can be set only for a tenant", param="weight", hint="give --tenant")
@@ -198,40 +198,40 @@ def check(gate: Gate, limit: Limit) -> None:
         check_label(gate.name, gate.kind.label)
 
 
-def stored(tx: Tx, gate: Gate) -> StoredGate | None:
+def load_row(tx: Tx, gate: Gate) -> StoredGate | None:
     """Return a scope's stored row, or None if it has no restrictions."""
     rows = tx.rows(sql("gate_find"), (int(gate.kind), gate.name))
     return StoredGate._make(rows[0]) if rows else None
 
 
 def _list_stored(tx: Tx) -> list[StoredGate]:
-    return [StoredGate._make(row) for row in tx.rows(sql("gate_list"), (LISTED,))]
+    return [StoredGate._make(row) for row in tx.rows(sql("gate_list"), (MAX_LISTED,))]
 
 
 def find(tx: Tx, now: int, gate: Gate) -> GateView | None:
     """Return a scope's current state, or None if it has no restrictions."""
-    row = stored(tx, gate)
-    return None if row is None else view(row, now)
+    row = load_row(tx, gate)
+    return None if row is None else build_view(row, now)
 
 
-def every(tx: Tx, now: int) -> list[GateView]:
+def list_gates(tx: Tx, now: int) -> list[GateView]:
     """Return all scopes with restrictions, ordered by kind and name."""
-    return [view(row, now) for row in _list_stored(tx)]
+    return [build_view(row, now) for row in _list_stored(tx)]
 
 
-def limit_at(tx: Tx, gate: Gate) -> Limit:
+def get_limit(tx: Tx, gate: Gate) -> Limit:
     """Return the limit set for a scope, or an empty limit if there is none."""
-    row = stored(tx, gate)
+    row = load_row(tx, gate)
     return Limit() if row is None else row.limit
 
 
-def over(tx: Tx, now: int, handler: str, destination: str, tenant: str) -> list[GateView]:
+def gates_for_delivery(tx: Tx, now: int, handler: str, destination: str, tenant: str) -> list[GateView]:
     """Return the restricted scopes that apply to a delivery, ordered by kind."""
-    views = [find(tx, now, gate) for gate in names(tx, handler, destination, tenant)]
+    views = [find(tx, now, gate) for gate in delivery_scopes(tx, handler, destination, tenant)]
     return [scope for scope in views if scope is not None]
 
 
-def names(tx: Tx, handler: str, destination: str, tenant: str) -> list[Gate]:
+def delivery_scopes(tx: Tx, handler: str, destination: str, tenant: str) -> list[Gate]:
     """Return all limit scopes that a delivery belongs to."""
     scopes = [Gate(GateKind.ALL), Gate(GateKind.HANDLER, handler)]
     if destination:
@@ -250,7 +250,7 @@ def credential_of(tx: Tx, handler: str, destination: str) -> str | None:
     return credential
 
 
-def answering(tx: Tx, handler: str, destination: str) -> Gate:
+def throttling_scope(tx: Tx, handler: str, destination: str) -> Gate:
     """Return the scope that a destination's 429 responses apply to: its credential scope if set, otherwise itself."""
     credential = credential_of(tx, handler, destination)
     return Gate(GateKind.CREDENTIAL, credential) if credential else Gate(GateKind.DESTINATION, destination)
@@ -270,12 +270,12 @@ def set_limit(
     """Replace a scope's limit, or clear it if ``limit`` is empty. Running attempts count towards it immediately.
 
     An operator's limit overrides the configuration until an operator clears it. With ``cleared``, the audit log records
-    the change as ``limit.cleared``. Raises :class:`InvalidInput` if :func:`check` fails.
+    the change as ``limit.cleared``. Raises :class:`InvalidInput` if :func:`validate_limit` fails.
     """
-    check(gate, limit)
+    validate_limit(gate, limit)
     limit = _with_default_burst(limit)
     tx.rows(sql("gates_lock"))
-    row = stored(tx, gate)
+    row = load_row(tx, gate)
     old_limit, old_origin = (Limit(), None) if row is None else (row.limit, row.origin)
     key = (int(gate.kind), gate.name)
     rate = limit.rate
@@ -305,7 +305,7 @@ def set_limit(
         append_audit(tx, now, actor, action, str(gate), reason, _limit_json(old_limit), _limit_json(limit))
     new_view = find(tx, now, gate)
     assert new_view is not None  # it has just been written
-    tidy(tx, now)
+    delete_unused(tx, now)
     return new_view
 
 
@@ -323,17 +323,17 @@ def clear_limit(
     Raises :class:`NotFound` if the scope has no limit, and :class:`Conflict` if the limit comes from ``configured``.
     """
     tx.rows(sql("gates_lock"))
-    row = stored(tx, gate)
+    row = load_row(tx, gate)
     if row is None or row.origin is None:
         raise NotFound(
-            f"there is no limit on {called(tx, gate)}",
+            f"there is no limit on {display_name(tx, gate)}",
             param="gate",
             hint="to see all limits, run: redrive limit list",
         )
     limit = (configured or {}).get(gate)
     if limit is not None and row.origin == CONFIGURATION:
         raise Conflict(
-            f"cannot clear the limit on {called(tx, gate)} because it is set in the configuration",
+            f"cannot clear the limit on {display_name(tx, gate)} because it is set in the configuration",
             param="gate",
             hint="remove it from the configuration, or override it with: redrive limit set",
         )
@@ -344,7 +344,7 @@ def clear_limit(
 def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: str) -> None:
     """Apply the configured limits, except where an operator has overridden them. Idempotent."""
     for gate, limit in limits.items():
-        check(gate, limit)
+        validate_limit(gate, limit)
     if not _config_changes(tx, limits):
         return  # the common case: avoid the lock, which would block claims
     tx.rows(sql("gates_lock"))
@@ -356,7 +356,7 @@ def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: s
 
 def _config_changes(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
     """Return the changes needed to match the configuration, skipping limits set by an operator."""
-    stored_rows = {row.gate: row for row in _list_stored(tx) if row.origin not in (None, ANSWERS)}
+    stored_rows = {row.gate: row for row in _list_stored(tx) if row.origin not in (None, ADAPTIVE)}
     changes = {gate: Limit() for gate, row in stored_rows.items() if row.origin == CONFIGURATION and gate not in limits}
     for gate, limit in limits.items():
         row = stored_rows.get(gate)
@@ -404,11 +404,11 @@ def _keys_json(gates: Collection[Gate]) -> str:
 
 def block(tx: Tx, now: int, gate: Gate, until: int, why: str) -> None:
     """Block new attempts in a scope until ``until``. An existing longer block is kept."""
-    row = stored(tx, gate)
+    row = load_row(tx, gate)
     old_until = 0 if row is None else row.blocked_until
     tx.post(sql("gate_block"), (int(gate.kind), gate.name, now, until, why))
     if until > max(old_until, now) + (_MIN_EXTENSION_US if old_until > now else 0):
-        event(tx, now, gate, "blocked", why, until)
+        record_event(tx, now, gate, "blocked", why, until)
 
 
 def unblock(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str, closed: bool = False) -> None:
@@ -418,16 +418,16 @@ def unblock(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str, closed: bo
     """
     current_view = find(tx, now, gate)
     if not tx.run(sql("gate_unblock"), (int(gate.kind), gate.name, now)) and not closed:
-        raise NotFound(f"{called(tx, gate)} is not blocked, and its circuit breaker is not open", param="gate")
+        raise NotFound(f"{display_name(tx, gate)} is not blocked, and its circuit breaker is not open", param="gate")
     old_state: dict[str, str | None] = {"breaker": "open"} if closed else {}
     if current_view is not None and current_view.blocked_until_at is not None:
-        old_state |= {"blocked_until": iso(current_view.blocked_until_at), "why": current_view.blocked_why}
+        old_state |= {"blocked_until": format_iso(current_view.blocked_until_at), "why": current_view.blocked_why}
     append_audit(tx, now, actor, "gate.unblocked", str(gate), reason, json.dumps(old_state) if old_state else None)
-    event(tx, now, gate, "unblocked", reason)
-    tidy(tx, now)
+    record_event(tx, now, gate, "unblocked", reason)
+    delete_unused(tx, now)
 
 
-def event(tx: Tx, now: int, gate: Gate, what: str, why: str, until: int | None = None) -> None:
+def record_event(tx: Tx, now: int, gate: Gate, what: str, why: str, until: int | None = None) -> None:
     """Append an entry to a scope's history."""
     tx.run(sql("gate_event_insert"), (now, until, int(gate.kind), gate.name, what, why))
 
@@ -438,7 +438,7 @@ def history(tx: Tx, gate: Gate, limit: int = 20) -> list[tuple[int, int | None, 
     return [tuple(row) for row in rows]
 
 
-def tidy(tx: Tx, now: int) -> int:
+def delete_unused(tx: Tx, now: int) -> int:
     """Delete the rows of limit scopes that no longer restrict any delivery, and return the number deleted."""
     deleted_rows = tx.rows(sql("gate_tidy"), (now,))
     for (number,) in deleted_rows:

@@ -21,17 +21,17 @@ from redrive.domain.gates import FOREVER, Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.limits import gate_names, gates
-from redrive.ledger.records import PauseView, iso
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.records import PauseView, format_iso
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Row, Tx
 
-OVER: Final = "the pause expired"
+EXPIRED_REASON: Final = "the pause expired"
 """Reason stored when a timed pause expires."""
-ENGINE: Final = "redrive"
-CHUNK: Final = 1000
+SYSTEM_ACTOR: Final = "redrive"
+CHUNK_SIZE: Final = 1000
 """Maximum number of deadlines extended per transaction."""
-WINDOW: Final = 5000
+SCAN_LIMIT: Final = 5000
 """Maximum number of deliveries scanned per transaction when extending deadlines."""
 _MAX_LISTED: Final = 1000
 _MAX_HISTORY: Final = 100
@@ -45,7 +45,7 @@ class ActivePauses:
     credentials: Mapping[str, str] = field(default_factory=dict)
     """Credential scope by destination ID. Empty unless a credential scope is paused."""
 
-    def over(self, handler: str, destination: str, tenant: str) -> list[PauseView]:
+    def for_delivery(self, handler: str, destination: str, tenant: str) -> list[PauseView]:
         """Return the pauses that apply to a delivery."""
         if not self.pauses:
             return []
@@ -81,7 +81,7 @@ class DeadlineExtension(NamedTuple):
     """Whether the batch made progress. If not, the remaining deliveries are locked or running."""
 
 
-def view(row: Row) -> PauseView:
+def build_view(row: Row) -> PauseView:
     """Build a record from a row of a ``pause_...`` statement."""
     number, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, _ = row
     return PauseView(
@@ -112,7 +112,7 @@ def _covers(pause: PauseView, handler: str, destination: str, tenant: str, crede
 # --- operators ---------------------------------------------------------------------------------------
 
 
-def place(
+def create_pause(
     tx: Tx,
     now: int,
     gate: Gate,
@@ -139,9 +139,10 @@ def place(
     old_json: str | None = None
     if existing is not None and existing.in_force(now):
         if not replace:
-            until = "resumed" if existing.until_at is None else iso(existing.until_at)
+            until = "resumed" if existing.until_at is None else format_iso(existing.until_at)
             raise Conflict(
-                f"{gate_names.called(tx, gate)} is already paused by {existing.actor} since {iso(existing.paused_at)} "
+                f"{gate_names.display_name(tx, gate)} is already paused by "
+                f"{existing.actor} since {format_iso(existing.paused_at)} "
                 f"until {until}: {existing.reason}",
                 param="gate",
                 hint="use --replace to replace the existing pause, or end it with: redrive resume",
@@ -149,7 +150,7 @@ def place(
         _end_pause(tx, now, existing, now, actor, f"replaced: {reason}"[:1000])
         old_json = _pause_json(existing, placed_by=existing.actor)
     elif existing is not None:
-        _end_pause(tx, now, existing, existing.over_at or now, ENGINE, OVER)
+        _end_pause(tx, now, existing, existing.over_at or now, SYSTEM_ACTOR, EXPIRED_REASON)
     until_at = None if for_us is None else now + for_us
     key = (int(gate.kind), gate.name)
     number = tx.rows(sql("pause_insert"), (*key, int(stop_age), now, until_at, actor, reason))[0][0]
@@ -161,7 +162,9 @@ def place(
 
 
 def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseView:
-    """End a scope's pause so that its deliveries can start immediately. :func:`give_back` extends their deadlines.
+    """End a scope's pause so that its deliveries can start immediately.
+
+    :func:`credit_ended_pause` extends their deadlines.
 
     Raises :class:`NotFound` if the scope is not paused.
     """
@@ -169,7 +172,7 @@ def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseVie
     pause = find(tx, now, gate)
     _end_pause(tx, now, pause, now, actor, reason)
     append_audit(tx, now, actor, "gate.resumed", str(gate), reason, _pause_json(pause, placed_by=pause.actor))
-    gates.tidy(tx, now)
+    gates.delete_unused(tx, now)
     row = (pause.number, pause.kind, pause.name, pause.actor, pause.reason, pause.age)
     return PauseView(*row, pause.paused_at, pause.until_at, now, actor, reason)
 
@@ -179,7 +182,7 @@ def find(tx: Tx, now: int, gate: Gate) -> PauseView:
     pause = _pause_of_scope(tx, gate)
     if pause is None or not pause.in_force(now):
         raise NotFound(
-            f"{gate_names.called(tx, gate)} is not paused",
+            f"{gate_names.display_name(tx, gate)} is not paused",
             param="gate",
             hint="to see the active pauses, run: redrive status",
         )
@@ -188,13 +191,13 @@ def find(tx: Tx, now: int, gate: Gate) -> PauseView:
 
 def _pause_json(pause: PauseView, **extra_fields: str) -> str:
     """Serialize a pause for the audit log."""
-    until = None if pause.until_at is None else iso(pause.until_at)
+    until = None if pause.until_at is None else format_iso(pause.until_at)
     return json.dumps({"age": pause.age, "pause": pause.number, "until": until, **extra_fields})
 
 
 def _pause_of_scope(tx: Tx, gate: Gate) -> PauseView | None:
     rows = tx.rows(sql("pause_at"), (int(gate.kind), gate.name))
-    return view(rows[0]) if rows else None
+    return build_view(rows[0]) if rows else None
 
 
 def _end_pause(tx: Tx, now: int, pause: PauseView, ended_at: int, actor: str, reason: str) -> None:
@@ -202,39 +205,39 @@ def _end_pause(tx: Tx, now: int, pause: PauseView, ended_at: int, actor: str, re
         return  # another transaction already ended it
     gate = gate_of(pause)
     tx.run(sql("pause_gate_open"), (int(gate.kind), gate.name, pause.number))
-    if actor == ENGINE:
-        gates.event(tx, now, gate, "resumed", reason)
+    if actor == SYSTEM_ACTOR:
+        gates.record_event(tx, now, gate, "resumed", reason)
 
 
 # --- readers -----------------------------------------------------------------------------------------
 
 
-def in_force(tx: Tx, now: int) -> tuple[PauseView, ...]:
+def list_active(tx: Tx, now: int) -> tuple[PauseView, ...]:
     """Return the active pauses, oldest first."""
     return tuple(pause for pause in _unsettled_pauses(tx) if pause.in_force(now))
 
 
-def board(tx: Tx, now: int) -> ActivePauses:
+def load_active(tx: Tx, now: int) -> ActivePauses:
     """Load the active pauses and the credential scopes needed to match deliveries against them."""
-    active_pauses = in_force(tx, now)
+    active_pauses = list_active(tx, now)
     credentials: dict[str, str] = {}
     if any(pause.kind == "credential" for pause in active_pauses):
-        credentials = {row[0]: row[1] for row in tx.rows(sql("pause_credentials"), (gates.LISTED,))}
+        credentials = {row[0]: row[1] for row in tx.rows(sql("pause_credentials"), (gates.MAX_LISTED,))}
     return ActivePauses(active_pauses, credentials)
 
 
-def over(tx: Tx, handler: str, destination: str, tenant: str) -> list[PauseView]:
+def pauses_for_delivery(tx: Tx, handler: str, destination: str, tenant: str) -> list[PauseView]:
     """Return the past and active pauses of a delivery's scopes, oldest first, up to 100 per scope."""
     pauses: list[PauseView] = []
-    for gate in gates.names(tx, handler, destination, tenant):
-        pauses += [view(row) for row in tx.rows(sql("pause_of"), (int(gate.kind), gate.name, _MAX_HISTORY))]
+    for gate in gates.delivery_scopes(tx, handler, destination, tenant):
+        pauses += [build_view(row) for row in tx.rows(sql("pause_of"), (int(gate.kind), gate.name, _MAX_HISTORY))]
     return sorted(pauses, key=lambda pause: pause.number)
 
 
 # --- ages --------------------------------------------------------------------------------------------
 
 
-def stopping(tx: Tx) -> list[PauseView]:
+def age_stopping_pauses(tx: Tx) -> list[PauseView]:
     """Return the pauses whose duration does not count towards a delivery's ``max_age``. Usually there are none.
 
     An ended pause is included until the deadlines of its deliveries have been extended.
@@ -243,10 +246,10 @@ def stopping(tx: Tx) -> list[PauseView]:
 
 
 def _unsettled_pauses(tx: Tx) -> list[PauseView]:
-    return [view(row) for row in tx.rows(sql("pause_list"), (_MAX_LISTED,))]
+    return [build_view(row) for row in tx.rows(sql("pause_list"), (_MAX_LISTED,))]
 
 
-def lost(row: DeadlineRow, pauses: Iterable[PauseView], now: int) -> int:
+def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int) -> int:
     """Return the microseconds that a delivery has spent paused and that are not yet added to its deadline.
 
     For a running delivery, only the time before the attempt started counts.
@@ -265,24 +268,24 @@ def lost(row: DeadlineRow, pauses: Iterable[PauseView], now: int) -> int:
     return total_us
 
 
-def lost_of(tx: Tx, now: int, seq: int) -> int:
+def owed_extension_us(tx: Tx, now: int, seq: int) -> int:
     """Return the deadline extension, in microseconds, owed to a delivery that the caller has locked."""
-    pauses = stopping(tx)
+    pauses = age_stopping_pauses(tx)
     rows = _read_aging_rows(tx, [seq]) if pauses else {}
-    return lost(rows[seq], pauses, now) if seq in rows else 0
+    return uncredited_pause_us(rows[seq], pauses, now) if seq in rows else 0
 
 
-def spare(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView]) -> bool:
+def credit_paused_time(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView]) -> bool:
     """Extend a waiting delivery's deadline by its paused time. Return False if it would still be expired."""
     row = _read_aging_rows(tx, [seq])[seq]
-    extension_us = lost(row, pauses, now)
+    extension_us = uncredited_pause_us(row, pauses, now)
     if not extension_us or row.deadline_at + extension_us <= now:
         return False
-    give(tx, now, {row: extension_us})
+    extend_deadlines(tx, now, {row: extension_us})
     return True
 
 
-def give(tx: Tx, now: int, amounts: Mapping[DeadlineRow, int]) -> None:
+def extend_deadlines(tx: Tx, now: int, amounts: Mapping[DeadlineRow, int]) -> None:
     """Extend each waiting delivery's deadline by the given microseconds and record that in its history."""
     if amounts:
         rows_json = json.dumps([[row.seq, amount, row.generation, row.fence] for row, amount in amounts.items()])
@@ -292,12 +295,12 @@ def give(tx: Tx, now: int, amounts: Mapping[DeadlineRow, int]) -> None:
         tx.run(sql("age_note"), (rows_json, now))
 
 
-def give_one(tx: Tx, now: int, seq: int, amount: int) -> None:
+def extend_deadline(tx: Tx, now: int, seq: int, amount: int) -> None:
     """Extend the deadline of one waiting delivery, which the caller has locked."""
-    give(tx, now, {_read_aging_rows(tx, [seq])[seq]: amount})
+    extend_deadlines(tx, now, {_read_aging_rows(tx, [seq])[seq]: amount})
 
 
-def tick(tx: Tx, now: int) -> bool:
+def run_maintenance(tx: Tx, now: int) -> bool:
     """End one expired pause, or extend one batch of deadlines for an ended pause.
 
     Returns True if it made progress and should be called again.
@@ -305,16 +308,16 @@ def tick(tx: Tx, now: int) -> bool:
     rows = tx.rows(sql("pause_next"), (now,))
     if not rows:
         return False
-    pause = view(rows[0])
+    pause = build_view(rows[0])
     if pause.ended_at is None:
         assert pause.until_at is not None  # only a timed pause can expire
-        _end_pause(tx, now, pause, pause.until_at, ENGINE, OVER)
-        gates.tidy(tx, now)
+        _end_pause(tx, now, pause, pause.until_at, SYSTEM_ACTOR, EXPIRED_REASON)
+        gates.delete_unused(tx, now)
         return True
     return _extend_deadlines(tx, now, rows[0]).moved
 
 
-def give_back(tx: Tx, now: int, number: int) -> DeadlineExtension:
+def credit_ended_pause(tx: Tx, now: int, number: int) -> DeadlineExtension:
     """Extend the next batch of deadlines for an ended pause."""
     rows = tx.rows(sql("pause_lock"), (number,))
     return _extend_deadlines(tx, now, rows[0]) if rows else DeadlineExtension(done=True, moved=False)
@@ -325,30 +328,30 @@ def _extend_deadlines(tx: Tx, now: int, pause_row: Row) -> DeadlineExtension:
 
     If a delivery is locked, or is running and owed an extension, the next call starts from that delivery.
     """
-    pause, after = view(pause_row), pause_row[-1]
-    steady(tx, sort=False)
-    pauses = stopping(tx)
+    pause, after = build_view(pause_row), pause_row[-1]
+    prefer_index_scans(tx, sort=False)
+    pauses = age_stopping_pauses(tx)
     queries = {"tenant": "age_seqs_tenant", "destination": "age_seqs_destination"}
-    params: tuple[Any, ...] = (after, WINDOW)
+    params: tuple[Any, ...] = (after, SCAN_LIMIT)
     if pause.kind in queries:
         count, last_seq, live_json = tx.rows(sql(queries[pause.kind]), (*params, pause.name))[0]
     else:
         count, last_seq, live_json = tx.rows(sql("age_seqs_all"), params)[0]
     seqs: list[int] = json.loads(live_json)
-    chunk = seqs[:CHUNK]
+    chunk = seqs[:CHUNK_SIZE]
     rows = _read_aging_rows(tx, chunk)
     extensions: dict[DeadlineRow, int] = {}
     blocked_seq: int | None = None
     for seq in chunk:
         row = rows.get(seq)
-        extension_us = 0 if row is None else lost(row, pauses, now)
+        extension_us = 0 if row is None else uncredited_pause_us(row, pauses, now)
         if row is None or (extension_us and row.disposition == Disposition.LEASED):
             blocked_seq = seq if blocked_seq is None else blocked_seq
         elif extension_us and row.disposition == Disposition.WAITING:
             extensions[row] = extension_us
-    give(tx, now, extensions)
-    cursor = chunk[-1] if len(seqs) > CHUNK else last_seq if last_seq is not None else after
-    is_done = blocked_seq is None and len(seqs) <= CHUNK and count < WINDOW
+    extend_deadlines(tx, now, extensions)
+    cursor = chunk[-1] if len(seqs) > CHUNK_SIZE else last_seq if last_seq is not None else after
+    is_done = blocked_seq is None and len(seqs) <= CHUNK_SIZE and count < SCAN_LIMIT
     cursor = cursor if blocked_seq is None else max(after, blocked_seq - 1)
     if is_done or cursor > after:
         tx.run(sql("pause_swept"), (pause.number, cursor, now if is_done else None))

@@ -6,7 +6,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 
 
-def take_turn(ledger: Ledger, job: str, every_s: float) -> bool:
+def try_acquire_turn(ledger: Ledger, job: str, every_s: float) -> bool:
     """Return whether this process should run ``job`` now. One caller wins every ``every_s`` seconds. Blocks."""
     every_us = int(every_s * 1e6)
     rows = ledger.peek_sync(lambda tx: tx.rows(sql("maintenance_ran"), (job,)))
@@ -18,6 +18,6 @@ def take_turn(ledger: Ledger, job: str, every_s: float) -> bool:
     return changed > 0
 
 
-def give_up_turn(ledger: Ledger, job: str) -> None:
-    """Let the next caller of :func:`take_turn` win immediately. Blocks."""
+def release_turn(ledger: Ledger, job: str) -> None:
+    """Let the next caller of :func:`try_acquire_turn` win immediately. Blocks."""
     ledger.transact_sync(lambda tx, now: tx.run(sql("maintenance_forget"), (job,)), "maintenance")

@@ -13,7 +13,7 @@ from redrive.ledger.tx import Tx
 
 HISTORY_US: Final = 90 * DAY
 """Retention period of limit scope history."""
-CHUNK: Final = 1000
+CHUNK_SIZE: Final = 1000
 
 
 def clean_up(ledger: Ledger, stop: threading.Event | None = None) -> bool:
@@ -34,8 +34,8 @@ def clean_up(ledger: Ledger, stop: threading.Event | None = None) -> bool:
 
 def _clean_up_step(tx: Tx, now: int) -> bool:
     """Run one cleanup step and return whether more work may remain."""
-    if pauses.tick(tx, now):
+    if pauses.run_maintenance(tx, now):
         return True
-    gates.tidy(tx, now)
+    gates.delete_unused(tx, now)
     tx.run(sql("rejections_fold"))
-    return tx.run(sql("gate_events_prune"), (now - HISTORY_US, CHUNK)) == CHUNK
+    return tx.run(sql("gate_events_prune"), (now - HISTORY_US, CHUNK_SIZE)) == CHUNK_SIZE

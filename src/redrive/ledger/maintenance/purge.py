@@ -21,13 +21,13 @@ from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.deletion import delete_deliveries, delete_events
 from redrive.ledger.maintenance.records import RecordPurge
-from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.retention import ENDED, PurgeCounts, RetentionRules
+from redrive.ledger.tables.retention import FINAL_STATES, PurgeCounts, RetentionRules
 from redrive.ledger.tx import Row, Tx, int_array
 
-CHUNK: Final = 500
+CHUNK_SIZE: Final = 500
 """Default number of deliveries or tombstones deleted per transaction."""
 PURGED: Final = "retention.purged"
 """Audit action for a purge that deleted something. The target is ``ledger``, and ``after`` has the counts."""
@@ -53,13 +53,13 @@ def purge(
     """Delete up to ``limit`` expired deliveries and up to ``limit`` expired tombstones.
 
     Blocks, and is safe on a live ledger. Concurrent runs share the work. Each transaction deletes up to ``chunk``
-    deliveries (default :data:`CHUNK`). ``between`` is called after each transaction with its duration in seconds, and
-    can return False to stop the run. A run that deletes anything adds one audit entry for ``actor``. With ``dry_run``,
-    nothing is written.
+    deliveries (default :data:`CHUNK_SIZE`). ``between`` is called after each transaction with its duration in seconds,
+    and can return False to stop the run. A run that deletes anything adds one audit entry for ``actor``. With
+    ``dry_run``, nothing is written.
 
     Raises :class:`InvalidInput` if ``chunk`` or ``limit`` is less than 1.
     """
-    chunk = CHUNK if chunk is None else chunk
+    chunk = CHUNK_SIZE if chunk is None else chunk
     if chunk < 1 or (limit is not None and limit < 1):
         raise InvalidInput("chunk and limit must be 1 or more", param="chunk" if chunk < 1 else "limit")
     run = _PurgeRun(ledger, rules, chunk, _MAX_BIGINT if limit is None else limit, dry_run)
@@ -67,7 +67,7 @@ def purge(
     try:
         for _ in run.steps():
             if between is not None and not between(time.monotonic() - step_started_at):
-                run.more = True
+                run.has_more = True
                 break
             step_started_at = time.monotonic()
     except Exception:
@@ -83,7 +83,7 @@ def _audit_purge(run: _PurgeRun, actor: str, reason: str | None, duration_s: flo
 
     The entry has the counts, retention rules, duration and number of deliveries kept for open dead letters.
     """
-    result, cutoff = run.purged(), run.cuts[Disposition.DEAD]
+    result, cutoff = run.purged(), run.cutoffs[Disposition.DEAD]
     if not result.anything or result.dry_run:
         return
     counts = {name: count for name, count in result.as_dict().items() if not isinstance(count, bool)}
@@ -102,14 +102,14 @@ class _PurgeRun:
         self.ledger = ledger
         self.rules = rules
         self.chunk = chunk
-        self.left = self.left_tombstones = limit
+        self.remaining = self.left_tombstones = limit
         self.dry_run = dry_run
-        self.more = False
-        self.counts = dict.fromkeys(ENDED, 0)
+        self.has_more = False
+        self.counts = dict.fromkeys(FINAL_STATES, 0)
         self.events = self.identities_forgotten = self.events_forgotten = 0
         self.now, self.event_after, self.frontier = ledger.read_sync(self._read_cursors)
-        self.cuts = {state: self._cutoff(rules.of(state)) for state in ENDED}
-        self.youngest = self._cutoff(rules.shortest)
+        self.cutoffs = {state: self._cutoff(rules.of(state)) for state in FINAL_STATES}
+        self.latest_cutoff = self._cutoff(rules.shortest)
         """Latest enqueue time that an expired delivery can have."""
         self.records = RecordPurge(ledger, rules, self.now, chunk, dry_run=dry_run)
 
@@ -126,7 +126,7 @@ class _PurgeRun:
             events=self.events,
             identities_forgotten=self.identities_forgotten,
             events_forgotten=self.events_forgotten,
-            more=self.more,
+            more=self.has_more,
             dry_run=self.dry_run,
             workers=self.records.counts["workers"],
             replays=self.records.counts["replays"],
@@ -142,19 +142,19 @@ class _PurgeRun:
         if self.rules.identity is not None:
             yield from self._purge_tombstones()
             yield from self._purge_schedule_history()
-        if self.rules.delivered is not None and not self.more:
+        if self.rules.delivered is not None and not self.has_more:
             yield from self.records.steps()
 
     # Deliveries.
 
     def _purge_known_spans(self) -> Iterator[None]:
-        cutoffs = (*(self.cuts[state] for state in ENDED), self.youngest)
+        cutoffs = (*(self.cutoffs[state] for state in FINAL_STATES), self.latest_cutoff)
         for after, last in self.ledger.read_sync(lambda tx: tx.rows(sql("retention_due"), cutoffs)):
-            if self.left <= 0:
-                self.more = True
+            if self.remaining <= 0:
+                self.has_more = True
                 return
             span = _Span(self, after, self._scan(after, last, _MAX_BIGINT))
-            yield from span.take()
+            yield from span.delete_expired()
             if not self.dry_run:
                 row = span.summary(last)
                 statement = sql("retention_span_update" if span.stay else "retention_span_delete")
@@ -164,14 +164,14 @@ class _PurgeRun:
     def _purge_new_spans(self) -> Iterator[None]:
         after, recording = self.frontier, not self.dry_run
         while True:
-            if self.left <= 0:
-                self.more = True
+            if self.remaining <= 0:
+                self.has_more = True
                 return
             rows = self._scan(after, _MAX_BIGINT, _SPAN)
-            old_rows = [row for row in rows if row[2] <= self.youngest]
+            old_rows = [row for row in rows if row[2] <= self.latest_cutoff]
             span = _Span(self, after, old_rows)
-            yield from span.take()
-            if not self._should_continue([row[2] for row in rows], self.youngest):
+            yield from span.delete_expired()
+            if not self._should_continue([row[2] for row in rows], self.latest_cutoff):
                 return
             after = rows[-1][0]
             recording = (
@@ -195,7 +195,7 @@ class _PurgeRun:
 
     def _scan(self, after: int, last: int, limit: int) -> list[Row]:
         def query(tx: Tx) -> list[Row]:
-            steady(tx)
+            prefer_index_scans(tx)
             return tx.rows(sql("retention_look"), (after, last, limit))
 
         return self.ledger.read_sync(query)
@@ -203,7 +203,7 @@ class _PurgeRun:
     def _write(self, operation: Callable[[Tx, int], int]) -> int:
         return self.ledger.transact_sync(operation, "purge")
 
-    def take(self, expired: list[tuple[int, Disposition]]) -> set[int]:
+    def delete_deliveries(self, expired: list[tuple[int, Disposition]]) -> set[int]:
         """Delete deliveries in one transaction and return the seqs actually deleted."""
         expected_states = dict(expired)
         deletable: list[Row] = []
@@ -211,7 +211,7 @@ class _PurgeRun:
 
         def operation(tx: Tx, now: int) -> int:
             nonlocal deletable, purged_events
-            steady(tx)
+            prefer_index_scans(tx)
             tx.rows(sql("purge_begin"))
             locked = tx.rows(sql("purge_lock"), (int_array(tx, expected_states),))
             deletable = [row for row in locked if row[1] == expected_states[row[0]]]
@@ -223,7 +223,7 @@ class _PurgeRun:
         for _, disposition, _ in deletable:
             self.counts[Disposition(disposition)] += 1
         self.events += purged_events
-        self.left -= len(deletable)
+        self.remaining -= len(deletable)
         return {row[0] for row in deletable}
 
     # Events and tombstones.
@@ -231,7 +231,7 @@ class _PurgeRun:
     def _purge_unused_events(self) -> Iterator[None]:
         """Delete the payloads of expired events without deliveries. Later runs start at the first unexpired event."""
         scanned_to = cursor = self.event_after
-        cutoff = min(self.cuts[Disposition.DELIVERED], self.now - _MAX_TRANSACTION_US)
+        cutoff = min(self.cutoffs[Disposition.DELIVERED], self.now - _MAX_TRANSACTION_US)
         while True:
             rows = self.ledger.read_sync(lambda tx, after=scanned_to: tx.rows(sql("retention_events"), (after, _SPAN)))  # type: ignore[misc]
             old_cursor, expired_events = (
@@ -257,7 +257,7 @@ class _PurgeRun:
 
         def operation(tx: Tx, now: int) -> int:
             nonlocal purged_count
-            steady(tx)
+            prefer_index_scans(tx)
             tx.rows(sql("purge_begin"))
             purged_count = delete_events(tx, now, events)
             tx.rows(sql("purge_end"))
@@ -276,7 +276,7 @@ class _PurgeRun:
         for statement in ("forget_identities", "forget_events"):
             while True:
                 if self.left_tombstones <= 0:
-                    self.more = True
+                    self.has_more = True
                     return
                 batch_size = min(self.chunk, self.left_tombstones)
                 deleted_count = self._delete_tombstones(statement, cutoff, batch_size)
@@ -293,14 +293,14 @@ class _PurgeRun:
     def _purge_schedule_history(self) -> Iterator[None]:
         """Delete schedule run history that is older than the tombstone retention period."""
         cutoff = self._cutoff(self.rules.identity)
-        schedule_names = [] if self.dry_run else self.ledger.read_sync(schedules.with_history)
+        schedule_names = [] if self.dry_run else self.ledger.read_sync(schedules.names_with_history)
         for name in schedule_names:
-            while self._write(lambda tx, now: schedules.forget(tx, name, cutoff, self.chunk)) == self.chunk:  # noqa: B023
+            while self._write(lambda tx, now: schedules.delete_history(tx, name, cutoff, self.chunk)) == self.chunk:  # noqa: B023
                 yield
 
     def _delete_tombstones(self, statement: str, cutoff: int, limit: int) -> int:
         def operation(tx: Tx, now: int) -> int:
-            steady(tx)
+            prefer_index_scans(tx)
             tx.rows(sql("purge_begin"))
             deleted_rows = tx.rows(sql(statement), (cutoff, limit))
             if deleted_rows and statement == "forget_identities":
@@ -327,7 +327,7 @@ class _Span:
                 self.stay, self._unfinished = True, 1
                 continue
             final_state = Disposition(disposition)
-            if ended_at <= run.cuts[final_state]:
+            if ended_at <= run.cutoffs[final_state]:
                 self._expired.append((seq, final_state, ended_at))
             else:
                 self._keep(final_state, ended_at)
@@ -336,26 +336,32 @@ class _Span:
         self.stay = True
         self._oldest[final_state] = min(ended_at, self._oldest.get(final_state, ended_at))
 
-    def take(self) -> Iterator[None]:
+    def delete_expired(self) -> Iterator[None]:
         """Delete expired deliveries up to the run's limit, yielding after each transaction."""
         run, expired = self._run, self._expired
         if run.dry_run:
-            for _, state, _ in expired[: run.left]:
+            for _, state, _ in expired[: run.remaining]:
                 run.counts[state] += 1
-            run.more = run.more or len(expired) > run.left
-            run.left -= min(len(expired), run.left)
+            run.has_more = run.has_more or len(expired) > run.remaining
+            run.remaining -= min(len(expired), run.remaining)
             return
-        while expired and run.left > 0:
-            batch, expired = expired[: min(run.chunk, run.left)], expired[min(run.chunk, run.left) :]
-            deleted_seqs = run.take([(seq, state) for seq, state, _ in batch])
+        while expired and run.remaining > 0:
+            batch, expired = expired[: min(run.chunk, run.remaining)], expired[min(run.chunk, run.remaining) :]
+            deleted_seqs = run.delete_deliveries([(seq, state) for seq, state, _ in batch])
             for seq, state, ended_at in batch:
                 if seq not in deleted_seqs:
                     self._keep(state, ended_at)  # locked or changed, so leave it for the next run
             yield
         for _, state, ended_at in expired:
             self._keep(state, ended_at)
-            run.more = True
+            run.has_more = True
 
     def summary(self, last: int) -> tuple[int | None, ...]:
         """Build the row that records this scanned range's bounds, unfinished work and oldest remaining deliveries."""
-        return (self._after, last, self._run.now, self._unfinished, *(self._oldest.get(state) for state in ENDED))
+        return (
+            self._after,
+            last,
+            self._run.now,
+            self._unfinished,
+            *(self._oldest.get(state) for state in FINAL_STATES),
+        )

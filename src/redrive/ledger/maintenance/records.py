@@ -11,9 +11,9 @@ from typing import Final
 
 from redrive.domain.units import DAY, SECOND
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import take_turn
+from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import HISTORY_US
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Row, Tx, int_array
 
@@ -40,7 +40,9 @@ class RecordPurge:
         workers = {row[0] for row in self._read("old_workers", self._cutoff)}
         replays = [row[0] for row in self._read("old_replays", self._cutoff)]
         # Looking for references reads every old delivery that is still kept, so do it only once a day.
-        if (workers or replays) and (self._dry_run or take_turn(self._ledger, "retention of records", DAY / SECOND)):
+        if (workers or replays) and (
+            self._dry_run or try_acquire_turn(self._ledger, "retention of records", DAY / SECOND)
+        ):
             yield from self._purge_replays(replays)
             yield from self._purge_workers(workers)
 
@@ -78,7 +80,7 @@ class RecordPurge:
 
     def _delete(self, statement: str, *params: int | list[int]) -> int:
         def operation(tx: Tx, now: int) -> int:
-            steady(tx)
+            prefer_index_scans(tx)
             tx.rows(sql("purge_begin"))
             values = tuple(int_array(tx, param) if isinstance(param, list) else param for param in params)
             deleted_count = tx.run(sql(statement), values)

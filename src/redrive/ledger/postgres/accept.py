@@ -15,19 +15,19 @@ from redrive.domain.pending import Merge
 from redrive.domain.policy import Policy
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.lifecycle.merge import accept_merging
-from redrive.ledger.limits.admission import ENGINES_PATH, refusal_of
-from redrive.ledger.postgres.statements import array
+from redrive.ledger.limits.admission import ENGINES_PATH, parse_rejection
+from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Params, Row, Tx
 
 R = TypeVar("R")
-AGAIN: Final = 1
+MODE_RETRY: Final = 1
 """Mode flag for a retry after a lost response. Rows inserted by the earlier try are reported as ``created``."""
-NOTIFY: Final = 2
-BRIEF: Final = 4
+MODE_NOTIFY: Final = 2
+MODE_SHORT_WAIT: Final = 4
 """Mode flag to wait at most 50 ms for a lock. On timeout nothing is inserted and the SQLSTATE is ``55P03``."""
-PATIENT: Final = 8
+MODE_LONG_WAIT: Final = 8
 """Mode flag to wait at most 1 s for a lock."""
 _POLICY: Final = attrgetter("policy")
 _KIND: Final = attrgetter(
@@ -36,8 +36,8 @@ _KIND: Final = attrgetter(
 )
 """The attributes that many deliveries of a batch share, in the order of the parameters of :func:`_encode_kind`."""
 _CREATED: Final = AcceptResult.CREATED
-_flow = lru_cache(maxsize=16384)(identity.flow_of)
-_share = lru_cache(maxsize=16384)(identity.share_of)
+_flow = lru_cache(maxsize=16384)(identity.compute_flow_id)
+_share = lru_cache(maxsize=16384)(identity.compute_share_id)
 
 
 @lru_cache(maxsize=1024)
@@ -66,30 +66,30 @@ def policies_of(order: WriteRequest[Any]) -> dict[int, str]:
     return dict(map(_policy_row, dict(zip(map(id, policies), policies, strict=True)).values()))  # hashing is slow
 
 
-def refused(results: Sequence[EnqueueResult | PublishResult]) -> bool:
+def is_rejected(results: Sequence[EnqueueResult | PublishResult]) -> bool:
     """Return whether a queue depth limit rejected the call."""
     return any(result.refusal is not None for result in results)
 
 
-def take_in(tx: Tx, environment: str, order: WriteRequest[R], mode: int = 0) -> R:
+def write_request(tx: Tx, environment: str, order: WriteRequest[R], mode: int = 0) -> R:
     """Write one request in an open transaction, using one statement unless it merges jobs.
 
     Store its policies first. Otherwise this inserts them, which blocks other producers until the transaction ends.
     """
     if isinstance(order, MergingEnqueueRequest):
-        return cast("R", accept_merging(tx, order, lambda part: take_in(tx, environment, part, mode)))
-    return take_all(tx, environment, [order], mode, policies_of(order))[0]
+        return cast("R", accept_merging(tx, order, lambda part: write_request(tx, environment, part, mode)))
+    return write_requests(tx, environment, [order], mode, policies_of(order))[0]
 
 
-def again(since: float) -> int:
+def retry_mode(since: float) -> int:
     """Encode the SQL mode argument that marks an enqueue or publish call as resent after getting no response.
 
     The value includes ``since``, the seconds elapsed since the call was first sent.
     """
-    return AGAIN | int(since * 1000) << 4
+    return MODE_RETRY | int(since * 1000) << 4
 
 
-def take_all(
+def write_requests(
     tx: Tx, environment: str, orders: Sequence[WriteRequest[R]], mode: int, policies: dict[int, str]
 ) -> list[R]:
     """Write requests of one kind in one statement. Each request is atomic and independent of the others."""
@@ -115,7 +115,7 @@ def send(tx: PsycopgTx, environment: str, order: EnqueueRequest, mode: int) -> C
     """
     items = order.items
     params = _accept_params(environment, items, [1] * len(items), order.path, order.producer, mode, policies_of(order))
-    rows = tx.later(sql("accept_part"), params)
+    rows = tx.deferred_rows(sql("accept_part"), params)
     return lambda: {row[0] - 1: _decode_enqueued(items[row[0] - 1], row) for row in rows()}
 
 
@@ -123,7 +123,7 @@ def _decode_enqueued(item: NewDelivery, row: Row) -> EnqueueResult:
     _, seq, decided, info, state = row
     if decided == "created":
         return tuple.__new__(EnqueueResult, (seq, item.delivery_id, _CREATED, None))  # twice as fast as the constructor
-    result = EnqueueResult(seq, item.delivery_id, AcceptResult(decided), refusal_of(info))
+    result = EnqueueResult(seq, item.delivery_id, AcceptResult(decided), parse_rejection(info))
     return MatchedJob.of(result, state=state) if result.decided is AcceptResult.DUPLICATE else result
 
 
@@ -157,13 +157,13 @@ def _accept_params(
     return (
         environment,
         f"[{','.join(starmap(_encode_kind, kinds))}]",
-        array(kind_numbers),
-        array(call_numbers),
+        array_literal(kind_numbers),
+        array_literal(call_numbers),
         json.dumps([item.key_text for item in items]),
         b"".join([item.delivery_id for item in items]),
         b"".join([item.payload_hash for item in items]),
         b"".join(payloads),
-        array(accumulate(map(len, payloads))),
+        array_literal(accumulate(map(len, payloads))),
         json.dumps(policies),
         path,
         producer,
@@ -198,7 +198,7 @@ def _encode_kind(
         "destination": destination,
         "content_type": content_type,
         "envelope_version": envelope_version,
-        "route": identity.route_of(handler, envelope_version),
+        "route": identity.compute_route_id(handler, envelope_version),
         "flow": _flow(handler, envelope_version, destination, tenant),
         "share": _share(tenant),
         "priority": priority,
@@ -226,8 +226,8 @@ def _publish(tx: Tx, environment: str, orders: Sequence[PublishRequest], mode: i
         b"".join([event.event_id for event in events]),
         b"".join([event.payload_hash for event in events]),
         b"".join([event.payload for event in events]),
-        array(accumulate(len(event.payload) for event in events)),
-        array(number for number, order in enumerate(orders, 1) for _ in order.events),
+        array_literal(accumulate(len(event.payload) for event in events)),
+        array_literal(number for number, order in enumerate(orders, 1) for _ in order.events),
         first_order.path,
         first_order.producer,
         mode,
@@ -262,4 +262,4 @@ def _decode_published(
         EnqueueResult(number, raw_ids[16 * index : 16 * index + 16], decided)
         for index, number in enumerate(delivery_seqs)
     )
-    return PublishResult(event.event_id, decided, deliveries, refusal_of(info))
+    return PublishResult(event.event_id, decided, deliveries, parse_rejection(info))

@@ -13,20 +13,20 @@ from typing import Any, Final
 from redrive.errors import LedgerError, LedgerReadOnly
 from redrive.ledger.base import WriteRequest
 from redrive.ledger.postgres import accept
-from redrive.ledger.postgres.connect import lost, state_of
+from redrive.ledger.postgres.connect import get_sqlstate, is_connection_lost
 from redrive.ledger.postgres.notify import Notifier
-from redrive.ledger.postgres.transact import PATIENCE_S, Transactions, backoff
+from redrive.ledger.postgres.transact import RETRY_TIMEOUT_S, Transactions, backoff
 from redrive.ledger.postgres.tx import PostgresTx
 from redrive.ledger.statements import sql
 
-MOST_STOPS: Final = 8
+MAX_LOCK_TIMEOUTS: Final = 8
 """Lock timeouts allowed per batch before blocked parts are set aside instead of being split further."""
 
 
 class PendingWrite:
     """A queued enqueue or publish request. ``deliver`` passes its result to the caller, in ``loop`` if set."""
 
-    __slots__ = ("deliver", "error", "loop", "maybe_committed", "order", "rejected", "result", "since", "tries")
+    __slots__ = ("deliver", "error", "loop", "maybe_committed", "queued_at", "rejected", "request", "result", "tries")
 
     def __init__(
         self,
@@ -35,7 +35,7 @@ class PendingWrite:
         deliver: Callable[[PendingWrite], None],
         loop: asyncio.AbstractEventLoop | None,
     ) -> None:
-        self.order = order
+        self.request = order
         self.rejected = rejected
         self.deliver = deliver
         self.loop = loop
@@ -43,7 +43,7 @@ class PendingWrite:
         self.error: BaseException | None = None
         self.maybe_committed = False
         """Whether an earlier try got no response. Rows that it inserted must not be reported as duplicates."""
-        self.since = time.monotonic()
+        self.queued_at = time.monotonic()
         self.tries = 0
         """Number of tries since the request was set aside to wait for a lock."""
 
@@ -63,7 +63,7 @@ class RequestWriter:
     def close(self) -> None:
         """Do nothing. The connections belong to the ledger's pool."""
 
-    def stored(self, policies: Iterable[int]) -> bool:
+    def has_policies(self, policies: Iterable[int]) -> bool:
         """Return whether these policy versions have been stored. A failover may have lost them since."""
         return self._stored_policies.issuperset(policies)
 
@@ -90,11 +90,11 @@ class RequestWriter:
             part = parts.pop()
             half = len(part) // 2
             try:
-                self._write(part, accept.BRIEF | (accept.NOTIFY if notify else 0))
+                self._write(part, accept.MODE_SHORT_WAIT | (accept.MODE_NOTIFY if notify else 0))
             except Exception as exc:
                 if _is_lock_timeout(exc):
                     lock_timeouts += 1
-                    if half and lock_timeouts <= MOST_STOPS:
+                    if half and lock_timeouts <= MAX_LOCK_TIMEOUTS:
                         parts += [part[half:], part[:half]]
                     else:
                         blocked += part
@@ -107,7 +107,7 @@ class RequestWriter:
                         break
             else:
                 notify = False
-                self._notifier.tell_own()
+                self._notifier.notify_local()
         return blocked
 
     def write_aside(self, pending: PendingWrite, notify: bool, brief: bool) -> bool:
@@ -117,15 +117,18 @@ class RequestWriter:
         """
         pending.error = None
         try:
-            self._write([pending], (accept.NOTIFY if notify else 0) | (accept.BRIEF if brief else accept.PATIENT))
+            self._write(
+                [pending],
+                (accept.MODE_NOTIFY if notify else 0) | (accept.MODE_SHORT_WAIT if brief else accept.MODE_LONG_WAIT),
+            )
         except Exception as exc:
             pending.error = exc
             return not _is_lock_timeout(exc)
-        self._notifier.tell_own()
+        self._notifier.notify_local()
         return True
 
     def _write(self, group: list[PendingWrite], mode: int) -> None:
-        orders = [pending.order for pending in group]
+        orders = [pending.request for pending in group]
         policies: dict[int, str] = {}
         for order in orders:
             policies.update(accept.policies_of(order))
@@ -134,26 +137,26 @@ class RequestWriter:
         while True:
             try:
                 with self._connections.use(fresh=failures > 0) as conn:
-                    self._notifier.notifies_on(conn)
+                    self._notifier.register_sender(conn)
                     maybe_committed = any(pending.maybe_committed for pending in group)
-                    since = min(pending.since for pending in group)
-                    attempt_mode = mode | (accept.again(time.monotonic() - since) if maybe_committed else 0)
+                    since = min(pending.queued_at for pending in group)
+                    attempt_mode = mode | (accept.retry_mode(time.monotonic() - since) if maybe_committed else 0)
                     results = self._transactions.statement(
                         conn, "enqueue", partial(self._take_all, orders, attempt_mode, policies)
                     )
                 break
             except LedgerError as exc:
                 connection_lost = _is_disconnect(exc) or isinstance(exc, LedgerReadOnly)
-                if not (connection_lost or _is_rollback(exc)) or time.monotonic() >= started_at + PATIENCE_S:
+                if not (connection_lost or _is_rollback(exc)) or time.monotonic() >= started_at + RETRY_TIMEOUT_S:
                     raise
                 for pending in group:
                     pending.maybe_committed = pending.maybe_committed or connection_lost
                 failures += 1
                 time.sleep(backoff(failures))
         with self._lock:
-            if not self.stored(policies):  # a rejected call stores nothing, not even its policies
+            if not self.has_policies(policies):  # a rejected call stores nothing, not even its policies
                 accepted_orders = [
-                    order for order, result in zip(orders, results, strict=True) if not accept.refused(result)
+                    order for order, result in zip(orders, results, strict=True) if not accept.is_rejected(result)
                 ]
                 self._stored_policies.update(*map(accept.policies_of, accepted_orders))
             for pending in group:
@@ -167,7 +170,7 @@ class RequestWriter:
     def _take_all(
         self, orders: list[WriteRequest[Any]], mode: int, policies: dict[int, str], tx: PostgresTx
     ) -> list[Any]:
-        return accept.take_all(tx, self._ledger_identity, orders, mode, policies)
+        return accept.write_requests(tx, self._ledger_identity, orders, mode, policies)
 
     def _count(self, counts: Counter[str]) -> None:
         """Increment the counters of rejected calls. On any error, keep the counts for the next write."""
@@ -182,11 +185,11 @@ class RequestWriter:
 
 
 def _sqlstate(exc: BaseException) -> str | None:
-    return None if exc.__cause__ is None else state_of(exc.__cause__)
+    return None if exc.__cause__ is None else get_sqlstate(exc.__cause__)
 
 
 def _is_disconnect(exc: BaseException) -> bool:
-    return isinstance(exc, LedgerError) and exc.__cause__ is not None and lost(exc.__cause__)
+    return isinstance(exc, LedgerError) and exc.__cause__ is not None and is_connection_lost(exc.__cause__)
 
 
 def _is_lock_timeout(exc: BaseException) -> bool:

@@ -8,8 +8,8 @@ from types import TracebackType
 from typing import Any, Self
 
 from redrive.errors import RedriveError
-from redrive.ledger.postgres.connect import CONNECT_TIMEOUT_S, PostgresUrl, connect, translated
-from redrive.ledger.postgres.statements import text_of
+from redrive.ledger.postgres.connect import CONNECT_TIMEOUT_S, PostgresUrl, connect, translate_errors
+from redrive.ledger.postgres.statements import get_statement
 
 
 class BlockerMonitor:
@@ -36,16 +36,16 @@ class BlockerMonitor:
     def _poll(self) -> None:
         if self._done.wait(self._every_s):
             return
-        query = text_of("migration_blockers", self._url.schema).dollar
+        query = get_statement("migration_blockers", self._url.schema).dollar
         try:
-            with closing(connect(self._url)) as conn, translated(self._url.where):
+            with closing(connect(self._url)) as conn, translate_errors(self._url.where):
                 while not self._done.is_set():
                     self._blockers = conn.execute(query, (self._pid,)).fetchall() or self._blockers
                     self._done.wait(self._every_s)
         except RedriveError:
             return  # The lock timeout is still reported, without the blocker.
 
-    def told(self) -> str:
+    def describe(self) -> str:
         """Describe the most recently seen blockers."""
         if not self._blockers:
             return "the blocking session could not be identified"

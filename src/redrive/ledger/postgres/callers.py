@@ -8,17 +8,17 @@ from typing import Any, Final, TypeVar
 
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerVersion
 from redrive.ledger.callers import (
-    await_it,
+    async_connection_error,
+    autocommit_error,
     check_django,
-    is_of,
-    kinds_of,
-    no_transaction,
-    not_a_connection,
-    not_async,
+    class_names,
+    is_from_package,
     postgres_autocommits,
-    session_of,
+    sync_connection_error,
+    unsupported_connection_error,
+    unwrap_session,
 )
-from redrive.ledger.postgres.connect import PostgresUrl, state_of, translated
+from redrive.ledger.postgres.connect import PostgresUrl, get_sqlstate, translate_errors
 from redrive.ledger.postgres.tx import (
     AsyncpgTx,
     AsyncPsycopgTx,
@@ -26,7 +26,7 @@ from redrive.ledger.postgres.tx import (
     PostgresSqlAlchemyTx,
     PostgresTx,
     PsycopgTx,
-    bridged,
+    run_with_async_driver,
 )
 from redrive.ledger.statements import sql
 
@@ -44,25 +44,25 @@ class CallerTransactions:
 
     def run(self, connection: Any, work: Callable[[PostgresTx], T]) -> T:
         """Run ``work(tx)`` in the open transaction of a sync connection or session."""
-        with _connection_errors(self._url.where), translated(self._url.where):
+        with _connection_errors(self._url.where), translate_errors(self._url.where):
             tx = sync_tx(connection, self._url.schema)
             self._set_clock(tx)
             return work(tx)
 
     async def run_async(self, connection: Any, work: Callable[[PostgresTx], T]) -> T:
         """Run ``work(tx)`` in the open transaction of an async connection or session."""
-        connection = session_of(connection)
+        connection = unwrap_session(connection)
         tx = async_tx(connection, self._url.schema)
         if tx is None:
             result: T = await connection.run_sync(lambda sync: self.run(sync, work))
             return result
 
         def bridge() -> T:
-            with _connection_errors(self._url.where), translated(self._url.where):
+            with _connection_errors(self._url.where), translate_errors(self._url.where):
                 self._set_clock(tx)
                 return work(tx)
 
-        return await bridged(bridge)
+        return await run_with_async_driver(bridge)
 
     def _set_clock(self, tx: PostgresTx) -> None:
         if self._clock is not None:
@@ -74,16 +74,16 @@ def sync_tx(connection: Any, schema: str) -> PostgresTx:
 
     Raise :class:`InvalidInput` for any other object, an async connection, or a connection that would autocommit.
     """
-    connection = session_of(connection)
-    kinds = kinds_of(connection)
+    connection = unwrap_session(connection)
+    kinds = class_names(connection)
     if "psycopg.AsyncConnection" in kinds or kinds & _ASYNCPG:
-        raise await_it()
+        raise async_connection_error()
     if "psycopg.Connection" in kinds:
         _check_psycopg(connection)
         return PsycopgTx(connection, schema)
-    if is_of("sqlalchemy", kinds):
+    if is_from_package("sqlalchemy", kinds):
         return _sqlalchemy_tx(connection, schema)
-    if is_of("django", kinds):
+    if is_from_package("django", kinds):
         return _django_tx(connection, schema)
     raise _not_a_connection_error(connection)
 
@@ -93,7 +93,7 @@ def async_tx(connection: Any, schema: str) -> PostgresTx | None:
 
     Return None for SQLAlchemy, which provides its own ``run_sync``.
     """
-    kinds = kinds_of(connection)
+    kinds = class_names(connection)
     if "psycopg.AsyncConnection" in kinds:
         _check_psycopg(connection)
         return AsyncPsycopgTx(connection, schema)
@@ -101,20 +101,20 @@ def async_tx(connection: Any, schema: str) -> PostgresTx | None:
         if connection.is_closed():
             raise _closed_error()
         if not connection.is_in_transaction():
-            raise no_transaction("start a transaction: async with connection.transaction(): ...")
+            raise autocommit_error("start a transaction: async with connection.transaction(): ...")
         return AsyncpgTx(connection, schema)
-    if is_of("sqlalchemy", kinds):
+    if is_from_package("sqlalchemy", kinds):
         if hasattr(connection, "run_sync"):
             return None
         if not (hasattr(connection, "exec_driver_sql") or hasattr(connection, "get_bind")):
             raise _not_a_connection_error(connection)
-        raise not_async()
-    if "psycopg.Connection" in kinds or (hasattr(connection, "vendor") and is_of("django", kinds)):
-        raise not_async()
+        raise sync_connection_error()
+    if "psycopg.Connection" in kinds or (hasattr(connection, "vendor") and is_from_package("django", kinds)):
+        raise sync_connection_error()
     raise _not_a_connection_error(connection)
 
 
-def begun(tx: PostgresTx, stamped: str) -> int:
+def check_transaction(tx: PostgresTx, stamped: str) -> int:
     """Check that the transaction is on the ledger identified by ``stamped``, and return ledger time."""
     ledger_environment, now, created_at = tx.rows(sql("caller_begin"))[0]
     environment = stamped.partition("@")[0]
@@ -135,7 +135,7 @@ def _connection_errors(where: str) -> Iterator[None]:
     try:
         yield
     except (LedgerVersion, InvalidInput, EnvironmentMismatch) as exc:
-        state = None if exc.__cause__ is None else state_of(exc.__cause__)
+        state = None if exc.__cause__ is None else get_sqlstate(exc.__cause__)
         if isinstance(exc, LedgerVersion) or state == "RD003":
             raise _wrong_database_error(f"the ledger {where}") from exc
         raise
@@ -145,12 +145,12 @@ def _check_psycopg(connection: Any) -> None:
     if connection.closed:
         raise _closed_error()
     if connection.autocommit and connection.info.transaction_status.name == "IDLE":
-        raise no_transaction("start a transaction: with connection.transaction(): ...")
+        raise autocommit_error("start a transaction: with connection.transaction(): ...")
 
 
 def _sqlalchemy_tx(connection: Any, schema: str) -> PostgresSqlAlchemyTx:
     if hasattr(connection, "run_sync"):
-        raise await_it()
+        raise async_connection_error()
     if hasattr(connection, "get_bind"):  # a Session
         connection = connection.connection()
     if not hasattr(connection, "exec_driver_sql"):
@@ -158,7 +158,7 @@ def _sqlalchemy_tx(connection: Any, schema: str) -> PostgresSqlAlchemyTx:
     if connection.dialect.name != "postgresql":
         raise _wrong_database_error("the ledger")
     if postgres_autocommits(connection.connection.dbapi_connection):
-        raise no_transaction("use a connection without isolation_level AUTOCOMMIT")
+        raise autocommit_error("use a connection without isolation_level AUTOCOMMIT")
     return PostgresSqlAlchemyTx(connection, schema)
 
 
@@ -184,4 +184,4 @@ def _closed_error() -> InvalidInput:
 
 def _not_a_connection_error(connection: Any) -> InvalidInput:
     hint = "pass a psycopg, asyncpg, SQLAlchemy or Django connection, or a SQLAlchemy session"
-    return not_a_connection(connection, hint)
+    return unsupported_connection_error(connection, hint)

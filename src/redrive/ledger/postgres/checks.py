@@ -11,13 +11,13 @@ from redrive.errors import RedriveError
 from redrive.ledger import checks
 from redrive.ledger.checks import CheckResult
 from redrive.ledger.postgres import install, migrate
-from redrive.ledger.postgres.connect import PostgresUrl, connect, translated
-from redrive.ledger.postgres.statements import text_of
+from redrive.ledger.postgres.connect import PostgresUrl, connect, translate_errors
+from redrive.ledger.postgres.statements import get_statement
 
 if TYPE_CHECKING:
     import psycopg
 
-FEW: Final = 10
+MIN_FREE_CONNECTIONS: Final = 10
 """Warn if fewer than this many connections are free."""
 _EXPECTED_SETTINGS: Final[Mapping[str, tuple[tuple[str, ...], bool, str]]] = {
     # name: (accepted values, whether another value is a failure rather than a warning, advice)
@@ -49,14 +49,14 @@ _EXPECTED_SETTINGS: Final[Mapping[str, tuple[tuple[str, ...], bool, str]]] = {
 }
 
 
-def look(url: PostgresUrl, environment: str) -> Iterator[CheckResult]:
+def run_checks(url: PostgresUrl, environment: str) -> Iterator[CheckResult]:
     """Run all checks. Raise if the server is unreachable or the ledger belongs to another environment."""
-    with closing(connect(url, bare=True)) as conn, translated(url.where):
+    with closing(connect(url, bare=True)) as conn, translate_errors(url.where):
         yield checks.ok("ledger", url.where)
         try:
             server = migrate.check_server(conn, url)
         except RedriveError as error:
-            yield checks.refused("server", error)
+            yield checks.check_from_error("server", error)
             return
         yield checks.ok("server", f"PostgreSQL {server.version}, {server.encoding}, user {server.user}")
         if server.standby:
@@ -114,7 +114,7 @@ def _check_pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResul
     (pid,) = _rows(conn, url, "check_pid")[0]
     if pid == conn.info.backend_pid:
         return checks.ok("pooler", "none")
-    with closing(connect(url, bare=True)) as second_conn, translated(url.where):
+    with closing(connect(url, bare=True)) as second_conn, translate_errors(url.where):
         (pid,) = _rows(conn, url, "check_pid")[0]
         second_conn.execute("BEGIN")
         (second_pid,) = _rows(second_conn, url, "check_pid")[0]
@@ -142,7 +142,7 @@ def _check_connection_headroom(
         limits.append(("the user's CONNECTION LIMIT", user_limit - user_used))
     limit_name, free_count = min(limits, key=lambda limit: limit[1])
     value = f"{max(free_count, 0)} free ({limit_name})"
-    if free_count >= FEW:
+    if free_count >= MIN_FREE_CONNECTIONS:
         return checks.ok("connections", value)
     return checks.warning(
         "connections",
@@ -161,12 +161,12 @@ def _check_ledger(
     if any(kind == "SCHEMA" or privilege == "SELECT" for kind, _, privilege in missing_privileges):
         return  # The remaining checks need read access.
     try:
-        version = migrate.version_of(conn, url)
+        version = migrate.read_schema_version(conn, url)
         pending = migrate.pending(conn, url).todo if version else ()
     except RedriveError as error:
-        yield checks.refused("schema", error)
+        yield checks.check_from_error("schema", error)
         return
-    yield from checks.schema(migrate.migrations(), version)
+    yield from checks.check_schema_version(migrate.migrations(), version)
     if version == 0:
         return
     if any(migration.version == install.ROW for migration in pending):
@@ -194,10 +194,10 @@ def _check_sequences(sequences: list[tuple[Any, ...]]) -> CheckResult:
 def _check_claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
     """Check that the query with which workers claim deliveries runs, using a nonexistent handler and rolling back."""
     try:
-        with translated(url.where), conn.transaction(force_rollback=True):
+        with translate_errors(url.where), conn.transaction(force_rollback=True):
             _rows(conn, url, "check_claim")
     except RedriveError as error:
-        return checks.refused("claim", error)
+        return checks.check_from_error("claim", error)
     return checks.ok("claim", "ran an empty claim and rolled it back")
 
 
@@ -227,4 +227,4 @@ def _check_privileges(missing: list[tuple[Any, ...]], schema: str, user: str) ->
 
 
 def _rows(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: object) -> list[tuple[Any, ...]]:
-    return conn.execute(text_of(name, url.schema).dollar, params or None).fetchall()
+    return conn.execute(get_statement(name, url.schema).dollar, params or None).fetchall()

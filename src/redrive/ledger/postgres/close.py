@@ -11,16 +11,16 @@ from redrive.domain.delivery import AFTER_SUCCESS, AttemptCompletion, Completion
 from redrive.domain.outcome import SUCCESS, Flag, OutcomeKind
 from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates, store_results
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
-from redrive.ledger.postgres.statements import array
+from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.postgres.tx import PostgresTx
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 
 _DUPLICATE: Final = Flag.RECEIVER_DUPLICATE.value
 _SUCCESS_COLUMNS: Final = attrgetter("seq", "fence", "generation", "attempt", "started_at", "deferrals", "duration_us")
 Group = tuple[OutcomeKind, str, int | None, int]
 
 
-def successes(closings: Sequence[AttemptCompletion]) -> dict[Group, list[AttemptCompletion]]:
+def group_successes(closings: Sequence[AttemptCompletion]) -> dict[Group, list[AttemptCompletion]]:
     """Group the successful attempts that can be recorded in bulk, sorting each group by delivery sequence number.
 
     If a delivery appears more than once in ``closings``, only its first entry is considered.
@@ -44,7 +44,7 @@ def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[At
     columns = list(zip(*map(_SUCCESS_COLUMNS, closings), strict=True))
     ((closed_seqs,),) = tx.rows(
         sql("close_successes"),
-        (worker, *map(array, columns), str(kind), str(category), status, flags, int(AFTER_SUCCESS[kind])),
+        (worker, *map(array_literal, columns), str(kind), str(category), status, flags, int(AFTER_SUCCESS[kind])),
     )
     if len(closed_seqs) == len(closings):
         store_results(tx, closings)
@@ -64,7 +64,7 @@ def close_failures(
     ]
     excerpts = json.dumps([closing.outcome.error or closing.outcome.excerpt for closing, _ in failures])
     messages = json.dumps([closing.outcome.message for closing, _ in failures])
-    params = (worker, *map(array, zip(*numbers, strict=True)), excerpts, messages, *verdict)
+    params = (worker, *map(array_literal, zip(*numbers, strict=True)), excerpts, messages, *verdict)
     ((seqs, now),) = tx.rows(sql("close_failures"), params)
     closed_seqs = set(seqs)
     return [closing for closing, _ in failures if closing.seq in closed_seqs], now
@@ -72,12 +72,14 @@ def close_failures(
 
 def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
     """Lock the deliveries together, then record their outcomes one by one. Return results in input order."""
-    steady(tx)
+    prefer_index_scans(tx)
     seqs = {closing.seq for closing in closings}
-    states = {row[0]: StateRow._make(row[1:]) for row in tx.rows(sql("states_find"), (array(sorted(seqs)),))}
+    states = {row[0]: StateRow._make(row[1:]) for row in tx.rows(sql("states_find"), (array_literal(sorted(seqs)),))}
     missing_seqs = seqs - states.keys()
     locked_seqs = (
-        {seq for (seq,) in tx.rows(sql("states_there"), (array(sorted(missing_seqs)),))} if missing_seqs else set()
+        {seq for (seq,) in tx.rows(sql("states_there"), (array_literal(sorted(missing_seqs)),))}
+        if missing_seqs
+        else set()
     )
     lock_blocked_gates(tx, closings, states)
     results = []

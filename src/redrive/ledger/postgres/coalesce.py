@@ -22,16 +22,16 @@ from redrive.errors import LedgerBusy, LedgerError
 from redrive.ledger.base import EnqueueRequest, WriteRequest
 from redrive.ledger.postgres.accept import keys_of, size
 from redrive.ledger.postgres.batch_writer import PendingWrite
-from redrive.ledger.postgres.transact import PATIENCE_S
+from redrive.ledger.postgres.transact import RETRY_TIMEOUT_S
 from redrive.process import fork
 from redrive.process.threads import DaemonExecutor, start_thread
 
 R = TypeVar("R")
-MOST_ITEMS: Final = 2000
-MOST_BYTES: Final = 16 * 1024 * 1024
-NOTIFY_EVERY_S: Final = 0.01
+MAX_BATCH_ITEMS: Final = 2000
+MAX_BATCH_BYTES: Final = 16 * 1024 * 1024
+NOTIFY_INTERVAL_S: Final = 0.01
 """Minimum seconds between a process's NOTIFYs, which serialize commits. A final NOTIFY covers any skipped ones."""
-ASIDE: Final = 8
+BLOCKED_WRITE_THREADS: Final = 8
 """Number of threads for requests blocked by other transactions."""
 _log = logging.getLogger("redrive.ledger")
 
@@ -69,7 +69,7 @@ class Coalescer:
         self._blocked_keys: Counter[bytes] = Counter()
         self._blocked_count = 0
 
-    def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    def submit(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Submit a request and block until it is committed."""
         future: Future[R] = Future()
 
@@ -82,9 +82,9 @@ class Coalescer:
                 future.set_result(pending.result)
 
         self._submit(PendingWrite(order, rejected, deliver, None))
-        return fork.result_of(future)
+        return fork.wait_for_result(future)
 
-    async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Submit a request and await its commit. Cancelling the wait does not cancel the request."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[R] = loop.create_future()
@@ -155,7 +155,7 @@ class Coalescer:
     def _claim_notify_slot(self) -> bool:
         with self._lock:
             now = self._clock()
-            if self._wake is None or now - self._notified_at < NOTIFY_EVERY_S:
+            if self._wake is None or now - self._notified_at < NOTIFY_INTERVAL_S:
                 return False
             self._notified_at = now
             return True
@@ -183,9 +183,9 @@ class Coalescer:
     def _defer_blocked(self, pending: PendingWrite) -> None:
         with self._lock:
             if self._blocked_executor is None:
-                self._blocked_executor = DaemonExecutor(ASIDE, "redrive-aside")
+                self._blocked_executor = DaemonExecutor(BLOCKED_WRITE_THREADS, "redrive-aside")
             self._blocked_count += 1
-            self._blocked_keys.update(set(keys_of(pending.order)))
+            self._blocked_keys.update(set(keys_of(pending.request)))
         try:
             self._blocked_executor.submit(self._retry_blocked, pending)
         except RuntimeError as exc:  # no thread could be started
@@ -198,14 +198,14 @@ class Coalescer:
     def _untrack_blocked(self, pending: PendingWrite) -> None:
         with self._lock:
             self._blocked_count -= 1
-            self._blocked_keys.subtract(set(keys_of(pending.order)))
+            self._blocked_keys.subtract(set(keys_of(pending.request)))
             self._blocked_keys = +self._blocked_keys
 
     def _retry_blocked(self, pending: PendingWrite) -> None:
         # With more blocked requests than threads, wait only briefly: the next request may already be unblocked.
-        brief = self._blocked_count > ASIDE or pending.tries == 0
+        brief = self._blocked_count > BLOCKED_WRITE_THREADS or pending.tries == 0
         pending.tries += 1
-        is_overdue = time.monotonic() - pending.since >= PATIENCE_S
+        is_overdue = time.monotonic() - pending.queued_at >= RETRY_TIMEOUT_S
         notify = self._claim_notify_slot()
         try:
             if not self._writer.write_aside(pending, notify, brief) and not is_overdue:
@@ -231,8 +231,8 @@ class Coalescer:
 
         def try_add(pending: PendingWrite) -> bool:
             nonlocal item_count, byte_count
-            order = pending.order
-            first_order = group[0].order if group else order
+            order = pending.request
+            first_order = group[0].request if group else order
             order_keys = set(keys_of(order))
             if self._blocked_keys and not order_keys.isdisjoint(self._blocked_keys):
                 self._defer_blocked(pending)
@@ -242,7 +242,7 @@ class Coalescer:
                 type(order) is not type(first_order)
                 or (order.path, order.producer) != (first_order.path, first_order.producer)
                 or not keys.isdisjoint(order_keys)
-                or (group and (item_count + size(order) > MOST_ITEMS or byte_count + length > MOST_BYTES))
+                or (group and (item_count + size(order) > MAX_BATCH_ITEMS or byte_count + length > MAX_BATCH_BYTES))
             ):
                 return False
             item_count += size(order)
@@ -259,7 +259,7 @@ class Coalescer:
                 if group or self._closed:
                     request = self._queue.get_nowait()
                 else:
-                    request = self._queue.get(timeout=NOTIFY_EVERY_S if self._notify_pending else None)
+                    request = self._queue.get(timeout=NOTIFY_INTERVAL_S if self._notify_pending else None)
             except queue.Empty:
                 if not group and self._notify_pending:
                     self._wake_now()

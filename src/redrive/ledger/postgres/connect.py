@@ -26,13 +26,13 @@ from redrive.errors import (
     NotALedger,
     RedriveError,
 )
-from redrive.ledger.postgres.statements import text_of
+from redrive.ledger.postgres.statements import get_statement
 from redrive.process import fork
 
 if TYPE_CHECKING:
     import psycopg
 
-APPLICATION: Final = "redrive"
+APPLICATION_NAME: Final = "redrive"
 CONNECT_TIMEOUT_S: Final = 5
 DEAD_PEER_MS: Final = 10_000
 """Milliseconds without a TCP acknowledgement after which the connection is considered dead."""
@@ -152,7 +152,7 @@ class PostgresUrl:
         notify = _parse_switch(redrive_params, "notify", not pooled)
         explicit_names = {name for name, _ in libpq_params}
         defaults = {
-            "application_name": APPLICATION,
+            "application_name": APPLICATION_NAME,
             "client_encoding": "utf8",
             "connect_timeout": str(CONNECT_TIMEOUT_S),
             "keepalives_idle": "5",
@@ -239,7 +239,7 @@ def _connect(url: PostgresUrl, *, bare: bool) -> psycopg.Connection[Any]:
     if sets_options:
         url_options = psycopg_module.conninfo.conninfo_to_dict(url.conninfo).get("options") or ""
         extra_args["options"] = f"{url_options} {_OPTIONS}".strip()
-    with translated(url.where):
+    with translate_errors(url.where):
         try:
             conn: psycopg.Connection[Any] = psycopg_module.connect(
                 url.conninfo,
@@ -256,7 +256,7 @@ def _connect(url: PostgresUrl, *, bare: bool) -> psycopg.Connection[Any]:
             if url.pooled:
                 conn.isolation_level = psycopg_module.IsolationLevel.READ_COMMITTED
             if sets_options:
-                ((*settings, pid),) = conn.execute(text_of("session_settings", url.schema).dollar)
+                ((*settings, pid),) = conn.execute(get_statement("session_settings", url.schema).dollar)
                 if tuple(settings) != _EXPECTED_SETTINGS:
                     raise _OptionsNotApplied
                 if pid == conn.pgconn.backend_pid:  # a pooler makes up the PID that it reports when connecting
@@ -268,12 +268,12 @@ def _connect(url: PostgresUrl, *, bare: bool) -> psycopg.Connection[Any]:
 
 
 def track(conn: psycopg.Connection[Any]) -> psycopg.Connection[Any]:
-    """Register a connection for :func:`leave_to_parent`, and return it."""
+    """Register a connection for :func:`detach_inherited_connections`, and return it."""
     _open_connections.add(conn)
     return conn
 
 
-def leave_to_parent() -> None:
+def detach_inherited_connections() -> None:
     """Drop inherited connections in a forked child without sending anything to the server.
 
     If the child kept the sockets open, the server would not notice when the parent exits.
@@ -285,12 +285,12 @@ def leave_to_parent() -> None:
         if conn.info.transaction_status.name == "IDLE":
             conn.close()
         else:
-            fork.leave(conn)  # another thread was using it at the fork
+            fork.keep_inherited(conn)  # another thread was using it at the fork
     _open_connections.clear()
 
 
 @contextmanager
-def translated(where: str) -> Iterator[None]:
+def translate_errors(where: str) -> Iterator[None]:
     """Re-raise database driver errors as redrive errors."""
     try:
         yield
@@ -301,7 +301,7 @@ def translated(where: str) -> Iterator[None]:
         raise error from exc
 
 
-def state_of(exc: BaseException) -> str | None:
+def get_sqlstate(exc: BaseException) -> str | None:
     """Return an error's SQLSTATE, '' for a lost connection, or None. Unwrap SQLAlchemy and Django errors."""
     error: BaseException | None = exc
     is_connection_error = False
@@ -319,9 +319,9 @@ def state_of(exc: BaseException) -> str | None:
     return "" if is_connection_error else None
 
 
-def lost(exc: BaseException) -> bool:
+def is_connection_lost(exc: BaseException) -> bool:
     """Return whether the error means that the connection is no longer usable."""
-    state = state_of(exc)
+    state = get_sqlstate(exc)
     return state is not None and (state == "" or state[:2] == "08" or state[:3] == "57P" or state in ("25P03", "25006"))
 
 
@@ -386,7 +386,7 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
     """Map a driver error to a redrive error. Return None for most integrity errors and unrelated exceptions."""
     if isinstance(exc, RedriveError):
         return None
-    state = state_of(exc)
+    state = get_sqlstate(exc)
     if state is None:
         return None
     if state in ("3F000", "42P01", "42883"):
@@ -425,9 +425,9 @@ def _connect_error_state(message: str) -> str | None:
     return next((state for pattern, state in _CONNECT_ERRORS if pattern.search(message)), None)
 
 
-def refusal(exc: BaseException, where: str) -> LedgerCorrupt | None:
+def constraint_error(exc: BaseException, where: str) -> LedgerCorrupt | None:
     """Map a violation of the ledger's constraints or triggers to :class:`LedgerCorrupt`. Otherwise return None."""
-    if (state_of(exc) or "")[:2] != "23":
+    if (get_sqlstate(exc) or "")[:2] != "23":
         return None
     return LedgerCorrupt(
         f"ledger {where} rejected a change that violates an integrity constraint: {_message(exc)}",

@@ -12,8 +12,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 
 from redrive.errors import LedgerBusy, LedgerError, LedgerUnavailable
-from redrive.ledger.postgres.connect import PostgresUrl, connect, lost, refusal, translate, was_refused
-from redrive.ledger.postgres.statements import text_of
+from redrive.ledger.postgres.connect import (
+    PostgresUrl,
+    connect,
+    constraint_error,
+    is_connection_lost,
+    translate,
+    was_refused,
+)
+from redrive.ledger.postgres.statements import get_statement
 from redrive.process import fork
 from redrive.process.threads import DaemonExecutor
 
@@ -25,15 +32,15 @@ BUSY_REQUESTS: Final = 20
 """Requests within one second that make a process busy. An idle worker makes about three."""
 BUSY_S: Final = 30.0
 """Seconds for which a process stays busy, and keeps its additional connections."""
-SHARE_S: Final = 0.02
+SHARED_WAIT_S: Final = 0.02
 """Seconds that a request waits for the shared connection before it opens another."""
-REFUSED_S: Final = 2.0
+REFUSED_BACKOFF_S: Final = 2.0
 """Seconds for which requests wait for an open connection after the server has refused a new one."""
-PLANS_S: Final = 30.0
+PLAN_TTL_S: Final = 30.0
 """Seconds after which a session discards its cached query plans, which go stale as tables change size."""
-PLAN_LOOK_S: Final = 1.0
+PLAN_CHECK_INTERVAL_S: Final = 1.0
 """Minimum seconds between checks of whether the tables are large enough to cache plans (``plan_mode``)."""
-PLAN_LOOK_USES: Final = 100
+PLAN_CHECK_USES: Final = 100
 """Connection uses required before an early ``plan_mode`` check, so that idle polling does not trigger one."""
 
 
@@ -52,13 +59,13 @@ class QueryPlans:
         """Update the plan cache mode, and discard cached plans if they are old or the mode has changed."""
         now = time.monotonic()
         self._uses += 1
-        if now - self._checked_at < (PLAN_LOOK_S if self._uses > PLAN_LOOK_USES else PLANS_S):
+        if now - self._checked_at < (PLAN_CHECK_INTERVAL_S if self._uses > PLAN_CHECK_USES else PLAN_TTL_S):
             return
         self._checked_at, self._uses = now, 0
-        row = conn.execute(text_of("plan_mode", self._schema).dollar).fetchone()
+        row = conn.execute(get_statement("plan_mode", self._schema).dollar).fetchone()
         mode = "" if row is None else str(row[0])
-        if mode != self._mode or now - self._discarded_at > PLANS_S:
-            conn.execute(text_of("discard_plans", self._schema).dollar)
+        if mode != self._mode or now - self._discarded_at > PLAN_TTL_S:
+            conn.execute(get_statement("discard_plans", self._schema).dollar)
             self._discarded_at, self._mode = now, mode
 
 
@@ -91,8 +98,8 @@ class Connections:
     """A connection pool that connects on demand, keeps up to ``keep`` idle connections and drops broken ones.
 
     Threads take turns on one connection, the LISTEN connection if there is one, until the process becomes busy: after a
-    burst of requests, or when a request has waited ``SHARE_S`` for its turn. They also take turns if the server refuses
-    more connections.
+    burst of requests, or when a request has waited ``SHARED_WAIT_S`` for its turn. They also take turns if the server
+    refuses more connections.
     """
 
     def __init__(self, url: PostgresUrl, keep: int) -> None:
@@ -123,9 +130,9 @@ class Connections:
                 plans.refresh(conn)
             yield conn
         except BaseException as exc:
-            if lost(exc) or conn.broken or not isinstance(exc, Exception) or not _reset_connection(conn):
+            if is_connection_lost(exc) or conn.broken or not isinstance(exc, Exception) or not _reset_connection(conn):
                 conn.close()
-            error = translate(exc, self._url.where) or refusal(exc, self._url.where)
+            error = translate(exc, self._url.where) or constraint_error(exc, self._url.where)
             if error is None:
                 raise
             raise error from exc
@@ -148,8 +155,8 @@ class Connections:
             if not was_refused(exc):
                 raise
             # The server may have no free connections, so take turns on those that are open.
-            self._refused_until = time.monotonic() + REFUSED_S
-            if loan := self._wait_for_turn(REFUSED_S):
+            self._refused_until = time.monotonic() + REFUSED_BACKOFF_S
+            if loan := self._wait_for_turn(REFUSED_BACKOFF_S):
                 return loan
             raise
         with self._changed:
@@ -159,12 +166,12 @@ class Connections:
     def _reuse(self, now: float) -> _Loan | None:
         """Return an open connection, or None if the request should open another."""
         if now < self._refused_until:
-            return self._wait_for_turn(REFUSED_S)
+            return self._wait_for_turn(REFUSED_BACKOFF_S)
         if now < self._busy_until:
             return self._pop_idle(0.0)
         if self._can_borrow():
             self.expire_connections(0.0)
-        loan = self._wait_for_turn(SHARE_S)
+        loan = self._wait_for_turn(SHARED_WAIT_S)
         if loan is None and (self._in_use or self._can_borrow()):
             self._busy_until = now + BUSY_S
         return loan
@@ -177,11 +184,11 @@ class Connections:
         deadline = time.monotonic() + within_s
         while not (loan := self._pop_idle(0.0)) and (remaining_s := deadline - time.monotonic()) > 0:
             if (lender := self.lender) is not None and lender.connected:
-                if session := lender.lend(min(remaining_s, SHARE_S)):
+                if session := lender.lend(min(remaining_s, SHARED_WAIT_S)):
                     return session, lender
             elif not self._in_use:
                 return self._pop_idle(0.0)
-            elif loan := self._pop_idle(min(remaining_s, SHARE_S)):
+            elif loan := self._pop_idle(min(remaining_s, SHARED_WAIT_S)):
                 break
         return loan
 
@@ -248,7 +255,7 @@ class DedicatedThread:
                     errors.append(exc)
                     raise
         except LedgerError as exc:
-            if not lost(errors[0] if errors else exc.__cause__ or exc):
+            if not is_connection_lost(errors[0] if errors else exc.__cause__ or exc):
                 raise
         # If work() was never called, nothing can have been committed.
         with self._connections.use(fresh=True) as conn:
@@ -270,7 +277,7 @@ class DedicatedThread:
         """Schedule ``work`` as :meth:`run` does, and block until it finishes."""
         with self._scheduling_errors():
             future = self._threads.submit(self._run_with_retry, work)
-        return fork.result_of(future)
+        return fork.wait_for_result(future)
 
     @contextlib.contextmanager
     def _scheduling_errors(self) -> Iterator[None]:

@@ -9,19 +9,19 @@ from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.domain import identity
-from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey, lease_key, leases_of
-from redrive.domain.ports import ClaimResult, Granted, LaneDemand, RenewalResult, Unregistered, unheard
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey, lease_key, leases_from_rows
+from redrive.domain.ports import ClaimResult, Granted, LaneDemand, RenewalResult, Unregistered, ignore_grant
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.lifecycle import failure_batches
 from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
 from redrive.ledger.postgres import close as bulk_close
-from redrive.ledger.postgres.connect import state_of, was_refused
+from redrive.ledger.postgres.connect import get_sqlstate, was_refused
 from redrive.ledger.postgres.connections import DedicatedThread
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.resume import START, ResumePosition, ResumePositions
 from redrive.ledger.postgres.round_robin import PostgresRotation, read
-from redrive.ledger.postgres.statements import array
+from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
@@ -34,9 +34,12 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 LOST_CLAIM_S: Final = 6.0
 """Seconds that a claim may keep running on the server after a disconnect. Its lock timeout is 5 s."""
-LOOKS: Final = 5
-LOOK_AGAIN_S: Final = 0.04
-"""Seconds between tries to record a locked delivery's outcome. After ``LOOKS`` tries, the worker retries later."""
+MAX_LOCK_RETRIES: Final = 5
+LOCK_RETRY_DELAY_S: Final = 0.04
+"""Seconds between tries to record a locked delivery's outcome.
+
+After ``MAX_LOCK_RETRIES`` tries, the worker retries later.
+"""
 LOCK_NOT_AVAILABLE: Final = "55P03"
 _LEASE_COLUMNS: Final = itemgetter(slice(23))
 _RESULT: Final = attrgetter("outcome.result")
@@ -88,13 +91,13 @@ class HotPath:
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
-        granted: Granted = unheard,
+        granted: Granted = ignore_grant,
     ) -> ClaimResult:
         if sum(wants) <= 0 or not routes:
             return ClaimResult([], [])
         turns = self._turns.get(worker) or self._turns.setdefault(worker, PostgresRotation())
-        order = turns.rota.order(routes, wants)
-        route_ids = [identity.route_of(*route) for route in order]
+        order = turns.round_robin.order(routes, wants)
+        route_ids = [identity.compute_route_id(*route) for route in order]
         exclusions = json.dumps(without) if without else None
         name = workers.name_of(worker)
 
@@ -109,7 +112,7 @@ class HotPath:
             self._claim_pids[worker] = conn.pgconn.backend_pid
             params = (
                 worker,
-                array(route_ids),
+                array_literal(route_ids),
                 *wants,
                 lease_us,
                 since,
@@ -130,14 +133,14 @@ class HotPath:
                 # The last row may not be the newest: a lease subject to a limit starts once that limit is locked.
                 self._last_started_at[name or worker] = newest = max(since, *map(_STARTED_AT, rows))
                 self._observe(newest)
-            leases = leases_of(map(_LEASE_COLUMNS, rows))
+            leases = leases_from_rows(map(_LEASE_COLUMNS, rows))
             granted(leases)
-            turns.rota.served(order, wants, leases)
+            turns.round_robin.record_served(order, wants, leases)
             wait_times = [row[11] - row[23] for row in rows]
             if info is None:
                 return ClaimResult(leases, wait_times, more=True)
-            turns.learn(info)
-            has_more, next_poll_at = turns.settle(info, len(leases))
+            turns.save_positions(info)
+            has_more, next_poll_at = turns.should_claim_again(info, len(leases))
             claimed = ClaimResult(
                 leases,
                 wait_times,
@@ -185,7 +188,7 @@ class HotPath:
         return claimed._replace(closed=position.is_blocked, look_at=look_at)
 
     async def leftover(self, worker: int) -> list[Lease]:
-        return await self._leftovers.take(worker)
+        return await self._leftovers.pop_leases(worker)
 
     def _await_lost_claim(self, conn: psycopg.Connection[Any], worker: int) -> None:
         """Wait for a disconnected claim to finish on the server, so that its leases can be recovered.
@@ -202,10 +205,10 @@ class HotPath:
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         def work(conn: psycopg.Connection[Any], is_retry: bool) -> list[CompletionStatus]:
             closed_keys: set[LeaseKey] = set()
-            for group, members in bulk_close.successes(closings).items():
+            for group, members in bulk_close.group_successes(closings).items():
                 closed_keys |= self._close_group(conn, worker, group, members)
             if len(closed_keys) < len(closings):
-                for verdict, failures in failure_batches.batches(closings).items():
+                for verdict, failures in failure_batches.group_failures(closings).items():
                     closed_keys |= self._close_failures(conn, worker, verdict, failures)
             if len(closed_keys) == len(closings):
                 return [CompletionStatus.APPLIED] * len(closings)
@@ -214,12 +217,12 @@ class HotPath:
                 # A second outcome for the same lease uses the slow path.
                 results.append(CompletionStatus.APPLIED if key in closed_keys else CompletionStatus.LATER)
                 closed_keys.discard(key)
-            for round_number in range(LOOKS):
+            for round_number in range(MAX_LOCK_RETRIES):
                 pending_indexes = [index for index, closed in enumerate(results) if closed is CompletionStatus.LATER]
                 if not pending_indexes:
                     break
                 if round_number:  # another transaction has locked them, usually briefly
-                    time.sleep(LOOK_AGAIN_S)
+                    time.sleep(LOCK_RETRY_DELAY_S)
                 retry_results = self._close_individually(conn, worker, [closings[index] for index in pending_indexes])
                 for index, closed in zip(pending_indexes, retry_results, strict=True):
                     results[index] = closed
@@ -236,7 +239,7 @@ class HotPath:
                 conn, "close", lambda tx: bulk_close.close_group(tx, worker, group, members), framed=has_results
             )
         except Exception as exc:
-            if state_of(exc) != LOCK_NOT_AVAILABLE:
+            if get_sqlstate(exc) != LOCK_NOT_AVAILABLE:
                 raise
             return set()
 
@@ -248,7 +251,7 @@ class HotPath:
                 conn, "close", lambda tx: bulk_close.close_failures(tx, worker, verdict, failures)
             )
         except Exception as exc:
-            if state_of(exc) != LOCK_NOT_AVAILABLE:
+            if get_sqlstate(exc) != LOCK_NOT_AVAILABLE:
                 raise
             return set()
         if verdict.cause:
@@ -285,7 +288,7 @@ class HotPath:
     def _extend_operation(
         self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int
     ) -> Callable[[psycopg.Connection[Any], bool], RenewalResult]:
-        columns = [array(column) for column in zip(*sorted(leases), strict=True)]
+        columns = [array_literal(column) for column in zip(*sorted(leases), strict=True)]
         seqs, fences, starts = columns + ["{}"] * (3 - len(columns))
         params = (worker, seqs, fences, starts, lease_us, workers.name_of(worker))
 

@@ -15,7 +15,7 @@ from importlib.resources import files
 from typing import Any, Final, NamedTuple
 
 from redrive.ledger.migrate import SchemaMigration, is_older
-from redrive.ledger.statements import bare
+from redrive.ledger.statements import strip_comments
 
 ROW: Final = 0
 _BASE: Final = "base.sql"
@@ -43,39 +43,39 @@ def functions() -> tuple[str, str]:
 
 def digest() -> str:
     """Return the SHA-256 of the functions, ignoring comments."""
-    return hashlib.sha256(bare("\n".join(functions())).encode()).hexdigest()
+    return hashlib.sha256(strip_comments("\n".join(functions())).encode()).hexdigest()
 
 
-def step() -> SchemaMigration:
+def functions_migration() -> SchemaMigration:
     """Return a pseudo-migration that only installs the functions."""
     return SchemaMigration(ROW, "functions", "\n".join(functions()))
 
 
-def found(recorded: Iterable[Sequence[Any]]) -> InstalledFunctions | None:
+def find_installed(recorded: Iterable[Sequence[Any]]) -> InstalledFunctions | None:
     """Find the functions' entry among ``(version, name, digest)`` migration rows. Return None for 0.3.0 and earlier."""
     return next((InstalledFunctions(name, checksum) for version, name, checksum in recorded if version == ROW), None)
 
 
-def ours(there: InstalledFunctions | None) -> bool:
+def may_install(there: InstalledFunctions | None) -> bool:
     """Return whether this release may install its functions without overwriting a newer release's."""
     from redrive import __version__
 
     return there is None or not is_older(__version__, there.release)
 
 
-def outdated(there: InstalledFunctions | None) -> bool:
+def is_outdated(there: InstalledFunctions | None) -> bool:
     """Return whether the installed functions differ from this release's and may be replaced."""
-    return ours(there) and (there is None or there.digest != digest())
+    return may_install(there) and (there is None or there.digest != digest())
 
 
-def shared(there: InstalledFunctions | None) -> bool:
+def is_shared_with_earlier_release(there: InstalledFunctions | None) -> bool:
     """Return whether an earlier release installed functions identical to this release's."""
     from redrive import __version__
 
     return there is not None and is_older(there.release, __version__) and there.digest == digest()
 
 
-def missing(names: Iterable[str]) -> list[str]:
+def find_missing(names: Iterable[str]) -> list[str]:
     """Return the functions that this release requires and that are not in ``names``.
 
     If none are missing, an earlier release's definitions are compatible, because a function is renamed whenever its

@@ -20,8 +20,8 @@ from redrive.domain.ports import (
     LaneDemand,
     ReapResult,
     RenewalResult,
-    at_once,
-    unheard,
+    ignore_grant,
+    no_grace_period,
 )
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerError
@@ -31,16 +31,16 @@ from redrive.ledger.lifecycle import worker_report
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.batch_writer import RequestWriter
-from redrive.ledger.postgres.callers import CallerTransactions, begun
+from redrive.ledger.postgres.callers import CallerTransactions, check_transaction
 from redrive.ledger.postgres.coalesce import Coalescer
-from redrive.ledger.postgres.connect import PostgresUrl, connect, leave_to_parent, translated
+from redrive.ledger.postgres.connect import PostgresUrl, connect, detach_inherited_connections, translate_errors
 from redrive.ledger.postgres.hot_path import HotPath
 from redrive.ledger.postgres.migrate import check
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.pipelined import NeedsOneStatement, accept_parts
 from redrive.ledger.postgres.polling import PollState
 from redrive.ledger.postgres.resume import DUE_INTERVAL_S, ResumePositions
-from redrive.ledger.postgres.transact import KEPT, Transactions
+from redrive.ledger.postgres.transact import THREAD_COUNT, Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import policies, workers
@@ -68,23 +68,23 @@ class PostgresLedger:
         self._callers = CallerTransactions(self.url, clock)
         self._ledger_identity = self._identify()
         self._create_components()
-        fork.in_child(self, PostgresLedger._begin_anew)
+        fork.register_after_fork(self, PostgresLedger._begin_anew)
 
     def _create_components(self) -> None:
         """Create the components that own threads and connections, which start on demand."""
-        self._threads = DaemonExecutor(KEPT, "redrive-ledger")
+        self._threads = DaemonExecutor(THREAD_COUNT, "redrive-ledger")
         self._notifier = Notifier(self._transactions)
         due_positions = ResumePositions(DUE_INTERVAL_S)
         self._poller = PollState(self._transactions, self._notifier, due_positions)
         self._hot_path = HotPath(self._transactions, self._notifier, due_positions)
         self._order_writer = RequestWriter(self._transactions, self._notifier, self._ledger_identity)
-        self._coalescer = Coalescer(self._order_writer, self._notifier.tell_others if self.url.notify else None)
+        self._coalescer = Coalescer(self._order_writer, self._notifier.notify_remote if self.url.notify else None)
 
     def _begin_anew(self) -> None:
         """Discard the parent's threads and connections in a forked child."""
-        leave_to_parent()
+        detach_inherited_connections()
         if not self._closed:
-            self._transactions.begin_anew()
+            self._transactions.reset_after_fork()
             self._create_components()
 
     def _identify(self) -> str:
@@ -92,7 +92,7 @@ class PostgresLedger:
 
         Raise :class:`~redrive.errors.RedriveError` if the ledger is missing, incompatible or in another environment.
         """
-        with translated(self.where), closing(connect(self.url)) as conn:
+        with translate_errors(self.where), closing(connect(self.url)) as conn:
             check(conn, self.url)
             environment, now, created_at = PsycopgTx(conn, self.url.schema).rows(sql("caller_begin"))[0]
         self._transactions.observe(now)
@@ -127,22 +127,22 @@ class PostgresLedger:
 
     # Enqueueing and publishing.
 
-    def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    def submit(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         if isinstance(order, MergingEnqueueRequest):
             return cast("R", self._write_ungrouped(order, rejected))
-        return self._coalescer.take(order, rejected)
+        return self._coalescer.submit(order, rejected)
 
-    async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         if isinstance(order, MergingEnqueueRequest):
             # Waiting for another producer's key must not occupy the threads that a worker in this process needs.
             return cast("R", await asyncio.shield(asyncio.to_thread(self._write_ungrouped, order, rejected)))
-        return await self._coalescer.take_async(order, rejected)
+        return await self._coalescer.submit_async(order, rejected)
 
-    def take_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> dict[int, EnqueueResult] | None:
+    def submit_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> dict[int, EnqueueResult] | None:
         def operation(tx: Tx, now: int) -> dict[int, EnqueueResult]:
             assert isinstance(tx, PsycopgTx)
-            self._notifier.notifies_on(tx.conn)
-            return accept_parts(tx, self._ledger_identity, parts(), accept.NOTIFY if self.url.notify else 0)
+            self._notifier.register_sender(tx.conn)
+            return accept_parts(tx, self._ledger_identity, parts(), accept.MODE_NOTIFY if self.url.notify else 0)
 
         if self.url.pooled:
             return None
@@ -150,7 +150,7 @@ class PostgresLedger:
             duplicates = self._transactions.write(operation, "enqueue")
         except NeedsOneStatement:
             return None
-        self._notifier.tell_own()
+        self._notifier.notify_local()
         return duplicates
 
     def _write_ungrouped(self, order: MergingEnqueueRequest, rejected: Mapping[str, int]) -> list[EnqueueResult]:
@@ -158,31 +158,31 @@ class PostgresLedger:
         self._order_writer.store_policies(accept.policies_of(order))
 
         def operation(tx: Tx, now: int) -> list[EnqueueResult]:
-            result = accept.take_in(tx, self._ledger_identity, order)
+            result = accept.write_request(tx, self._ledger_identity, order)
             tx.many(sql("rejection_count"), sorted(rejected.items()))
             return result
 
         return self.transact_sync(operation, "enqueue")
 
-    def take_in(self, connection: Any, order: WriteRequest[R]) -> R:
+    def submit_in(self, connection: Any, order: WriteRequest[R]) -> R:
         self._order_writer.store_policies(accept.policies_of(order))
         return self._callers.run(connection, self._accept_operation(order))
 
-    async def take_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
+    async def submit_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
         policies = accept.policies_of(order)
-        if not self._order_writer.stored(policies):
+        if not self._order_writer.has_policies(policies):
             await asyncio.to_thread(self._order_writer.store_policies, policies)
         return await self._callers.run_async(connection, self._accept_operation(order))
 
     def _accept_operation(self, order: WriteRequest[R]) -> Callable[[PostgresTx], R]:
         def work(tx: PostgresTx) -> R:
-            mode = accept.NOTIFY if self._coalescer.may_notify() else 0
-            return accept.take_in(tx, self._ledger_identity, order, mode)
+            mode = accept.MODE_NOTIFY if self._coalescer.may_notify() else 0
+            return accept.write_request(tx, self._ledger_identity, order, mode)
 
         return work
 
-    def take_own(self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
-        return accept.take_all(tx, self._ledger_identity, [order], 0, accept.policies_of(order))[0]
+    def submit_own(self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
+        return accept.write_requests(tx, self._ledger_identity, [order], 0, accept.policies_of(order))[0]
 
     def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
         return accept.accept_each(tx, self._ledger_identity, items, ENGINES_PATH, ENGINES_PATH)
@@ -195,16 +195,18 @@ class PostgresLedger:
     def transact_sync(self, operation: Operation[T], point: str = "operator") -> T:
         result = self._transactions.write(operation, point)
         if point in _WAKEUP_POINTS:
-            self._notifier.tell_own()
+            self._notifier.notify_local()
             if self.url.notify:
-                self._notifier.tell_others()
+                self._notifier.notify_remote()
         return result
 
     def run_in(self, connection: Any, operation: Operation[T]) -> T:
-        return self._callers.run(connection, lambda tx: operation(tx, begun(tx, self._ledger_identity)))
+        return self._callers.run(connection, lambda tx: operation(tx, check_transaction(tx, self._ledger_identity)))
 
     async def run_in_async(self, connection: Any, operation: Operation[T]) -> T:
-        return await self._callers.run_async(connection, lambda tx: operation(tx, begun(tx, self._ledger_identity)))
+        return await self._callers.run_async(
+            connection, lambda tx: operation(tx, check_transaction(tx, self._ledger_identity))
+        )
 
     def read_sync(self, query: Callable[[Any], T]) -> T:
         return self._transactions.read(query)
@@ -262,12 +264,12 @@ class PostgresLedger:
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
-        granted: Granted = unheard,
+        granted: Granted = ignore_grant,
     ) -> ClaimResult:
         return await self._hot_path.claim(worker, routes, wants, lease_us, solo=solo, without=without, granted=granted)
 
     async def report(self, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
-        return await self.transact(lambda tx, now: worker_report.report(tx, now, worker, report, rules), "report")
+        return await self.transact(lambda tx, now: worker_report.store_report(tx, now, worker, report, rules), "report")
 
     async def leftover(self, worker: int) -> list[Lease]:
         return await self._hot_path.leftover(worker)
@@ -286,7 +288,7 @@ class PostgresLedger:
         limit: int,
         u: Sequence[float],
         routes: Iterable[tuple[str, int]],
-        lost_by: Callable[[int], int] = at_once,
+        lost_by: Callable[[int], int] = no_grace_period,
     ) -> ReapResult:
         own_routes = frozenset(routes)
 
@@ -299,17 +301,17 @@ class PostgresLedger:
         try:
             return await self.transact(operation, "reap")
         finally:
-            self._poller.forget()
+            self._poller.invalidate()
 
     async def overdue(self) -> bool:
         return await self._in_thread(self._poller.overdue)
 
     async def next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
-        route_ids = [identity.route_of(*route) for route in routes]
+        route_ids = [identity.compute_route_id(*route) for route in routes]
         return await self._in_thread(lambda: self._poller.next_due(route_ids, after))
 
     async def outstanding(self, routes: Sequence[tuple[str, int]]) -> bool:
-        route_ids = [identity.route_of(*route) for route in routes]
+        route_ids = [identity.compute_route_id(*route) for route in routes]
         return await self._peek(
             lambda tx: any(tx.rows(sql("outstanding"), (route_id,))[0][0] for route_id in route_ids)
         )
@@ -329,9 +331,11 @@ class PostgresLedger:
         return now
 
     async def policy(self, version: int) -> Policy:
-        cached_policy = policies.known(version)
+        cached_policy = policies.get_cached(version)
         return (
-            cached_policy if cached_policy is not None else await self.read(lambda tx: policies.policy_of(tx, version))
+            cached_policy
+            if cached_policy is not None
+            else await self.read(lambda tx: policies.load_policy(tx, version))
         )
 
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.ledger.postgres.connect import PostgresUrl, connect
 from redrive.ledger.postgres.connections import PostgresSession, QueryPlans
-from redrive.ledger.postgres.statements import text_of
+from redrive.ledger.postgres.statements import get_statement
 
 if TYPE_CHECKING:
     import psycopg
@@ -79,7 +79,7 @@ class Listener:
                     if not self._url.notify:  # this connection detected a pooler
                         return
                     conn.pgconn.notify_handler = self._on_notification  # called during a borrower's statements
-                    conn.execute(text_of("listen", self._url.schema).dollar)
+                    conn.execute(get_statement("listen", self._url.schema).dollar)
                     failures = 0
                     self._session = PostgresSession(conn, QueryPlans(self._url.schema))
                     try:
@@ -113,7 +113,7 @@ class Listener:
                 self._dispatch(conn)
                 if time.monotonic() >= ping_at:
                     ping_at = time.monotonic() + _PING_S
-                    conn.execute(text_of("ping", self._url.schema).dollar)
+                    conn.execute(get_statement("ping", self._url.schema).dollar)
 
     def _dispatch(self, conn: psycopg.Connection[Any]) -> None:
         while notification := conn.pgconn.notifies():

@@ -18,17 +18,17 @@ from redrive.ledger import migrate as migration_rules
 from redrive.ledger.migrate import PendingMigrations, RunningWorker, SchemaMigration
 from redrive.ledger.postgres import install
 from redrive.ledger.postgres.blockers import BlockerMonitor
-from redrive.ledger.postgres.connect import PostgresUrl, state_of, translated
-from redrive.ledger.postgres.statements import text_of
+from redrive.ledger.postgres.connect import PostgresUrl, get_sqlstate, translate_errors
+from redrive.ledger.postgres.statements import get_statement
 
 if TYPE_CHECKING:
     import psycopg
 
 PACKAGE: Final = "redrive.ledger.postgres"
-OLDEST: Final = 13
+MIN_SERVER_VERSION: Final = 13
 LOCK_WAIT_S: float = 3.0
 """Seconds that a migration waits for each lock."""
-TURN_WAIT_S: float = 60.0
+MIGRATION_LOCK_WAIT_S: float = 60.0
 """Seconds to wait for a concurrent migration of the same ledger."""
 _BEGIN: Final = "BEGIN ISOLATION LEVEL READ COMMITTED"
 _LOCK_NOT_AVAILABLE: Final = "55P03"
@@ -87,7 +87,7 @@ def apply(
         LedgerReadOnly: A privilege is missing.
         LedgerBusy: A lock was not acquired in time.
     """
-    with translated(url.where):
+    with translate_errors(url.where):
         conn.execute(_BEGIN)
         try:
             server = check_server(conn, url)
@@ -121,10 +121,10 @@ def _apply(
         _refuse_newer(conn, url, version)
         recorded = _rows(conn, url, "migration_digests")
         migration_rules.check_record(migrations(), recorded, url.where)
-        installed_functions = install.found(recorded)
+        installed_functions = install.find_installed(recorded)
     migrations_due, _ = _pending_migrations(version, installed_functions, finish=finish)
     if not migrations_due:
-        if install.shared(installed_functions):
+        if install.is_shared_with_earlier_release(installed_functions):
             # Record this release as the installer, so that an intermediate release does not replace the functions.
             with suppress(Exception), conn.transaction():  # best effort: the user may lack write access
                 _run(conn, url, "migration_functions", __version__, install.digest(), now)
@@ -139,12 +139,12 @@ def _apply(
             else:  # Send the whole script as one simple query, because function bodies contain semicolons.
                 conn.execute(change.replace("{schema}", url.schema))
     except Exception as exc:
-        if state_of(exc) == _LOCK_NOT_AVAILABLE:
+        if get_sqlstate(exc) == _LOCK_NOT_AVAILABLE:
             raise LedgerBusy(
-                f"ledger {url.where}: timed out after {LOCK_WAIT_S:g} s waiting for a lock; {watch.told()}",
+                f"ledger {url.where}: timed out after {LOCK_WAIT_S:g} s waiting for a lock; {watch.describe()}",
                 hint="nothing was changed; end that transaction or wait for it, then run this again",
             ) from exc
-        if state_of(exc) == _NO_PRIVILEGE:
+        if get_sqlstate(exc) == _NO_PRIVILEGE:
             raise LedgerReadOnly(
                 f"ledger {url.where}: user {server.user!r} cannot migrate the schema without being its owner",
                 param="ledger",
@@ -171,7 +171,7 @@ def _changes(
     if version == 0:
         yield _BoundStatement("migration_table")
     base_script, function_script = install.functions()
-    if install.ours(installed_functions):
+    if install.may_install(installed_functions):
         yield base_script
     for migration in todo:
         if migration.version != install.ROW:
@@ -179,7 +179,7 @@ def _changes(
             yield _BoundStatement(
                 "migration_insert", (migration.version, migration.name, migration.digest, migration.breaking, now)
             )
-    if install.ours(installed_functions):
+    if install.may_install(installed_functions):
         yield function_script
         yield _BoundStatement("migration_functions", (__version__, install.digest(), now))
     if version == 0:
@@ -195,7 +195,7 @@ def script(
     force: bool = False,
 ) -> str:
     """Return the SQL that :func:`apply` would run as a psql script, or an empty string if nothing is pending."""
-    with translated(url.where):
+    with translate_errors(url.where):
         server = check_server(conn, url)
         state = _read_state(conn, url)
         version = _read_version(conn, url) if _is_ledger(state, url) else 0
@@ -213,7 +213,7 @@ def script(
         f"from {version} to {migrations_due[-1].version or version}.\n",
         "-- Run it with: psql -v ON_ERROR_STOP=1 -f FILE\n",
         f"{_BEGIN};\n",
-        _literal_statement(url, "migration_settings", f"{int(TURN_WAIT_S * 1000)}ms"),
+        _literal_statement(url, "migration_settings", f"{int(MIGRATION_LOCK_WAIT_S * 1000)}ms"),
         _literal_statement(url, "migration_lock", url.schema),
         _literal_statement(url, "migration_settings", f"{int(LOCK_WAIT_S * 1000)}ms"),
     ]
@@ -231,7 +231,7 @@ def pending(conn: psycopg.Connection[Any], url: PostgresUrl) -> PendingMigration
 
     Raise :class:`NotFound` if the schema does not exist, or :class:`LedgerVersion` if it is too new.
     """
-    with translated(url.where):
+    with translate_errors(url.where):
         check_server(conn, url)
         version = _existing_version(conn, url)
         if version:
@@ -239,9 +239,9 @@ def pending(conn: psycopg.Connection[Any], url: PostgresUrl) -> PendingMigration
         return _pending_migrations(version, installed(conn, url) if version else None)
 
 
-def version_of(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
+def read_schema_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
     """Return the schema version, or 0 if there is no ledger yet. Raise :class:`NotALedger` for an unrelated schema."""
-    with translated(url.where):
+    with translate_errors(url.where):
         return _read_version(conn, url) if _is_ledger(_read_state(conn, url), url) else 0
 
 
@@ -253,7 +253,7 @@ def check(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
         NotFound: The schema does not exist.
         NotALedger: The schema is not a ledger.
     """
-    with translated(url.where):
+    with translate_errors(url.where):
         check_server(conn, url)
         version = _existing_version(conn, url)
         migration_rules.check_usable(migrations(), version, url.where)
@@ -269,32 +269,32 @@ def check(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
 
 def missing_functions(conn: psycopg.Connection[Any], url: PostgresUrl) -> list[str]:
     """Return the SQL functions that this release requires and the ledger lacks."""
-    if not install.outdated(installed(conn, url)):
+    if not install.is_outdated(installed(conn, url)):
         return []
-    return install.missing(name for (name,) in _rows(conn, url, "functions_there"))
+    return install.find_missing(name for (name,) in _rows(conn, url, "functions_there"))
 
 
 def installed(conn: psycopg.Connection[Any], url: PostgresUrl) -> install.InstalledFunctions | None:
     """Return the release and digest of the installed SQL functions."""
-    return install.found(_rows(conn, url, "migration_digests"))
+    return install.find_installed(_rows(conn, url, "migration_digests"))
 
 
 def check_environment(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str) -> None:
     """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
-    with translated(url.where):
+    with translate_errors(url.where):
         rows = _rows(conn, url, "environment")
     migration_rules.check_environment(rows[0][0] if rows else None, environment, url.where)
 
 
 def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> ServerInfo:
     """Return the server's properties. Raise :class:`LedgerError` if its version or encoding is unsupported."""
-    with translated(url.where):
+    with translate_errors(url.where):
         server = ServerInfo(*_rows(conn, url, "migration_server")[0])
-    if server.version_number < OLDEST * 10_000:
+    if server.version_number < MIN_SERVER_VERSION * 10_000:
         raise LedgerVersion(
             f"ledger {url.where}: PostgreSQL {server.version} is too old",
             param="ledger",
-            hint=f"redrive needs PostgreSQL {OLDEST} or newer",
+            hint=f"redrive needs PostgreSQL {MIN_SERVER_VERSION} or newer",
         )
     if server.encoding != "UTF8":
         raise LedgerError(
@@ -306,13 +306,13 @@ def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> ServerInfo:
 
 
 def _lock(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
-    _run(conn, url, "migration_settings", f"{int(TURN_WAIT_S * 1000)}ms")
+    _run(conn, url, "migration_settings", f"{int(MIGRATION_LOCK_WAIT_S * 1000)}ms")
     try:
         _run(conn, url, "migration_lock", url.schema)
     except Exception as exc:
-        if state_of(exc) == _LOCK_NOT_AVAILABLE:
+        if get_sqlstate(exc) == _LOCK_NOT_AVAILABLE:
             raise LedgerBusy(
-                f"ledger {url.where}: another migration has been running for over {TURN_WAIT_S:g} s",
+                f"ledger {url.where}: another migration has been running for over {MIGRATION_LOCK_WAIT_S:g} s",
                 hint="wait for it to finish, then run this command again; applied migrations are skipped",
             ) from exc
         raise
@@ -371,8 +371,10 @@ def _read_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
 def _pending_migrations(
     version: int, installed_functions: install.InstalledFunctions | None, *, finish: bool = False
 ) -> PendingMigrations:
-    todo, second_phase = migration_rules.lacking(migrations(), version, finish=finish)
-    return PendingMigrations(todo or ((install.step(),) if install.outdated(installed_functions) else ()), second_phase)
+    todo, second_phase = migration_rules.pending_migrations(migrations(), version, finish=finish)
+    return PendingMigrations(
+        todo or ((install.functions_migration(),) if install.is_outdated(installed_functions) else ()), second_phase
+    )
 
 
 def _refuse_newer(conn: psycopg.Connection[Any], url: PostgresUrl, version: int) -> None:
@@ -391,15 +393,15 @@ def _refuse_older(conn: psycopg.Connection[Any], url: PostgresUrl, todo: tuple[S
 
 
 def _rows(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: object) -> list[tuple[Any, ...]]:
-    return conn.execute(text_of(name, url.schema).dollar, params or None).fetchall()
+    return conn.execute(get_statement(name, url.schema).dollar, params or None).fetchall()
 
 
 def _run(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: object) -> None:
-    conn.execute(text_of(name, url.schema).dollar, params or None)
+    conn.execute(get_statement(name, url.schema).dollar, params or None)
 
 
 def _literal_statement(url: PostgresUrl, name: str, *params: object) -> str:
-    statement = text_of(name, url.schema).dollar
+    statement = get_statement(name, url.schema).dollar
     for number in range(len(params), 0, -1):
-        statement = statement.replace(f"${number}", migration_rules.literal(params[number - 1]))
+        statement = statement.replace(f"${number}", migration_rules.sql_literal(params[number - 1]))
     return statement.strip() + ";\n"

@@ -30,7 +30,7 @@ class Notifier:
         self._closed = False
         self._own_pids: set[int] = set()
         """Backend PIDs of this process's own connections, whose notifications are ignored."""
-        self.heard = 0
+        self.notification_count = 0
         """Number of notifications received from other processes."""
 
     def close(self) -> None:
@@ -70,10 +70,10 @@ class Notifier:
         return (listener := self._listener) is not None and listener.connected
 
     def _on_notify(self) -> None:
-        self.heard += 1
-        self.tell_own()
+        self.notification_count += 1
+        self.notify_local()
 
-    def tell_own(self) -> None:
+    def notify_local(self) -> None:
         """Wake this process's workers."""
         for worker in list(self._workers):
             try:
@@ -81,17 +81,17 @@ class Notifier:
             except Exception:  # the write is committed, so its caller must not see an error
                 _log.exception("could not notify a worker of new work")
 
-    def notifies_on(self, conn: psycopg.Connection[Any]) -> None:
+    def register_sender(self, conn: psycopg.Connection[Any]) -> None:
         """Register a connection that sends NOTIFY, so that this process ignores its own notifications."""
         if (pid := conn.pgconn.backend_pid) not in self._own_pids:
             self._own_pids.add(pid)
             weakref.finalize(conn, self._own_pids.discard, pid)  # the server may give the PID to another client
 
-    def tell_others(self) -> None:
+    def notify_remote(self) -> None:
         """Wake the workers of all other processes."""
         try:
             with self._transactions.connection() as conn:
-                self.notifies_on(conn)
+                self.register_sender(conn)
                 self._transactions.statement(conn, "notify", lambda tx: tx.rows(sql("notify")))
         except LedgerError as exc:
             _log.debug("could not notify workers: %s", exc)

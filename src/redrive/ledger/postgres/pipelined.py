@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from redrive.domain.delivery import AcceptResult, EnqueueResult
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest
 from redrive.ledger.postgres import accept
-from redrive.ledger.postgres.connect import state_of
+from redrive.ledger.postgres.connect import get_sqlstate
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
 
@@ -32,11 +32,11 @@ def accept_parts(
             for part in parts:
                 if isinstance(part, MergingEnqueueRequest):
                     raise NeedsOneStatement
-                pending[offset] = accept.send(tx, environment, part, mode | accept.BRIEF)
+                pending[offset] = accept.send(tx, environment, part, mode | accept.MODE_SHORT_WAIT)
                 offset += len(part.items)
             tx.post(sql("default_lock_timeout"))  # a commit that notifies may have to wait for another
     except Exception as exc:
-        if (state_of(exc) or "").startswith(("55P03", "40")):  # a lock timeout or deadlock
+        if (get_sqlstate(exc) or "").startswith(("55P03", "40")):  # a lock timeout or deadlock
             raise NeedsOneStatement from None
         raise
     duplicates = {offset + index: result for offset, receive in pending.items() for index, result in receive().items()}

@@ -9,13 +9,13 @@ from typing import Final, NamedTuple
 
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.resume import EXPIRY_INTERVAL_S, START, ResumePositions
-from redrive.ledger.postgres.statements import array
+from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.statements import sql
 
-LOOK_S: Final = 0.25
+POLL_INTERVAL_S: Final = 0.25
 """Seconds between polls, which find work that was enqueued without a NOTIFY (from SQL or by the application)."""
-TOLD_LOOK_S: Final = 0.5
+LISTENING_POLL_INTERVAL_S: Final = 0.5
 """Seconds between polls while the LISTEN connection is active."""
 _RECENT_US: Final = 600_000
 _ALL_ROUTES: Final = (0,)
@@ -47,8 +47,8 @@ class PollState:
 
     def stamp(self) -> int:
         """Return a number that changes whenever a poll is due."""
-        every_s = TOLD_LOOK_S if self._notifier.listening else LOOK_S
-        return self._notifier.heard + int(time.monotonic() / every_s + self._phase)
+        every_s = LISTENING_POLL_INTERVAL_S if self._notifier.listening else POLL_INTERVAL_S
+        return self._notifier.notification_count + int(time.monotonic() / every_s + self._phase)
 
     def next_due(self, routes: Collection[int], after: int) -> int | None:
         """Return the first time after ``after`` at which a delivery for these handler versions (``routes``) is due."""
@@ -63,13 +63,13 @@ class PollState:
             now = poll.now
         return poll.ends_at is not None and poll.ends_at <= now
 
-    def forget(self) -> None:
+    def invalidate(self) -> None:
         """Discard the cached poll after the reaper has run."""
         self._last_poll = None
 
     def _poll(self, routes: Collection[int], after: int) -> PollResult:
         position = self._expiry_positions.find(_ALL_ROUTES, self._transactions.estimate())
-        params = (array(routes), after, START if position is None else position.at)
+        params = (array_literal(routes), after, START if position is None else position.at)
         poll = PollResult._make(self._transactions.peek(lambda tx: tx.rows(sql("look"), params), bare=True)[0])
         self._transactions.observe(poll.now)
         self._last_poll = poll

@@ -11,17 +11,17 @@ from typing import Any, Final
 
 from redrive.domain.delivery import Lease
 from redrive.ledger.lifecycle.round_robin import RoundRobin
-from redrive.ledger.postgres.statements import array
+from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.tx import Params
 
 LANES: Final = (0, 1, 2)
-REMEMBERED: Final = 10_000
+MAX_CURSORS: Final = 10_000
 """Maximum number of per-tenant flow cursors. An evicted tenant restarts at its first flow."""
-PASSED: Final = 80
+MIN_CURSORS_SENT: Final = 80
 """Minimum number of flow cursors sent with a claim. Each step examines this many tenants, or more in a large claim."""
-IN_VAIN: Final = 2
+MAX_EMPTY_CLAIMS: Final = 2
 """Consecutive empty claims that are retried immediately before the worker waits, as it does for blocked work."""
-LOOK_AT_ALL_S: Final = 0.3
+FULL_SCAN_INTERVAL_S: Final = 0.3
 
 
 class PostgresRotation:
@@ -30,11 +30,11 @@ class PostgresRotation:
     ``_lows`` stores the index position at which to resume each backlogged flow, sorted by ``flow ^ lane``. This skips
     dead index entries retained by long-running snapshots. A delivery may later appear before that position (a late
     commit, a released hold, a higher priority). It is found when the flow runs short, or when the positions are reset
-    after ``LOOK_AT_ALL_S`` seconds.
+    after ``FULL_SCAN_INTERVAL_S`` seconds.
     """
 
     def __init__(self) -> None:
-        self.rota = RoundRobin()
+        self.round_robin = RoundRobin()
         self._at: dict[tuple[int, int], tuple[int, int]] = {}
         self._flows: OrderedDict[tuple[int, int], int] = OrderedDict()
         """The flow served last, by tenant share and queue (route and lane)."""
@@ -49,21 +49,21 @@ class PostgresRotation:
     def params(self, routes: Iterable[int], want: int) -> Params:
         """Return the worker's round-robin positions as nine parameters of the ``reserve`` claim query."""
         now = time.monotonic()
-        if now - self._lows_reset_at >= LOOK_AT_ALL_S:
+        if now - self._lows_reset_at >= FULL_SCAN_INTERVAL_S:
             self._lows.clear()
             self._lows_reset_at = now
         positions = [
             (route, lane, *self._at[route, lane]) for route in routes for lane in LANES if (route, lane) in self._at
         ]
-        upcoming = self._upcoming_keys([share for _, _, share, _ in positions], 2 * max(PASSED, want))
-        columns = [array(column) for column in zip(*positions, strict=True)] or ["{}"] * 4
+        upcoming = self._upcoming_keys([share for _, _, share, _ in positions], 2 * max(MIN_CURSORS_SENT, want))
+        columns = [array_literal(column) for column in zip(*positions, strict=True)] or ["{}"] * 4
         return (
             *columns,
-            array([queue for _, queue in upcoming]),
-            array([share for share, _ in upcoming]),
-            array([self._flows[key] for key in upcoming]),
-            array(self._lows),
-            array(self._lows.values()),
+            array_literal([queue for _, queue in upcoming]),
+            array_literal([share for share, _ in upcoming]),
+            array_literal([self._flows[key] for key in upcoming]),
+            array_literal(self._lows),
+            array_literal(self._lows.values()),
         )
 
     def _upcoming_keys(self, after: Sequence[int], limit: int) -> list[tuple[int, int]]:
@@ -78,7 +78,7 @@ class PostgresRotation:
             keys.update(order[: max(0, start + limit - len(order))])
         return list(keys)
 
-    def settle(self, info: dict[str, Any], brought: int) -> tuple[bool, int | None]:
+    def should_claim_again(self, info: dict[str, Any], brought: int) -> tuple[bool, int | None]:
         """Return whether the worker should look for more deliveries immediately, and otherwise when to look again.
 
         Immediate retries are bounded so that blocked work cannot cause a busy loop. The time returned is the earliest
@@ -88,7 +88,7 @@ class PostgresRotation:
             self._empty_claims, self._next_poll_at = 0, None
         poll_times = [at for at in (info["look_at"], self._next_poll_at) if at is not None]
         poll_at = min(poll_times, default=None)
-        if info["more"] and not brought and self._empty_claims < IN_VAIN:
+        if info["more"] and not brought and self._empty_claims < MAX_EMPTY_CLAIMS:
             self._empty_claims, self._next_poll_at = self._empty_claims + 1, poll_at
             return True, poll_at
         self._empty_claims, self._next_poll_at = 0, None
@@ -103,7 +103,7 @@ class PostgresRotation:
             return True
         return False
 
-    def learn(self, info: dict[str, Any]) -> None:
+    def save_positions(self, info: dict[str, Any]) -> None:
         """Save the round-robin positions that a claim query returned in ``info``, for the next claim to resume from."""
         for route, lane, share, remaining in info["at"]:
             self._at[route, lane] = (share, remaining)
@@ -112,7 +112,7 @@ class PostgresRotation:
             key = (share, queue)
             if key not in self._flows:
                 insort(self._sorted_keys, key)
-                if len(self._flows) >= REMEMBERED:
+                if len(self._flows) >= MAX_CURSORS:
                     evicted_key, _ = self._flows.popitem(last=False)
                     self._sorted_keys.remove(evicted_key)
             self._flows[key] = flow

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from functools import cache
 from typing import Final, NamedTuple
 
-from redrive.ledger.statements import bare, texts
+from redrive.ledger.statements import load_statements, strip_comments
 
 _encode_json: Final = json.JSONEncoder(separators=(",", ":")).encode
 _digits: Final = int.__repr__
@@ -32,19 +32,19 @@ class StatementText(NamedTuple):
 
 
 @cache
-def text_of(name: str, schema: str) -> StatementText:
+def get_statement(name: str, schema: str) -> StatementText:
     """Return the statement called ``name``, without comments."""
-    return rendered(texts("postgres")[name], schema)
+    return render_sql(load_statements("postgres")[name], schema)
 
 
-def rendered(source: str, schema: str) -> StatementText:
+def render_sql(source: str, schema: str) -> StatementText:
     """Render SQL with numbered parameters in both parameter styles."""
-    dollar = bare(source).replace("{schema}", schema)
+    dollar = strip_comments(source).replace("{schema}", schema)
     order = tuple(int(number) - 1 for number in _NUMBERED.findall(dollar))
     return StatementText(dollar, _NUMBERED.sub("%s", dollar.replace("%", "%%")), order)
 
 
-def array(values: Iterable[int]) -> str:
+def array_literal(values: Iterable[int]) -> str:
     """Format integers as an array literal, which works with every driver and is faster than their adapters."""
     numbers = list(values)
     if len(numbers) < _SHORT_ARRAY:

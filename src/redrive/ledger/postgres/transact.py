@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.errors import InvalidInput, LedgerError, LedgerUnavailable
-from redrive.ledger.postgres.connect import PostgresUrl, lost
+from redrive.ledger.postgres.connect import PostgresUrl, is_connection_lost
 from redrive.ledger.postgres.connections import Connections
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     import psycopg
 
 T = TypeVar("T")
-PATIENCE_S: Final = 10.0
+RETRY_TIMEOUT_S: Final = 10.0
 """Seconds to keep retrying an unreachable server before raising."""
-KEPT: Final = 4
+THREAD_COUNT: Final = 4
 """Number of threads for asynchronous calls."""
-MAX_IDLE: Final = KEPT + 3
+MAX_IDLE: Final = THREAD_COUNT + 3
 """Idle connections that a busy process keeps: one for each of those threads, and for claims, outcomes and enqueues."""
 _FIRST_BACKOFF_S: Final = 0.05
 
@@ -41,7 +41,7 @@ class Transactions:
     def __init__(self, url: PostgresUrl, clock: Callable[[], int] | None) -> None:
         self.url = url
         self._clock = clock
-        self.begin_anew()
+        self.reset_after_fork()
         self._last_observed = (0, time.monotonic_ns())
         """Ledger time when it was last read, and this process's clock at that moment."""
 
@@ -50,7 +50,7 @@ class Transactions:
         """Whether even a single statement needs a transaction. Any reconnect may switch the URL to pooled mode."""
         return self.url.pooled or self._clock is not None or failpoint.ARMED
 
-    def begin_anew(self) -> None:
+    def reset_after_fork(self) -> None:
         """Start a new connection pool, as a forked child must."""
         self.connections = Connections(self.url, MAX_IDLE)
 
@@ -105,7 +105,7 @@ class Transactions:
 
         If the response to COMMIT is lost, look up the transaction ID so that a committed operation is never repeated.
         """
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + RETRY_TIMEOUT_S
         failures = 0
         while True:
             commit = _Commit()
@@ -115,10 +115,10 @@ class Transactions:
                     self._attempt(conn, operation, point, commit, results)
                 return commit.done(results[0])
             except LedgerError as exc:
-                if exc.__cause__ is None or not lost(exc.__cause__):
+                if exc.__cause__ is None or not is_connection_lost(exc.__cause__):
                     raise
                 failures += 1
-                if commit.asked and commit.transaction and self._did_commit(commit.transaction, deadline):
+                if commit.commit_sent and commit.transaction and self._did_commit(commit.transaction, deadline):
                     return commit.done(results[0])
                 if time.monotonic() >= deadline:
                     raise
@@ -138,7 +138,7 @@ class Transactions:
                 commit.transaction = transaction
                 hit(point + ".before_commit")
             commit.after = tx.after_commit
-            commit.asked = True
+            commit.commit_sent = True
         if commit.transaction:
             hit(point + ".after_commit")
 
@@ -161,7 +161,7 @@ class Transactions:
             except InvalidInput:
                 deadline = 0.0  # the new primary after a failover does not know this ID, so give up
             except LedgerError as exc:
-                if exc.__cause__ is None or not lost(exc.__cause__):
+                if exc.__cause__ is None or not is_connection_lost(exc.__cause__):
                     raise
             failures += 1
             if time.monotonic() >= deadline:
@@ -207,7 +207,7 @@ class Transactions:
         try:
             return run_query(False)
         except LedgerError as exc:
-            if exc.__cause__ is None or not lost(exc.__cause__):
+            if exc.__cause__ is None or not is_connection_lost(exc.__cause__):
                 raise
             return run_query(True)
 
@@ -215,10 +215,10 @@ class Transactions:
 class _Commit:
     """The progress of a commit, used to recover from a lost connection."""
 
-    __slots__ = ("after", "asked", "transaction")
+    __slots__ = ("after", "commit_sent", "transaction")
 
     def __init__(self) -> None:
-        self.asked = False
+        self.commit_sent = False
         self.transaction: Row = ()
         """The row of the ``transaction_id`` statement, if the transaction has written."""
         self.after: list[Callable[[], None]] = []

@@ -12,8 +12,8 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 from redrive.errors import ConfigError
-from redrive.ledger.postgres.connect import PREPARE_ON_REQUEST, driver, state_of
-from redrive.ledger.postgres.statements import StatementText, rendered, text_of
+from redrive.ledger.postgres.connect import PREPARE_ON_REQUEST, driver, get_sqlstate
+from redrive.ledger.postgres.statements import StatementText, get_statement, render_sql
 from redrive.ledger.statements import StatementName
 from redrive.ledger.tx import Params, Row, Savepoint
 
@@ -53,7 +53,7 @@ class PostgresTx:
         return []
 
     def _text(self, sql: str) -> StatementText:
-        return text_of(sql, self.schema) if type(sql) is StatementName else rendered(sql, self.schema)
+        return get_statement(sql, self.schema) if type(sql) is StatementName else render_sql(sql, self.schema)
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
         raise NotImplementedError
@@ -82,7 +82,7 @@ class PostgresTx:
         self.post(f"RELEASE SAVEPOINT {_SAVEPOINT}")
 
     def refused(self, exc: Exception) -> bool:
-        return (state_of(exc) or "")[:2] == "23"
+        return (get_sqlstate(exc) or "")[:2] == "23"
 
 
 class PsycopgTx(PostgresTx):
@@ -117,7 +117,7 @@ class PsycopgTx(PostgresTx):
         """Execute a statement. In pipeline mode, do not wait for the result."""
         self._execute(sql, params)
 
-    def later(self, sql: str, params: Params = ()) -> Callable[[], list[Row]]:
+    def deferred_rows(self, sql: str, params: Params = ()) -> Callable[[], list[Row]]:
         """Execute a query as :meth:`post` does, and return a function that fetches its rows."""
         return self._execute(sql, params).fetchall
 
@@ -131,7 +131,7 @@ class PsycopgTx(PostgresTx):
 
 
 class AsyncPsycopgTx(PostgresTx):
-    """A transaction on a psycopg async connection. Use it inside :func:`bridged`."""
+    """A transaction on a psycopg async connection. Use it inside :func:`run_with_async_driver`."""
 
     __slots__ = ("conn",)
 
@@ -159,7 +159,7 @@ class AsyncPsycopgTx(PostgresTx):
 
 
 class AsyncpgTx(PostgresTx):
-    """A transaction on an asyncpg connection. Use it inside :func:`bridged`."""
+    """A transaction on an asyncpg connection. Use it inside :func:`run_with_async_driver`."""
 
     __slots__ = ("conn",)
 
@@ -229,7 +229,7 @@ class DjangoTx(PostgresTx):
             return count
 
 
-async def bridged(work: Callable[[], T]) -> T:
+async def run_with_async_driver(work: Callable[[], T]) -> T:
     """Run synchronous code whose statements wait on an async driver."""
     if find_spec("greenlet") is None:
         raise ConfigError(

@@ -9,7 +9,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final, NamedTuple, TypeVar
 
-from redrive.domain.effect import Ambiguity, AttemptRecord, Effect, EffectVerdict, ambiguity_of, judge
+from redrive.domain.effect import Ambiguity, AttemptRecord, Effect, EffectVerdict, ambiguity_of, assess_effect
 from redrive.domain.outcome import SUCCESS, Flag
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, TimelineEntry
 from redrive.ledger.statements import sql
@@ -19,7 +19,10 @@ View = TypeVar("View", DeliveryView, DeadLetterView)
 CONFIRMED: Final = "confirmed"
 IMPORTED: Final = "imported"
 """Transition kind of a dead letter that was imported from a broker."""
-REPORTS: Final = (*(f"{when}_{kind}" for when in ("late", "evidence") for kind in sorted(SUCCESS)), CONFIRMED)
+LATE_SUCCESS_KINDS: Final = (
+    *(f"{when}_{kind}" for when in ("late", "evidence") for kind in sorted(SUCCESS)),
+    CONFIRMED,
+)
 """Transition kinds that record a success after the lease ended, reported by the worker or confirmed by an operator."""
 _DERIVED: Final = ("effect", "ambiguous", "ambiguity", "last_status", "last_error", "last_location")
 
@@ -37,12 +40,12 @@ class EffectAssessment(NamedTuple):
         return self.ambiguity not in (None, Ambiguity.IDEMPOTENT)
 
 
-def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, EffectAssessment]:
+def assess_effects(tx: Tx, seqs: Sequence[int]) -> dict[int, EffectAssessment]:
     """Determine whether each delivery took effect, by seq."""
     params = (json.dumps(seqs),)
     attempts_by_seq = {seq: list(rows) for seq, rows in groupby(tx.rows(sql("tried"), params), itemgetter(0))}
     transitions = tx.rows(sql("reported_late"), params)
-    reported_seqs = {seq for seq, kind in transitions if kind in REPORTS}
+    reported_seqs = {seq for seq, kind in transitions if kind in LATE_SUCCESS_KINDS}
     imported_seqs = {seq for seq, kind in transitions if kind == IMPORTED}
     judgements = {}
     classify = cache(_classify)  # deliveries that failed in the same outage mostly have the same history
@@ -55,15 +58,15 @@ def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, EffectAssessment]:
 
 def _classify(history: Sequence[Row], reported: bool, imported: bool) -> tuple[EffectVerdict, Ambiguity | None]:
     attempts = [AttemptRecord._make(row) for row in history]
-    verdict = judge(attempts, reported=reported, imported=imported).verdict
+    verdict = assess_effect(attempts, reported=reported, imported=imported).verdict
     return verdict, ambiguity_of(attempts, imported=imported) if verdict is EffectVerdict.IN_DOUBT else None
 
 
-def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
+def with_effects(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
     """Fill in the fields that derive from a delivery's attempts, in place, given (seq, view) pairs."""
     if not found:
         return []
-    judgements = verdicts(tx, [seq for seq, _ in found])
+    judgements = assess_effects(tx, [seq for seq, _ in found])
     views = []
     for seq, view in found:
         rows, verdict, ambiguity = judgements[seq]
@@ -88,7 +91,7 @@ def _last_result(rows: Sequence[Row], generation: int, category: str | None) -> 
     return last[6], last[8], last[9]
 
 
-def as_tried(a: AttemptView) -> AttemptRecord:
+def attempt_evidence(a: AttemptView) -> AttemptRecord:
     """Return the fields of an attempt that determine its effect."""
     return AttemptRecord(
         a.generation, a.number, a.outcome, a.category, sum(Flag[word.upper()] for word in a.flags), a.status
@@ -98,4 +101,6 @@ def as_tried(a: AttemptView) -> AttemptRecord:
 def effect_of(attempts: Iterable[AttemptView], entries: Iterable[TimelineEntry]) -> Effect:
     """Determine from a delivery's attempts and timeline whether it may have taken effect."""
     kinds = {entry.kind for entry in entries}
-    return judge(map(as_tried, attempts), reported=not kinds.isdisjoint(REPORTS), imported=IMPORTED in kinds)
+    return assess_effect(
+        map(attempt_evidence, attempts), reported=not kinds.isdisjoint(LATE_SUCCESS_KINDS), imported=IMPORTED in kinds
+    )

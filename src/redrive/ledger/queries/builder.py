@@ -20,22 +20,22 @@ from redrive.ledger.queries.filters import (
     Clause,
     DeliveryFilter,
     Select,
-    between,
-    brought_back,
-    equal,
+    equality_clauses,
+    error_clauses,
+    event_type_clauses,
     exists,
-    failed_with,
     in_doubt,
+    index_range,
+    intersect_ranges,
     keys_between,
     last_attempt,
-    of_types,
-    overlap,
-    walk,
+    time_range_clauses,
+    was_replayed,
 )
 from redrive.ledger.queries.schema import (
     ENDS,
     attempt,
-    compiled,
+    compile_statement,
     dead_letter,
     delivery,
     event,
@@ -44,7 +44,7 @@ from redrive.ledger.queries.schema import (
     worker,
 )
 from redrive.ledger.queries.schema import identity as identities
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 
 LIVE_DRIVES: Final = 200_000
@@ -97,7 +97,7 @@ def bounded_statement(
 
 def oldest_seqs(tx: Tx, filters: DeliveryFilter, after: int, limit: int) -> list[int]:
     """Return the seqs of up to ``limit`` matching deliveries above ``after``, oldest first."""
-    steady(tx)
+    prefer_index_scans(tx)
     # Finished deliveries precede most unfinished ones, so the first page skips them whatever the size of the backlog.
     is_live = filters.dispositions is not None and not any(
         wanted_state > Disposition.LEASED for wanted_state in filters.dispositions
@@ -106,7 +106,10 @@ def oldest_seqs(tx: Tx, filters: DeliveryFilter, after: int, limit: int) -> list
     if plan is None:
         return []
     search = _statement(tx, replace(plan, low=max(after + 1, plan.low or 0), direction=sa.asc), limit)
-    return [seq for (seq,) in tx.rows(*compiled(tx, search.with_only_columns(search.selected_columns[0]).limit(limit)))]
+    return [
+        seq
+        for (seq,) in tx.rows(*compile_statement(tx, search.with_only_columns(search.selected_columns[0]).limit(limit)))
+    ]
 
 
 def _statement(tx: Tx, plan: _SearchPlan, limit: int) -> Select:
@@ -126,13 +129,13 @@ def _scan_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
         order, value = [d[plan.start], d.seq], str(getattr(plan, plan.start))
         clauses = [d[plan.start] == value, *_within(d.seq, plan)]
         if tx.dialect == "postgres":
-            clauses = [walk(order, [value], plan.low, plan.high)]
+            clauses = [index_range(order, [value], plan.low, plan.high)]
     else:
         return None
     boundary_query = (
         sa.select(d.seq).where(*clauses).order_by(*(column.desc() for column in order)).offset(max_rows - 1).limit(2)
     )
-    rows = tx.rows(*compiled(tx, boundary_query))
+    rows = tx.rows(*compile_statement(tx, boundary_query))
     return rows[0][0] if len(rows) == 2 else None
 
 
@@ -151,16 +154,16 @@ def _plan_search(
     tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Start | None = None
 ) -> _SearchPlan | None:
     d, s = delivery.c, state.c
-    states, events = equal(s, filters, ("generation",)), list[Clause]()
+    states, events = equality_clauses(s, filters, ("generation",)), list[Clause]()
     if filters.status is not None:
         states.append(last_attempt(s.seq, attempt.c.status == filters.status))
-    states += failed_with(s, filters)
+    states += error_clauses(s, filters)
     if filters.ambiguous is not None:
         outcome_unknown = in_doubt(s.seq)
         states.append(outcome_unknown if filters.ambiguous else ~outcome_unknown)
     if filters.category is not None:
         states.append(s.last_category == filters.category)
-    events += of_types(tx, event.c.event_type, filters)
+    events += event_type_clauses(tx, event.c.event_type, filters)
     dispositions = set(Disposition) if filters.dispositions is None else set(filters.dispositions)
     # Hide hold and disposition from the planner, so that their partial indexes do not replace the chosen access path.
     hold = unindexed(tx, s.hold)
@@ -173,7 +176,9 @@ def _plan_search(
     if filters.held or filters.hold or filters.due_at is not None:
         dispositions &= {Disposition.WAITING}
     x = dead_letter.c
-    if dead_clauses := equal(x, filters, ("cause",)) + between(x.died_at, filters.dead_since, filters.dead_until):
+    if dead_clauses := equality_clauses(x, filters, ("cause",)) + time_range_clauses(
+        x.died_at, filters.dead_since, filters.dead_until
+    ):
         states.append(exists(dead_letter, x.seq == s.seq, x.state != DeadLetterState.REDRIVEN.value, *dead_clauses))
         dispositions &= {Disposition.DEAD}
     if not dispositions:
@@ -186,14 +191,16 @@ def _plan_search(
         deliveries.append(d.key == filters.key)
         if filters.handler is not None and filters.tenant is not None and filters.key:
             raw_id = identity.delivery_id(filters.handler, filters.tenant, filters.key)
-            rows = tx.rows(*compiled(tx, sa.select(identities.c.seq).where(identities.c.delivery_id == raw_id)))
+            rows = tx.rows(
+                *compile_statement(tx, sa.select(identities.c.seq).where(identities.c.delivery_id == raw_id))
+            )
             deliveries += [d.seq == row[0] for row in rows]
             start = "seq" if rows else None
     if filters.event_key is not None:
         rows = []
         if filters.tenant is not None and filters.event_key:
             raw_id = identity.event_id(filters.tenant, filters.event_key)
-            rows = tx.rows(*compiled(tx, sa.select(event.c.event_seq).where(event.c.event_id == raw_id)))
+            rows = tx.rows(*compile_statement(tx, sa.select(event.c.event_seq).where(event.c.event_id == raw_id)))
         if rows:
             deliveries.append(d.event_seq == rows[0][0])
             start = start or "event"
@@ -206,10 +213,10 @@ def _plan_search(
             column = d[name] if name in ("scope", "handler") else unindexed(tx, d[name])
             deliveries.append(column == value)
     if filters.redrive is not None:
-        deliveries.append(brought_back(filters.redrive, d.seq))
-    accepted = overlap((filters.since, filters.until), (filters.accepted_since, filters.accepted_until))
+        deliveries.append(was_replayed(filters.redrive, d.seq))
+    accepted = intersect_ranges((filters.since, filters.until), (filters.accepted_since, filters.accepted_until))
     low, high = keys_between(tx, d.seq, d.first_queued_at, *accepted)
-    deliveries += between(d.first_queued_at, *accepted)
+    deliveries += time_range_clauses(d.first_queued_at, *accepted)
     bounds = [bound for bound in (before, high) if bound is not None]
     high = min(bounds) if bounds else None
     return _SearchPlan(start, deliveries, states, events, filters.tenant, filters.destination, low, high)
@@ -243,7 +250,7 @@ def unindexed(tx: Tx, column: sa.Column[Any]) -> sa.ColumnElement[Any]:
 
 
 def _within(key: sa.ColumnElement[Any], plan: _SearchPlan) -> list[Clause]:
-    return between(key, plan.low, plan.high)
+    return time_range_clauses(key, plan.low, plan.high)
 
 
 def _sqlite_statement(plan: _SearchPlan) -> Select:
@@ -282,7 +289,7 @@ def _sqlite_statement(plan: _SearchPlan) -> Select:
     return statement.order_by(plan.direction(order))
 
 
-def beside(table: sa.Table, name: str, *clauses: Clause) -> Any:
+def lateral_lookup(table: sa.Table, name: str, *clauses: Clause) -> Any:
     """Build a lateral subquery that looks up rows of ``table`` for each outer row."""
     return sa.select(*table.c).where(*clauses).offset(_NO_MERGE).correlate_except(table).lateral(name)
 
@@ -297,27 +304,27 @@ def _postgres_statement(tx: Tx, plan: _SearchPlan) -> Select:
     if plan.start in ("dead", "leased", "live"):
         if plan.start == "dead":
             dead = dead_letter.c
-            states = beside(state, "s", state.c.seq == dead.seq, *plan.states)
+            states = lateral_lookup(state, "s", state.c.seq == dead.seq, *plan.states)
             root, order = sa.join(dead_letter, states, sa.true()), [dead.seq]
             where = [dead.state != DeadLetterState.REDRIVEN.value, *_within(dead.seq, plan)]
         else:
             states = _unfinished_subquery(tx, plan)
             root, order = states, [states.c.place]
         s = states.c
-        deliveries = beside(delivery, "d", delivery.c.seq == s.seq, *plan.deliveries)
+        deliveries = lateral_lookup(delivery, "d", delivery.c.seq == s.seq, *plan.deliveries)
         root, d = root.join(deliveries, sa.true()), deliveries.c
     else:
         if plan.start == "destination" or plan.start == "tenant":
             order = [d[plan.start], d.seq]
-            where = [walk(order, [getattr(plan, plan.start)], plan.low, plan.high)]
+            where = [index_range(order, [getattr(plan, plan.start)], plan.low, plan.high)]
         else:
             # Sort an event's few deliveries. Ordering by the bare key would scan the whole table.
             order = [d.seq if plan.start == "seq" else d.seq + _ZERO]
             where = _within(d.seq if plan.start == "seq" else order[0], plan)
         where += plan.deliveries
-        states = beside(state, "s", state.c.seq == d.seq, *plan.states)
+        states = lateral_lookup(state, "s", state.c.seq == d.seq, *plan.states)
         root, s = sa.join(delivery, states, sa.true()), states.c
-    events = beside(event, "e", event.c.event_seq == d.event_seq, *plan.events)
+    events = lateral_lookup(event, "e", event.c.event_seq == d.event_seq, *plan.events)
     root = root.join(events, sa.true(), isouter=not plan.events)
     g = generation.c
     policy: Select = sa.select(g.policy_version).where(g.seq == s.seq, g.generation == s.generation)

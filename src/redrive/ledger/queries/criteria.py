@@ -16,7 +16,7 @@ from redrive.domain.delivery import DeadLetterCause, DeadLetterState, Dispositio
 from redrive.domain.outcome import Category
 from redrive.domain.units import warn_of_unix_seconds
 from redrive.errors import InvalidInput
-from redrive.ledger.times import iso
+from redrive.ledger.times import format_iso
 
 
 class ExplicitEmpty(str):
@@ -27,11 +27,11 @@ class ExplicitEmpty(str):
 
 NO_DESTINATION: Final[str] = ExplicitEmpty()
 """Selects jobs without a destination, which the ledger stores as an empty string."""
-NOWHERE: Final = "-"
+NO_DESTINATION_LABEL: Final = "-"
 """The spelling of :data:`NO_DESTINATION` in selections, options and requests."""
 
 
-def plain(value: Any) -> Any:
+def to_filter_value(value: Any) -> Any:
     """Return a parsed parameter as filters store it, with an enumeration member replaced by its value."""
     return value.value if isinstance(value, Enum) else value
 
@@ -43,7 +43,7 @@ def refuse_empty(filters: Mapping[str, object]) -> None:
             if isinstance(value, str) and not isinstance(value, ExplicitEmpty) and not value.strip():
                 hint = "check for an unset variable"
                 if name == "destination":
-                    hint += f"; to select dead jobs without a destination, use {NOWHERE!r}"
+                    hint += f"; to select dead jobs without a destination, use {NO_DESTINATION_LABEL!r}"
                 raise InvalidInput(f"{name} must not be empty", param=name, hint=hint)
 
 
@@ -169,8 +169,8 @@ class Parameter:
     def encode(self, value: Any) -> Any:
         """Convert a field's value to its form in a request."""
         if self.name == "destination" and value == NO_DESTINATION:
-            return NOWHERE
-        return iso(value) if self.kind is datetime else value
+            return NO_DESTINATION_LABEL
+        return format_iso(value) if self.kind is datetime else value
 
     def option(self, value: object) -> str:
         """Format an encoded value as a CLI option, quoted for the shell."""
@@ -208,7 +208,7 @@ PARAMETERS: Final = (
     Parameter("dead_until", "Dead-lettered before", "Only deliveries dead-lettered before this time", datetime),
 )
 """Each row becomes a CLI option, an API and client parameter, and a console field."""
-CHOOSING: Final = tuple(parameter.field for parameter in PARAMETERS)
+SELECTION_FIELDS: Final = tuple(parameter.field for parameter in PARAMETERS)
 """Filter fields that select dead letters for an action."""
 
 

@@ -5,30 +5,33 @@ from __future__ import annotations
 import sqlalchemy as sa
 
 from redrive.domain.identity import to_text
-from redrive.ledger.queries.filters import ERROR, DeadLetterFilter, latest
-from redrive.ledger.queries.schema import attempt, compiled, dead_letter, delivery
+from redrive.ledger.queries.filters import ERROR, DeadLetterFilter, last_attempt_value
+from redrive.ledger.queries.schema import attempt, compile_statement, dead_letter, delivery
 from redrive.ledger.queries.search import select_dead
 from redrive.ledger.records import ErrorGroup
-from redrive.ledger.statements import steady
+from redrive.ledger.statements import prefer_index_scans
 from redrive.ledger.tx import Tx
 
 
 def error_groups(tx: Tx, filters: DeadLetterFilter, most: int | None = None) -> list[ErrorGroup]:
     """Group the matching dead letters, or only the newest ``most`` of them, largest group first."""
-    steady(tx)
+    prefer_index_scans(tx)
     dead = dead_letter.c
     matches = select_dead(tx, filters, dead.dead_letter, dead.handler, dead.seq, dead.generation)
     if most is not None:
         matches = matches.order_by(dead.dead_letter.desc()).limit(most)
     matched = matches.subquery("matches").c
-    details = latest(ERROR, matched).label("error"), latest(attempt.c.location, matched).label("location")
+    details = (
+        last_attempt_value(ERROR, matched).label("error"),
+        last_attempt_value(attempt.c.location, matched).label("location"),
+    )
     detailed = sa.select(matched.dead_letter, matched.handler, *details).subquery("letters").c
     key = detailed.handler, detailed.error, detailed.location
     bounds = sa.func.min(detailed.dead_letter).label("oldest"), sa.func.max(detailed.dead_letter).label("newest")
     groups = sa.select(*key, sa.func.count().label("size"), *bounds).group_by(*key).subquery("groups")
     grouped, oldest, newest = groups.c, dead_letter.alias("oldest"), dead_letter.alias("newest")
     example = sa.select(delivery.c.delivery_id).where(delivery.c.seq == newest.c.seq).scalar_subquery()
-    message = latest(attempt.c.message, newest.c)
+    message = last_attempt_value(attempt.c.message, newest.c)
     statement = (
         sa.select(
             grouped.handler,
@@ -46,5 +49,7 @@ def error_groups(tx: Tx, filters: DeadLetterFilter, most: int | None = None) -> 
     )
     return [
         ErrorGroup(handler, error, location, count, first_at, last_at, to_text("dlv", bytes(raw_id)), text)
-        for handler, error, location, count, first_at, last_at, raw_id, text in tx.rows(*compiled(tx, statement))
+        for handler, error, location, count, first_at, last_at, raw_id, text in tx.rows(
+            *compile_statement(tx, statement)
+        )
     ]

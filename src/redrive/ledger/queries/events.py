@@ -10,8 +10,15 @@ import sqlalchemy as sa
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import to_text, webhook_delivery_id
 from redrive.ledger.queries.builder import unindexed
-from redrive.ledger.queries.filters import HIGHEST, DeliveryFilter, between, equal, keys_between, of_types
-from redrive.ledger.queries.schema import compiled, delivery, event, identity, state
+from redrive.ledger.queries.filters import (
+    MAX_SEQ,
+    DeliveryFilter,
+    equality_clauses,
+    event_type_clauses,
+    keys_between,
+    time_range_clauses,
+)
+from redrive.ledger.queries.schema import compile_statement, delivery, event, identity, state
 from redrive.ledger.tx import Tx
 
 _PAGE_SIZE: Final = 500
@@ -43,17 +50,21 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
     query = sa.select(*columns, sent_count.correlate(event).scalar_subquery()).where(
         e.tenant == tenant,
         sa.func.substr(e.event_key, 1, len(_CORRECTION)) != _CORRECTION,
-        *equal(e, filters, ("event_key",)),
-        *of_types(tx, e.event_type, filters),
-        *between(e.accepted_at, filters.since, filters.until),
+        *equality_clauses(e, filters, ("event_key",)),
+        *event_type_clauses(tx, e.event_type, filters),
+        *time_range_clauses(e.accepted_at, filters.since, filters.until),
     )
     query = query.order_by(e.event_seq.desc()).limit(_PAGE_SIZE)
     low, high = keys_between(tx, e.event_seq, e.accepted_at, filters.since, filters.until)
-    while rows := tx.rows(*compiled(tx, query.where(*between(e.event_seq, low, HIGHEST if high is None else high)))):
+    while rows := tx.rows(
+        *compile_statement(tx, query.where(*time_range_clauses(e.event_seq, low, MAX_SEQ if high is None else high)))
+    ):
         ids = [webhook_delivery_id(tenant, bytes(row[1]), destination) for row in rows]
         identity_query = sa.select(identity.c.delivery_id, identity.c.purged_at).where(identity.c.delivery_id.in_(ids))
         purged_ids = {
-            bytes(raw_id) for raw_id, purged_at in tx.rows(*compiled(tx, identity_query)) if purged_at is not None
+            bytes(raw_id)
+            for raw_id, purged_at in tx.rows(*compile_statement(tx, identity_query))
+            if purged_at is not None
         }
         for delivery_id, (_, raw_id, event_type, accepted_at, purged_at, count) in zip(ids, rows, strict=True):
             was_sent = count > 0 or delivery_id in purged_ids

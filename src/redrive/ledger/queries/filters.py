@@ -7,14 +7,14 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-from redrive.domain.effect import GATEWAY_STATUSES, TELLING, UNSURE_STATUSES
+from redrive.domain.effect import AMBIGUOUS_FLAGS, AMBIGUOUS_STATUSES, GATEWAY_STATUSES
 from redrive.domain.outcome import SUCCESS, Category, Flag, OutcomeKind
 from redrive.ledger.queries import schema
-from redrive.ledger.queries.ambiguity import IMPORTED, REPORTS
+from redrive.ledger.queries.ambiguity import IMPORTED, LATE_SUCCESS_KINDS
 from redrive.ledger.queries.criteria import AuditFilter as AuditFilter
 from redrive.ledger.queries.criteria import DeadLetterFilter as DeadLetterFilter
 from redrive.ledger.queries.criteria import DeliveryFilter as DeliveryFilter
-from redrive.ledger.queries.schema import attempt, compiled, transition
+from redrive.ledger.queries.schema import attempt, compile_statement, transition
 from redrive.ledger.records import ABSENT
 from redrive.ledger.tables.audit import CLOCK, CLOCK_REPAIRED
 from redrive.ledger.tables.resends import RESEND
@@ -27,18 +27,20 @@ _ORDER_SKEW_US: Final = 600_000_000
 
 A transaction can wait for locks between reading the clock and allocating keys, but no statement runs over a minute.
 """
-HIGHEST: Final = 2**63 - 1
+MAX_SEQ: Final = 2**63 - 1
 ERROR: Final = sa.case((attempt.c.status.is_(None), attempt.c.excerpt))
 """An attempt's exception class, which shares a column with the response excerpt."""
 
 
-def equal(columns: Any, filters: object, names: Sequence[str]) -> list[Clause]:
+def equality_clauses(columns: Any, filters: object, names: Sequence[str]) -> list[Clause]:
     """Return an equality clause for each named filter field that is set."""
     values = [(name, getattr(filters, name)) for name in names]
     return [columns[name] == value for name, value in values if value is not None]
 
 
-def of_types(tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadLetterFilter | DeliveryFilter) -> list[Clause]:
+def event_type_clauses(
+    tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadLetterFilter | DeliveryFilter
+) -> list[Clause]:
     """Return the clauses for event type filters. Both databases match patterns with ``filter_matches``."""
     clauses: list[Clause] = [] if filters.event_type is None else [event_type == filters.event_type]
     if filters.event_types is not None:
@@ -60,14 +62,14 @@ def in_doubt(seq: sa.ColumnElement[Any], *, lost_only: bool = False) -> sa.Colum
     response_lost = sa.or_(
         candidate.c.outcome == OutcomeKind.UNKNOWN.value,
         candidate.c.status.in_(sorted(GATEWAY_STATUSES)),
-        _has_flag(candidate, TELLING),
+        _has_flag(candidate, AMBIGUOUS_FLAGS),
     )
     may_have_acted = sa.or_(
         response_lost,
         sa.and_(
             candidate.c.outcome == OutcomeKind.RETRYABLE.value, candidate.c.category == Category.HANDLER_ERROR.value
         ),
-        candidate.c.status.in_(sorted(UNSURE_STATUSES - GATEWAY_STATUSES)),
+        candidate.c.status.in_(sorted(AMBIGUOUS_STATUSES - GATEWAY_STATUSES)),
     )
     d, declared = schema.delivery.alias("owner"), schema.idempotent_handler
     handler = sa.select(d.c.handler).where(d.c.seq == candidate.c.seq).correlate_except(d).scalar_subquery()
@@ -98,11 +100,11 @@ def _success_subqueries(seq: sa.ColumnElement[Any]) -> tuple[Select, Select]:
     success = attempt.alias("success")
     return (
         _select_one(success, success.c.seq == seq, success.c.outcome.in_([kind.value for kind in SUCCESS])),
-        _select_one(transition, transition.c.seq == seq, transition.c.kind.in_(REPORTS)),
+        _select_one(transition, transition.c.seq == seq, transition.c.kind.in_(LATE_SUCCESS_KINDS)),
     )
 
 
-def brought_back(redrive_id: str, seq: sa.ColumnElement[int], *clauses: Clause) -> Clause:
+def was_replayed(redrive_id: str, seq: sa.ColumnElement[int], *clauses: Clause) -> Clause:
     """Build a condition that a replay requeued the delivery in a generation matching ``clauses``, or created it."""
     g, r = schema.generation, schema.redrive
     replay_number = sa.select(r.c.redrive).where(r.c.redrive_id == redrive_id).scalar_subquery()
@@ -125,7 +127,7 @@ def _select_one(table: Any, *clauses: sa.ColumnElement[bool]) -> Select:
     return sa.select(sa.literal(1)).select_from(table).where(*clauses).correlate_except(table)
 
 
-def between(column: sa.ColumnElement[Any], since: int | None, until: int | None) -> list[Clause]:
+def time_range_clauses(column: sa.ColumnElement[Any], since: int | None, until: int | None) -> list[Clause]:
     """Return the clauses for ``since <= column < until``, omitting bounds that are None."""
     clauses: list[Clause] = []
     if since is not None:
@@ -135,7 +137,7 @@ def between(column: sa.ColumnElement[Any], since: int | None, until: int | None)
     return clauses
 
 
-def overlap(*ranges: tuple[int | None, int | None]) -> tuple[int | None, int | None]:
+def intersect_ranges(*ranges: tuple[int | None, int | None]) -> tuple[int | None, int | None]:
     """Return the intersection of (since, until) ranges, in which None means unbounded."""
     return (
         max((since for since, _ in ranges if since is not None), default=None),
@@ -150,7 +152,7 @@ def last_attempt(seq: sa.ColumnElement[Any], *clauses: Clause) -> Clause:
     return exists(attempt, attempt.c.seq == seq, *clauses, ~superseded)
 
 
-def latest(value: sa.ColumnElement[Any], owner: Any) -> sa.ScalarSelect[Any]:
+def last_attempt_value(value: sa.ColumnElement[Any], owner: Any) -> sa.ScalarSelect[Any]:
     """Select a value from a delivery's last attempt with one index lookup, or NULL if it has no attempt.
 
     ``owner`` has the columns ``seq`` and ``generation``. Attempts of later generations are ignored.
@@ -160,8 +162,11 @@ def latest(value: sa.ColumnElement[Any], owner: Any) -> sa.ScalarSelect[Any]:
     return attempts.order_by(columns.fence.desc()).limit(1).correlate_except(attempt).scalar_subquery()
 
 
-def failed_with(owner: Any, filters: DeadLetterFilter | DeliveryFilter) -> list[Clause]:
-    """Return the clauses for ``error``, ``location`` and ``response_lost``. See :func:`latest` for ``owner``."""
+def error_clauses(owner: Any, filters: DeadLetterFilter | DeliveryFilter) -> list[Clause]:
+    """Return the clauses for ``error``, ``location`` and ``response_lost``.
+
+    See :func:`last_attempt_value` for ``owner``.
+    """
     clauses: list[Clause] = []
     if filters.response_lost is not None:
         response_lost = in_doubt(owner.seq, lost_only=True)
@@ -177,18 +182,20 @@ def failed_with(owner: Any, filters: DeadLetterFilter | DeliveryFilter) -> list[
         last_attempt_clauses.append(sa.func.substr(attempt.c.location + " ", 1, len(prefix)) == prefix)
     if last_attempt_clauses:
         unattempted = sa.true() if {filters.error, filters.location} <= {None, ABSENT} else sa.false()
-        clauses.append(sa.func.coalesce(latest(sa.and_(*last_attempt_clauses), owner), unattempted))
+        clauses.append(sa.func.coalesce(last_attempt_value(sa.and_(*last_attempt_clauses), owner), unattempted))
     return clauses
 
 
-def walk(columns: Sequence[sa.ColumnElement[Any]], values: Sequence[str], low: int | None, high: int | None) -> Clause:
+def index_range(
+    columns: Sequence[sa.ColumnElement[Any]], values: Sequence[str], low: int | None, high: int | None
+) -> Clause:
     """Build an index range condition: the leading ``columns`` equal ``values`` and the last is in [low, high).
 
     With row comparisons instead of equalities, only the index on ``columns`` can give PostgreSQL the sort order.
     """
     row = sa.tuple_(*columns)
     lower_bound = sa.tuple_(*map(sa.literal, values), sa.literal(-1 if low is None else low))
-    upper_bound = sa.tuple_(*map(sa.literal, values), sa.literal(HIGHEST if high is None else high))
+    upper_bound = sa.tuple_(*map(sa.literal, values), sa.literal(MAX_SEQ if high is None else high))
     return sa.and_(row >= lower_bound, row < upper_bound)
 
 
@@ -213,13 +220,15 @@ def keys_between(
     skew_us = -skew_us if certain else skew_us
     audit = schema.audit.c
     repair_query = sa.select(audit.audit).where(audit.target == CLOCK, audit.action == CLOCK_REPAIRED).limit(1)
-    if tx.rows(*compiled(tx, repair_query)):  # a PostgreSQL ledger can inherit a repair from SQLite
+    if tx.rows(*compile_statement(tx, repair_query)):  # a PostgreSQL ledger can inherit a repair from SQLite
         return None, None
-    low, high = (tx.rows(*compiled(tx, sa.select(aggregate(key))))[0][0] for aggregate in (sa.func.min, sa.func.max))
+    low, high = (
+        tx.rows(*compile_statement(tx, sa.select(aggregate(key))))[0][0] for aggregate in (sa.func.min, sa.func.max)
+    )
     if low is None:
         return None, None
     probe = sa.select(key, time).where(key >= 0).order_by(key).limit(1)
-    text, values = compiled(tx, probe)
+    text, values = compile_statement(tx, probe)
 
     def first_at(instant: int) -> int:
         """Return the lowest key whose time is ``instant`` or later."""

@@ -68,7 +68,7 @@ def _effect(tx: Tx, seq: int, disposition: int) -> EffectVerdict:
         return EffectVerdict.APPLIED
     if disposition == Disposition.LEASED:
         return EffectVerdict.IN_DOUBT
-    return ambiguity.verdicts(tx, [seq])[seq].verdict
+    return ambiguity.assess_effects(tx, [seq])[seq].verdict
 
 
 class Receipts:
@@ -83,7 +83,7 @@ class Receipts:
                 earlier_urls[destination_id].append((at, _parse_address(url).server == address.server))
         siblings = (
             _Sibling(row, _parse_address(row.url) == address, earlier_urls[row.destination_id])
-            for row in destinations.listed(tx, destination.tenant)
+            for row in destinations.list_destinations(tx, destination.tenant)
             if row.destination_id != destination.destination_id
         )
         self._siblings = [

@@ -74,7 +74,7 @@ _SQLITE: Final = _Dialect(paramstyle="qmark")
 _POSTGRES: Final = PGDialect(paramstyle="numeric_dollar")  # type: ignore[no-untyped-call]
 
 
-def compiled(tx: Tx, statement: sa.ClauseElement) -> tuple[str, Params]:
+def compile_statement(tx: Tx, statement: sa.ClauseElement) -> tuple[str, Params]:
     """Compile a statement to SQL and positional parameters for :meth:`Tx.rows`."""
     options: dict[str, Any] = {"dialect": _SQLITE}
     if tx.dialect == "postgres":

@@ -16,31 +16,31 @@ from redrive.domain.delivery import DeadLetterState
 from redrive.domain.gates import GateKind
 from redrive.domain.identity import from_text, is_id, to_text
 from redrive.errors import InvalidInput
-from redrive.ledger.queries.ambiguity import judged
-from redrive.ledger.queries.builder import beside, bounded_statement, delivery_statement, unindexed
+from redrive.ledger.queries.ambiguity import with_effects
+from redrive.ledger.queries.builder import bounded_statement, delivery_statement, lateral_lookup, unindexed
 from redrive.ledger.queries.filters import (
-    HIGHEST,
+    MAX_SEQ,
     AuditFilter,
     Clause,
     DeadLetterFilter,
     DeliveryFilter,
     Select,
-    between,
-    brought_back,
-    equal,
+    equality_clauses,
+    error_clauses,
+    event_type_clauses,
     exists,
-    failed_with,
     in_doubt,
+    index_range,
+    intersect_ranges,
     keys_between,
-    of_types,
-    overlap,
+    time_range_clauses,
     took_effect,
-    walk,
+    was_replayed,
 )
 from redrive.ledger.queries.schema import (
     attempt,
     audit,
-    compiled,
+    compile_statement,
     dead_letter,
     delivery,
     destination,
@@ -49,9 +49,9 @@ from redrive.ledger.queries.schema import (
     identity,
     redrive,
 )
-from redrive.ledger.queries.timeline import missing
+from redrive.ledger.queries.timeline import not_found_error
 from redrive.ledger.records import Count, DeadLetterCount, DeadLetterView, DeliveryView
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.audit import AuditEntry
 from redrive.ledger.tx import Tx
 
@@ -94,33 +94,37 @@ def search_deliveries(
 
     Raises :class:`~redrive.errors.InvalidInput` for an invalid cursor or a limit outside 1 to 1,000.
     """
-    steady(tx)
+    prefer_index_scans(tx)
     statement = delivery_statement(tx, filters, _parse_delivery_cursor(tx, after), _check_limit(limit))
-    rows = tx.rows(*compiled(tx, statement)) if statement is not None else []
-    items = judged(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
+    rows = tx.rows(*compile_statement(tx, statement)) if statement is not None else []
+    items = with_effects(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
     return Page(items, items[-1].id if len(rows) > limit else None)
 
 
-def glance_deliveries(tx: Tx, filters: DeliveryFilter, after: str | None, limit: int, most: int) -> Page[DeliveryView]:
+def search_deliveries_bounded(
+    tx: Tx, filters: DeliveryFilter, after: str | None, limit: int, most: int
+) -> Page[DeliveryView]:
     """Search only the next ``most`` deliveries. ``Page.next`` can be set even if the page is short or empty."""
-    steady(tx)
+    prefer_index_scans(tx)
     statement, low = bounded_statement(tx, filters, _parse_delivery_cursor(tx, after), _check_limit(limit), most)
-    rows = tx.rows(*compiled(tx, statement)) if statement is not None else []
-    items = judged(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
+    rows = tx.rows(*compile_statement(tx, statement)) if statement is not None else []
+    items = with_effects(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
     if len(rows) > limit or low is None:
         return Page(items, items[-1].id if len(rows) > limit else None)
     boundary_query = sa.select(delivery.c.delivery_id).where(delivery.c.seq == low)
-    return Page(items, to_text("dlv", bytes(tx.rows(*compiled(tx, boundary_query))[0][0])))
+    return Page(items, to_text("dlv", bytes(tx.rows(*compile_statement(tx, boundary_query))[0][0])))
 
 
-def glance_dead(tx: Tx, filters: DeadLetterFilter, after: str | None, limit: int, most: int) -> Page[DeadLetterView]:
+def search_dead_bounded(
+    tx: Tx, filters: DeadLetterFilter, after: str | None, limit: int, most: int
+) -> Page[DeadLetterView]:
     """Search only the next ``most`` dead letters. ``Page.next`` can be set even if the page is short or empty."""
-    steady(tx)
+    prefer_index_scans(tx)
     dead, before = dead_letter.c, _parse_dead_cursor(tx, after)
     low = _scan_boundary(tx, before, most)
     statement = dead_statement(tx, filters, before, _check_limit(limit))
-    rows = tx.rows(*compiled(tx, statement if low is None else statement.where(dead.dead_letter >= low)))
-    dead_letters = judged(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
+    rows = tx.rows(*compile_statement(tx, statement if low is None else statement.where(dead.dead_letter >= low)))
+    dead_letters = with_effects(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
     if len(rows) > limit or low is None:
         return Page(
             dead_letters,
@@ -129,7 +133,7 @@ def glance_dead(tx: Tx, filters: DeadLetterFilter, after: str | None, limit: int
     boundary_query = sa.select(delivery.c.delivery_id, dead.generation).where(
         delivery.c.seq == dead.seq, dead.dead_letter == low
     )
-    ((raw_id, number),) = tx.rows(*compiled(tx, boundary_query))
+    ((raw_id, number),) = tx.rows(*compile_statement(tx, boundary_query))
     return Page(dead_letters, _dead_cursor(to_text("dlv", bytes(raw_id)), number))
 
 
@@ -140,21 +144,23 @@ def _scan_boundary(tx: Tx, before: int | None, max_rows: int) -> int | None:
     boundary_query = (
         sa.select(dead.dead_letter).where(*clauses).order_by(dead.dead_letter.desc()).offset(max_rows - 1).limit(2)
     )
-    rows = tx.rows(*compiled(tx, boundary_query))
+    rows = tx.rows(*compile_statement(tx, boundary_query))
     return rows[0][0] if len(rows) == 2 else None
 
 
-def glance_count(tx: Tx, filters: DeadLetterFilter, most: int) -> Count:
+def count_bounded(tx: Tx, filters: DeadLetterFilter, most: int) -> Count:
     """Count matching dead letters up to ``most``. Filters that read attempts check only the newest ``most`` matches."""
-    steady(tx)
+    prefer_index_scans(tx)
     cheap_filters = replace(filters, ambiguous=None, response_lost=None, error=None, location=None)
     query = select_dead(tx, cheap_filters, dead_letter.c.seq, dead_letter.c.generation)
     if cheap_filters == filters:
-        count = tx.rows(*compiled(tx, sa.select(sa.func.count()).select_from(query.limit(most + 1).subquery())))[0][0]
+        count = tx.rows(
+            *compile_statement(tx, sa.select(sa.func.count()).select_from(query.limit(most + 1).subquery()))
+        )[0][0]
         return Count(min(count, most), count > most)
     newest = query.order_by(dead_letter.c.dead_letter.desc()).limit(most + 1).subquery("newest")
     match_count = sa.func.sum(sa.case((sa.and_(*_attempt_clauses(newest.c, filters)), 1), else_=0))
-    count, matches = tx.rows(*compiled(tx, sa.select(sa.func.count(), match_count).select_from(newest)))[0]
+    count, matches = tx.rows(*compile_statement(tx, sa.select(sa.func.count(), match_count).select_from(newest)))[0]
     return Count(int(matches or 0), count > most)
 
 
@@ -162,18 +168,20 @@ def search_dead(
     tx: Tx, filters: DeadLetterFilter, after: str | int | None = None, limit: int = 50
 ) -> Page[DeadLetterView]:
     """Return a page of matching dead letters, newest first. Paginates like :func:`search_deliveries`."""
-    pairs, next_cursor = numbered_dead(tx, filters, after, limit)
+    pairs, next_cursor = search_dead_with_seqs(tx, filters, after, limit)
     return Page([view for _, view in pairs], next_cursor)
 
 
-def numbered_dead(
+def search_dead_with_seqs(
     tx: Tx, filters: DeadLetterFilter, after: str | int | None, limit: int
 ) -> tuple[list[tuple[int, DeadLetterView]], str | None]:
     """Return a page of (delivery seq, dead letter) pairs and the cursor for the next page."""
-    steady(tx)
-    rows = tx.rows(*compiled(tx, dead_statement(tx, filters, _parse_dead_cursor(tx, after), _check_limit(limit))))
+    prefer_index_scans(tx)
+    rows = tx.rows(
+        *compile_statement(tx, dead_statement(tx, filters, _parse_dead_cursor(tx, after), _check_limit(limit)))
+    )
     seqs = [row[-1] for row in rows[:limit]]
-    dead_letters = judged(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
+    dead_letters = with_effects(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
     next_cursor = _dead_cursor(dead_letters[-1].delivery, dead_letters[-1].generation) if len(rows) > limit else None
     return list(zip(seqs, dead_letters, strict=True)), next_cursor
 
@@ -183,25 +191,27 @@ def count_dead(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> l
 
     With ``applied``, count only those that are known to have taken effect.
     """
-    steady(tx)
-    rows = tx.rows(*compiled(tx, count_statement(tx, filters, applied=applied)))
+    prefer_index_scans(tx)
+    rows = tx.rows(*compile_statement(tx, count_statement(tx, filters, applied=applied)))
     counts = [DeadLetterCount(*row) for row in rows]
     return sorted(counts, key=lambda group: (-group.count, group.destination, group.cause, group.category))
 
 
 def search_audit(tx: Tx, filters: AuditFilter, after: str | None = None, limit: int = 50) -> Page[AuditEntry]:
     """Return a page of matching audit entries, newest first. Paginates like :func:`search_deliveries`."""
-    steady(tx)
-    rows = tx.rows(*compiled(tx, audit_statement(tx, filters, _parse_audit_cursor(after), _check_limit(limit))))
+    prefer_index_scans(tx)
+    rows = tx.rows(
+        *compile_statement(tx, audit_statement(tx, filters, _parse_audit_cursor(after), _check_limit(limit)))
+    )
     items = [AuditEntry.from_row(row) for row in rows[:limit]]
     return Page(items, str(rows[limit - 1][0]) if len(rows) > limit else None)
 
 
 def next_audit(tx: Tx, filters: AuditFilter, after: int, limit: int) -> list[AuditEntry]:
     """Return up to ``limit`` matching audit entries numbered above ``after``, oldest first."""
-    steady(tx)
+    prefer_index_scans(tx)
     statement = audit_statement(tx, filters, after, limit, oldest_first=True)
-    return [AuditEntry.from_row(row) for row in tx.rows(*compiled(tx, statement))]
+    return [AuditEntry.from_row(row) for row in tx.rows(*compile_statement(tx, statement))]
 
 
 def _check_limit(limit: int) -> int:
@@ -244,7 +254,7 @@ def _parse_dead_cursor(tx: Tx, after: str | int | None) -> int | None:
     if not _is_number(number):
         raise _invalid_cursor()
     query = sa.select(dead.dead_letter).where(dead.seq == seq, dead.generation == int(number))
-    rows = tx.rows(*compiled(tx, query))
+    rows = tx.rows(*compile_statement(tx, query))
     if not rows:
         raise _invalid_cursor()
     return int(rows[0][0])
@@ -273,12 +283,16 @@ def _invalid_cursor() -> InvalidInput:
 def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, counted: bool = False) -> list[Clause]:
     """Build the predicate shared by dead letter lists and counts."""
     dead = dead_letter.c
-    clauses = equal(dead, filters, ("tenant", "scope", "destination", "handler", "cause", "category", "generation"))
+    clauses = equality_clauses(
+        dead, filters, ("tenant", "scope", "destination", "handler", "cause", "category", "generation")
+    )
     if filters.deliveries is not None:
-        seq_param = sa.bindparam("seqs", seqs(tx, filters.deliveries), sa.Integer, expanding=True, literal_execute=True)
+        seq_param = sa.bindparam(
+            "seqs", resolve_seqs(tx, filters.deliveries), sa.Integer, expanding=True, literal_execute=True
+        )
         clauses.append(dead.seq.in_(seq_param))
     d = delivery.c
-    delivery_clauses = equal(d, filters, ("key",)) + between(
+    delivery_clauses = equality_clauses(d, filters, ("key",)) + time_range_clauses(
         d.first_queued_at, filters.accepted_since, filters.accepted_until
     )
     if filters.event_key is not None:
@@ -296,26 +310,26 @@ def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, counted: bool = False) -
         clauses.append(sa.exists().where(*last_attempt_clauses))
     clauses += _attempt_clauses(dead, filters)
     if filters.redrive is not None:
-        clauses.append(brought_back(filters.redrive, dead.seq, generation.c.generation == dead.generation))
+        clauses.append(was_replayed(filters.redrive, dead.seq, generation.c.generation == dead.generation))
         clauses += _since_replay_start(tx, filters.redrive)
     if filters.state is not None:
         # Inlined so that the planner can use the partial indexes on open dead letters.
         clauses.append(dead.state == sa.literal(filters.state.value, literal_execute=True))
     time_range, key = (
-        overlap((filters.since, filters.until), (filters.dead_since, filters.dead_until)),
+        intersect_ranges((filters.since, filters.until), (filters.dead_since, filters.dead_until)),
         dead.dead_letter,
     )
     key_range = keys_between(tx, key, dead.died_at, *time_range)
     if counted and key_range != (None, None) and filters.ambiguous is None:
         clauses.append(_dead_lettered_between(tx, time_range, key_range))
     else:
-        clauses += between(dead.died_at, *time_range)
-    return clauses + between(key, *key_range)
+        clauses += time_range_clauses(dead.died_at, *time_range)
+    return clauses + time_range_clauses(key, *key_range)
 
 
 def _attempt_clauses(columns: Any, filters: DeadLetterFilter) -> list[Clause]:
     """Build the conditions that need a lookup of each dead letter's attempts."""
-    clauses = failed_with(columns, filters)
+    clauses = error_clauses(columns, filters)
     if filters.ambiguous is not None:
         outcome_unknown = in_doubt(columns.seq)
         clauses.append(outcome_unknown if filters.ambiguous else ~outcome_unknown)
@@ -326,12 +340,12 @@ def _since_replay_start(tx: Tx, redrive_id: str) -> list[Clause]:
     """Restrict the scan to dead letters created since a replay started. Older ones cannot come from that replay."""
     dead, replay = dead_letter.c, redrive.c
     rows = tx.rows(
-        *compiled(
+        *compile_statement(
             tx, sa.select(replay.started_at).where(replay.redrive_id == redrive_id, replay.started_at.is_not(None))
         )
     )
-    started_at = rows[0][0] if rows else HIGHEST
-    return between(dead.dead_letter, *keys_between(tx, dead.dead_letter, dead.died_at, started_at, None))
+    started_at = rows[0][0] if rows else MAX_SEQ
+    return time_range_clauses(dead.dead_letter, *keys_between(tx, dead.dead_letter, dead.died_at, started_at, None))
 
 
 def _dead_lettered_between(
@@ -343,11 +357,11 @@ def _dead_lettered_between(
     """
     dead, edge_rows = dead_letter.c, dead_letter.alias("near").c
     low, high = keys_between(tx, dead.dead_letter, dead.died_at, *time_range, certain=True)
-    inside = sa.and_(sa.true(), *between(dead.dead_letter, low, high))
+    inside = sa.and_(sa.true(), *time_range_clauses(dead.dead_letter, low, high))
     edges = [(key_range[0], low), (high, key_range[1])]
     edge_queries = (
         sa.select(edge_rows.dead_letter).where(
-            *between(edge_rows.dead_letter, *edge), *between(edge_rows.died_at, *time_range)
+            *time_range_clauses(edge_rows.dead_letter, *edge), *time_range_clauses(edge_rows.died_at, *time_range)
         )
         for edge in edges
         if edge[0] != edge[1]
@@ -355,12 +369,12 @@ def _dead_lettered_between(
     return sa.or_(inside, *map(dead.dead_letter.in_, edge_queries))
 
 
-def seqs(tx: Tx, deliveries: Sequence[str]) -> list[int]:
+def resolve_seqs(tx: Tx, deliveries: Sequence[str]) -> list[int]:
     """Resolve delivery IDs to seqs. Raises :class:`~redrive.errors.NotFound` for an unknown ID."""
     resolved = []
     for text, seq in known_seqs(tx, deliveries).items():
         if seq is None:
-            raise missing(text)
+            raise not_found_error(text)
         resolved.append(seq)
     return resolved
 
@@ -371,20 +385,20 @@ def known_seqs(tx: Tx, deliveries: Sequence[str]) -> dict[str, int | None]:
     raw_ids, by_id = list(text_by_id), dict[bytes, int]()
     for start in range(0, len(raw_ids), MAX_PAGE):
         in_batch = identity.c.delivery_id.in_(raw_ids[start : start + MAX_PAGE])
-        rows = tx.rows(*compiled(tx, sa.select(identity.c.delivery_id, identity.c.seq).where(in_batch)))
+        rows = tx.rows(*compile_statement(tx, sa.select(identity.c.delivery_id, identity.c.seq).where(in_batch)))
         by_id.update((bytes(raw_id), seq) for raw_id, seq in rows)
     return {text: by_id.get(raw_id) for raw_id, text in text_by_id.items()}
 
 
 def _with_event(tx: Tx, filters: DeadLetterFilter) -> tuple[sa.FromClause, Any, Any]:
     """Join dead letters to their deliveries and events. Return the join, the delivery columns and the event columns."""
-    type_clauses = of_types(tx, event.c.event_type, filters)
+    type_clauses = event_type_clauses(tx, event.c.event_type, filters)
     if tx.dialect == "sqlite":
         root = sa.join(dead_letter, delivery, delivery.c.seq == dead_letter.c.seq)
         on = sa.and_(event.c.event_seq == delivery.c.event_seq, *type_clauses)
         return root.join(event, on, isouter=not type_clauses), delivery.c, event.c
-    d = beside(delivery, "d", delivery.c.seq == dead_letter.c.seq)
-    e = beside(event, "e", event.c.event_seq == d.c.event_seq, *type_clauses)
+    d = lateral_lookup(delivery, "d", delivery.c.seq == dead_letter.c.seq)
+    e = lateral_lookup(event, "e", event.c.event_seq == d.c.event_seq, *type_clauses)
     joined = sa.join(dead_letter, d, sa.true()).join(e, sa.true(), isouter=not type_clauses)
     return joined, d.c, e.c
 
@@ -415,7 +429,7 @@ def dead_statement(tx: Tx, filters: DeadLetterFilter, before: int | None, limit:
         order = [unindexed(tx, x.dead_letter)]  # sort the few matches instead of scanning the primary key
     elif tx.dialect == "postgres" and filters.tenant is not None and filters.state is DeadLetterState.OPEN:
         order = [x.tenant, x.dead_letter]
-        statement = statement.where(walk(order, [filters.tenant], None, before))
+        statement = statement.where(index_range(order, [filters.tenant], None, before))
         before = None
     if before is not None:
         statement = statement.where(order[0] < before)
@@ -455,7 +469,7 @@ def audit_statement(
 ) -> Select:
     """Build the audit search query for entries below ``edge``, or above it with ``oldest_first``."""
     entry = audit.c
-    clauses = equal(entry, filters, ("actor", "source"))
+    clauses = equality_clauses(entry, filters, ("actor", "source"))
     if filters.action is not None:
         clauses.append(
             sa.or_(entry.action == filters.action, entry.action.startswith(f"{filters.action}.", autoescape=True))
@@ -464,8 +478,8 @@ def audit_statement(
         clauses.append(entry.target.in_(_audit_targets(tx, filters.target)))
     if filters.text is not None:
         clauses.append(_mentions(filters.text))
-    clauses += between(entry.at, filters.since, filters.until)
-    clauses += between(entry.audit, *keys_between(tx, entry.audit, entry.at, filters.since, filters.until))
+    clauses += time_range_clauses(entry.at, filters.since, filters.until)
+    clauses += time_range_clauses(entry.audit, *keys_between(tx, entry.audit, entry.at, filters.since, filters.until))
     if edge is not None:
         clauses.append(entry.audit > edge if oldest_first else entry.audit < edge)
     columns = (
@@ -490,7 +504,7 @@ def _audit_targets(tx: Tx, name: str) -> list[str]:
     if is_id(name):
         return [name, f"{GateKind.DESTINATION.label} {name}"] if name.startswith("dst_") else [name]
     id_query = sa.select(destination.c.destination_id).where(destination.c.name == name)
-    names = [name, *(row[0] for row in tx.rows(*compiled(tx, id_query)))]
+    names = [name, *(row[0] for row in tx.rows(*compile_statement(tx, id_query)))]
     kinds = [kind.label for kind in GateKind if kind is not GateKind.ALL]
     return [*names, *(f"{kind} {candidate}" for candidate in names for kind in kinds)]
 

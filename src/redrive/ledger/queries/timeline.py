@@ -18,16 +18,16 @@ from redrive.domain.pending import REPLACES, MergeMode
 from redrive.errors import NotFound
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
-from redrive.ledger.queries.ambiguity import IMPORTED, effect_of, judged
+from redrive.ledger.queries.ambiguity import IMPORTED, effect_of, with_effects
 from redrive.ledger.queries.parents import describe_parent
-from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry, hold_word, iso, span
+from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry, format_iso, format_span, hold_word
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.history import hold_of
+from redrive.ledger.tables.history import hold_reason
 from redrive.ledger.tx import Row, Tx
 
 _LINKS: Final = {"resend": "created in resend", "copy_of": "a copy of", "resent": "sent again as"}
 """Wording of the history entries whose category is the ID of a resend or of a linked delivery."""
-TOMBSTONE: Final = "retention deleted it and kept only its ID, for deduplication"
+PURGED_HINT: Final = "retention deleted it and kept only its ID, for deduplication"
 """The error hint for a purged delivery."""
 _FLAG_TEXT: Final = {
     "late": "after its lease had expired",
@@ -41,7 +41,7 @@ _FLAG_TEXT: Final = {
 }
 
 
-def find(tx: Tx, text_id: str) -> int:
+def resolve_seq(tx: Tx, text_id: str) -> int:
     """Resolve a delivery ID (``dlv_...``) to its seq.
 
     Raises :class:`~redrive.errors.NotFound` for an unknown ID and :class:`~redrive.errors.InvalidInput` for a malformed
@@ -49,11 +49,11 @@ def find(tx: Tx, text_id: str) -> int:
     """
     rows = tx.rows(sql("identity_find"), (from_text("dlv", text_id.strip()),))
     if not rows:
-        raise missing(text_id)
+        raise not_found_error(text_id)
     return int(rows[0][0])
 
 
-def missing(text_id: str) -> NotFound:
+def not_found_error(text_id: str) -> NotFound:
     """Build the error for a delivery that does not exist or that the caller may not see."""
     return NotFound(
         f"no delivery {text_id.strip()} on this ledger",
@@ -62,19 +62,19 @@ def missing(text_id: str) -> NotFound:
     )
 
 
-def show(tx: Tx, seq: int) -> DeliveryView:
+def load_delivery(tx: Tx, seq: int) -> DeliveryView:
     """Return a delivery's current state. Raises :class:`~redrive.errors.NotFound` if it was purged."""
     rows = tx.rows(sql("show"), (seq,))
     if not rows:
-        raise NotFound("the delivery is no longer on the ledger", param="id", hint=TOMBSTONE)
-    return judged(tx, [(seq, DeliveryView.from_row(rows[0]))])[0]
+        raise NotFound("the delivery is no longer on the ledger", param="id", hint=PURGED_HINT)
+    return with_effects(tx, [(seq, DeliveryView.from_row(rows[0]))])[0]
 
 
-def attempts(tx: Tx, seq: int) -> list[AttemptView]:
+def load_attempts(tx: Tx, seq: int) -> list[AttemptView]:
     """Return a delivery's completed attempts from all generations, oldest first."""
     id_rows = tx.rows(sql("delivery_named"), (seq,))
     if not id_rows:
-        show(tx, seq)  # raises NotFound
+        load_delivery(tx, seq)  # raises NotFound
     return [AttemptView.from_row(id_rows[0][0], row) for row in tx.rows(sql("attempts"), (seq,))]
 
 
@@ -106,8 +106,8 @@ class _Timeline:
         self.requests = Counter[int]()
         """Attempts listed so far in each generation, including throttled ones."""
         self.now = tx.rows(sql("clock_read"))[0][0]
-        self.view = show(tx, seq)
-        self.attempts = attempts(tx, seq)
+        self.view = load_delivery(tx, seq)
+        self.attempts = load_attempts(tx, seq)
         self.first = tx.rows(sql("first_budget"), (seq,))[0]
         self.generations = tx.rows(sql("generations"), (seq,))
         self.transitions = tx.rows(sql("transitions"), (seq,))
@@ -149,22 +149,23 @@ class _Timeline:
     def _add_accepted(self) -> None:
         view, (budget, deadline, first_hold, policy) = self.view, self.first
         source = f" for event {view.event_type}" if view.event_type else ""
-        due_text = f", due {iso(view.first_due_at)}" if view.first_due_at > view.first_queued_at else ""
+        due_text = f", due {format_iso(view.first_due_at)}" if view.first_due_at > view.first_queued_at else ""
         hold = hold_word(first_hold)
         hold_text = f", held ({hold})" if hold else ""
         origin, parent = describe_parent(self.tx, self.seq, all_tenants=self.counted)
         self.add(
             view.first_queued_at,
             "accepted",
-            f"accepted{source}: up to {_format_attempts(budget)} until {iso(deadline)}{due_text}{hold_text}{origin}",
+            f"accepted{source}: up to {_format_attempts(budget)} until "
+            f"{format_iso(deadline)}{due_text}{hold_text}{origin}",
             fence=0,
             rank=0,
             generation=0,
             event_id=view.event_id,
             event_type=view.event_type,
             max_attempts=budget,
-            deadline_at=iso(deadline),
-            first_due_at=iso(view.first_due_at),
+            deadline_at=format_iso(deadline),
+            first_due_at=format_iso(view.first_due_at),
             hold=hold,
             policy_version=str(policy),
             **parent,
@@ -230,7 +231,7 @@ class _Timeline:
             attempt.ended_at,
             "attempt",
             f"{label} ended {attempt.outcome}: {detail}, "
-            f"after {span(attempt.duration_us)}{notes_text}{quoted_text(attempt)}",
+            f"after {format_span(attempt.duration_us)}{notes_text}{quoted_text(attempt)}",
             rank=2,
             attempt=attempt.id,
             outcome=attempt.outcome,
@@ -247,15 +248,15 @@ class _Timeline:
         )
         if attempt.next_at is not None:
             retry_after_text = (
-                f", Retry-After {span(attempt.retry_after_us)}" if attempt.retry_after_us is not None else ""
+                f", Retry-After {format_span(attempt.retry_after_us)}" if attempt.retry_after_us is not None else ""
             )
             reason = f"http_{attempt.status}" if attempt.status is not None else attempt.category
             self.add(
                 attempt.ended_at,
                 "retry",
-                f"next attempt at {iso(attempt.next_at)} because {reason}, {label}{retry_after_text}",
+                f"next attempt at {format_iso(attempt.next_at)} because {reason}, {label}{retry_after_text}",
                 rank=3,
-                next_at=iso(attempt.next_at),
+                next_at=format_iso(attempt.next_at),
                 because=reason,
                 retry_after_us=attempt.retry_after_us,
                 **common,
@@ -270,13 +271,13 @@ class _Timeline:
             view.started_at,
             "leased",
             f"attempt {view.attempt} of {view.max_attempts} started{worker_text}, still running; "
-            f"its lease expires at {iso(view.lease_expires_at)}",
+            f"its lease expires at {format_iso(view.lease_expires_at)}",
             fence=view.fence,
             rank=0,
             generation=view.generation,
             number=view.attempt,
             worker=view.worker,
-            lease_expires_at=iso(view.lease_expires_at),
+            lease_expires_at=format_iso(view.lease_expires_at),
         )
 
     def _deferral_counts(self) -> dict[int, int]:
@@ -322,9 +323,12 @@ class _Timeline:
         elif kind == OVER_CEILING:
             text = f"accepted above the queue depth limit{reason_text}"
         elif kind == "rescheduled":
-            text = f"next attempt moved to {iso(amount)}{by_actor}{reason_text}"
+            text = f"next attempt moved to {format_iso(amount)}{by_actor}{reason_text}"
         elif kind == "age_extended":
-            text = f"deadline extended by {span(amount)} for {'the later start' if category else 'time spent paused'}"
+            text = (
+                f"deadline extended by {format_span(amount)} for "
+                f"{'the later start' if category else 'time spent paused'}"
+            )
         elif kind == REPLACES:
             text = f"replaces {reason} and continues its retry budget"
         elif kind.startswith("late_"):
@@ -346,9 +350,9 @@ class _Timeline:
             actor=actor,
             reason=reason,
             count=count,
-            hold=hold_word(hold_of(category)) if kind == "held" else None,
+            hold=hold_word(hold_reason(category)) if kind == "held" else None,
             extended_us=amount if kind == "age_extended" else None,
-            next_at=iso(amount) if kind == "rescheduled" else None,
+            next_at=format_iso(amount) if kind == "rescheduled" else None,
         )
 
     def _add_pauses(self) -> None:
@@ -357,7 +361,7 @@ class _Timeline:
         intervals = self._waiting_intervals()
         registered = has_registered_destinations(view.handler)
         destination_rows = self.tx.rows(sql("why_destination"), (view.destination,)) if registered else []
-        for pause in pauses.over(self.tx, view.handler, view.destination, view.tenant):
+        for pause in pauses.pauses_for_delivery(self.tx, view.handler, view.destination, view.tenant):
             end = pause.over_at
             overlaps = [
                 (max(start, pause.paused_at), until)
@@ -376,8 +380,8 @@ class _Timeline:
                 if destination_rows and pause.kind == "destination"
                 else pauses.gate_of(pause)
             )
-            summary = f"{scope_name} paused by {pause.actor} since {iso(pause.paused_at)}"
-            summary += " until resumed" if pause.until_at is None else f" until {iso(pause.until_at)}"
+            summary = f"{scope_name} paused by {pause.actor} since {format_iso(pause.paused_at)}"
+            summary += " until resumed" if pause.until_at is None else f" until {format_iso(pause.until_at)}"
             age_note = "; paused time does not count towards the maximum age" if pause.age == "stop" else ""
             self._add_external_event(
                 overlaps[0][0],
@@ -385,15 +389,15 @@ class _Timeline:
                 f"{summary}: {pause.reason}{age_note}",
                 actor=pause.actor,
                 reason=pause.reason,
-                since_at=iso(pause.paused_at),
-                until_at=None if pause.until_at is None else iso(pause.until_at),
+                since_at=format_iso(pause.paused_at),
+                until_at=None if pause.until_at is None else format_iso(pause.until_at),
                 age=pause.age,
                 **scope_facts,
             )
             until = overlaps[-1][1]
             if end is not None and end <= self.now and (until is None or until >= end):
-                by_actor = f" by {pause.ended_by}" if pause.ended_by not in (None, pauses.ENGINE) else ""
-                end_reason = pause.ended_why or pauses.OVER
+                by_actor = f" by {pause.ended_by}" if pause.ended_by not in (None, pauses.SYSTEM_ACTOR) else ""
+                end_reason = pause.ended_why or pauses.EXPIRED_REASON
                 text = f"{scope_name} resumed{by_actor}: {end_reason}"
                 self._add_external_event(end, "resumed", text, actor=pause.ended_by, reason=end_reason, **scope_facts)
 
@@ -460,14 +464,14 @@ class _Timeline:
         self.add(
             opened_at,
             "generation",
-            f"replayed as generation {generation}: up to {_format_attempts(budget)} until {iso(deadline)}",
+            f"replayed as generation {generation}: up to {_format_attempts(budget)} until {format_iso(deadline)}",
             fence=self._last_fence(generation - 1),
             rank=1 << 62,
             generation=generation,
             parent=parent,
             replay_id=to_text("gen", replay_id),
             max_attempts=budget,
-            deadline_at=iso(deadline),
+            deadline_at=format_iso(deadline),
             policy_version=str(policy),
         )
 

@@ -77,24 +77,24 @@ def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
     """Count the waiting deliveries in a queue, stopping at ``limit``."""
     kind = queue.gate.kind
     versions = admission.versions_of(item.envelope_version)
-    share = identity.share_of(item.tenant)
+    share = identity.compute_share_id(item.tenant)
     queries: Iterable[tuple[str, tuple[int, ...]]]
     if kind is GateKind.TENANT:
         queries = (("waiting_share", (route, share)) for (route,) in tx.rows(sql("waiting_routes")))
     elif kind is GateKind.HANDLER:
-        queries = (("waiting_route", (identity.route_of(item.handler, version),)) for version in versions)
+        queries = (("waiting_route", (identity.compute_route_id(item.handler, version),)) for version in versions)
     else:
         # Deliveries enqueued before 0.3.0 have share 0.
         queries = chain.from_iterable(
             (
                 (
                     "waiting_flow",
-                    (route, share_id, identity.flow_of(item.handler, version, item.destination, item.tenant)),
+                    (route, share_id, identity.compute_flow_id(item.handler, version, item.destination, item.tenant)),
                 )
                 for share_id in (share, 0)
             )
             for version in versions
-            for route in (identity.route_of(item.handler, version),)
+            for route in (identity.compute_route_id(item.handler, version),)
         )
     total = 0
     for name, params in queries:
@@ -110,7 +110,7 @@ def _build_refusal(tx: Tx, now: int, queue: _Queue, ceiling: int, waiting: int, 
     tenant = None if gate.kind is GateKind.HANDLER else queue.tenant
     finished_count, since = tx.rows(sql("room"), (tenant, now - admission.WINDOW_US, now))[0]
     scope_name = _display_name(tx, gate)
-    return admission.refused(
+    return admission.describe_rejection(
         gate, scope_name, ceiling, waiting, needed, now, closed_until or 0, finished_count, now - (since or now)
     )
 

@@ -11,8 +11,8 @@ from pathlib import Path
 from redrive.domain.event_filter import filter_matches
 from redrive.errors import Conflict, InvalidInput, LedgerCorrupt
 from redrive.ledger.sqlite import migrate
-from redrive.ledger.sqlite.connect import connect, path_of, share_alike, translated
-from redrive.ledger.sqlite.structure import damage
+from redrive.ledger.sqlite.connect import connect, match_file_permissions, path_of, translate_errors
+from redrive.ledger.sqlite.structure import find_corruption
 from redrive.ledger.sqlite.tx import RawTx
 
 
@@ -44,8 +44,8 @@ def _write_copy(conn: sqlite3.Connection, path: Path, copy: Path) -> None:
     os.close(handle)
     temp_path = Path(name)
     try:
-        share_alike(path, temp_path)
-        with translated(copy), closing(sqlite3.connect(temp_path)) as target:
+        match_file_permissions(path, temp_path)
+        with translate_errors(copy), closing(sqlite3.connect(temp_path)) as target:
             target.execute("PRAGMA synchronous = FULL")
             conn.backup(target)
         _check_copy(temp_path, path)
@@ -59,9 +59,9 @@ def _write_copy(conn: sqlite3.Connection, path: Path, copy: Path) -> None:
 
 def _check_copy(temp_path: Path, path: Path) -> None:
     """Check the copy for corruption now rather than at restore time: SQLite copies corrupt pages unchanged."""
-    with translated(path), closing(sqlite3.connect(temp_path)) as conn:
+    with translate_errors(path), closing(sqlite3.connect(temp_path)) as conn:
         conn.create_function("filter_matches", 2, filter_matches, deterministic=True)
-        problems = damage(RawTx(conn))
+        problems = find_corruption(RawTx(conn))
     if problems:
         raise LedgerCorrupt(
             f"ledger {path} is corrupt and was not backed up: {problems[0]}",

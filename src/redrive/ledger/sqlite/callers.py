@@ -10,19 +10,19 @@ from typing import Any, Final, TypeVar
 
 from redrive.errors import EnvironmentMismatch, InvalidInput
 from redrive.ledger.callers import (
-    await_it,
+    async_connection_error,
+    autocommit_error,
     check_django,
-    is_of,
-    kinds_of,
-    no_transaction,
-    not_a_connection,
-    not_async,
-    session_of,
+    class_names,
+    is_from_package,
     sqlite_autocommits,
+    sync_connection_error,
+    unsupported_connection_error,
+    unwrap_session,
 )
 from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.sqlite.connect import translate
-from redrive.ledger.sqlite.enqueue import tick
+from redrive.ledger.sqlite.enqueue import advance_clock
 from redrive.ledger.sqlite.inherited import check_begun_here
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import CursorTx, SqliteSqlAlchemyTx, Tx
@@ -42,7 +42,7 @@ def run_in(connection: Any, path: Path, environment: str, clock: LedgerClock, op
         _check_file(tx, path)
         _check_open(tx)
         # Write first to acquire the write lock, so no other writer can commit between our reads and writes.
-        now = tick(tx, clock.estimate())
+        now = advance_clock(tx, clock.estimate())
         check_begun_here(path)
         _check_environment(tx, environment)
         return operation(tx, now)
@@ -59,23 +59,23 @@ async def run_in_async(
     connection: Any, path: Path, environment: str, clock: LedgerClock, operation: Callable[[Tx, int], T]
 ) -> T:
     """Call :func:`run_in` through a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
-    connection = session_of(connection)
-    kinds = kinds_of(connection)
-    if is_of("sqlalchemy", kinds) and hasattr(connection, "run_sync"):
+    connection = unwrap_session(connection)
+    kinds = class_names(connection)
+    if is_from_package("sqlalchemy", kinds) and hasattr(connection, "run_sync"):
         result: T = await connection.run_sync(lambda sync: run_in(sync, path, environment, clock, operation))
         return result
     is_sync_connection = "sqlite3.Connection" in kinds or any(map(partial(hasattr, connection), _SYNC_ATTRIBUTES))
-    raise not_async() if is_sync_connection else _not_a_connection_error(connection)
+    raise sync_connection_error() if is_sync_connection else _not_a_connection_error(connection)
 
 
 def _sync_tx(connection: Any, path: Path) -> CursorTx | SqliteSqlAlchemyTx:
-    connection = session_of(connection)
-    kinds = kinds_of(connection)
+    connection = unwrap_session(connection)
+    kinds = class_names(connection)
     if "sqlite3.Connection" in kinds:
         return CursorTx(connection)
     if hasattr(connection, "run_sync"):
-        raise await_it()
-    if is_of("sqlalchemy", kinds):
+        raise async_connection_error()
+    if is_from_package("sqlalchemy", kinds):
         if hasattr(connection, "get_bind"):  # a Session
             connection = connection.connection()
         if not hasattr(connection, "exec_driver_sql"):
@@ -83,7 +83,7 @@ def _sync_tx(connection: Any, path: Path) -> CursorTx | SqliteSqlAlchemyTx:
         if connection.dialect.name != "sqlite":
             raise _wrong_database_error(path)
         return SqliteSqlAlchemyTx(connection)
-    if is_of("django", kinds) and hasattr(connection, "vendor"):
+    if is_from_package("django", kinds) and hasattr(connection, "vendor"):
         if not check_django(connection, "sqlite"):
             raise _wrong_database_error(path)
         return CursorTx(connection.connection)
@@ -92,7 +92,7 @@ def _sync_tx(connection: Any, path: Path) -> CursorTx | SqliteSqlAlchemyTx:
 
 def _not_a_connection_error(connection: Any) -> InvalidInput:
     hint = "pass a sqlite3, SQLAlchemy or Django connection, or a SQLAlchemy session"
-    return not_a_connection(connection, hint)
+    return unsupported_connection_error(connection, hint)
 
 
 def _check_file(tx: Tx, path: Path) -> None:
@@ -110,7 +110,7 @@ def _check_open(tx: CursorTx | SqliteSqlAlchemyTx) -> None:
     """
     driver: Any = tx.conn if isinstance(tx, CursorTx) else tx.connection.connection.driver_connection
     if sqlite_autocommits(driver):
-        raise no_transaction("execute BEGIN IMMEDIATE first, or use a transactional connection")
+        raise autocommit_error("execute BEGIN IMMEDIATE first, or use a transactional connection")
 
 
 def _wrong_database_error(path: Path) -> InvalidInput:

@@ -19,7 +19,7 @@ _HEADER_BYTES: Final = 32
 _FRAME_HEADER_BYTES: Final = 24
 
 
-def is_as_long(path: Path, size: int) -> bool:
+def has_wal_reached(path: Path, size: int) -> bool:
     """Return whether at least ``size`` bytes were written to the WAL since its last reset.
 
     The file never shrinks, so its length is no guide. A frame is current if its salt matches the WAL header:

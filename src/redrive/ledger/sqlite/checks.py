@@ -21,16 +21,16 @@ from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.checks import CheckResult
 from redrive.ledger.sqlite import migrate
 from redrive.ledger.sqlite.clock import LedgerClock, wall_us
-from redrive.ledger.sqlite.connect import connect, identify, path_of, translated, wal_defect
+from redrive.ledger.sqlite.connect import connect, path_of, read_schema_version, translate_errors, wal_defect
 from redrive.ledger.sqlite.ledger import SqliteLedger, create
 from redrive.ledger.sqlite.statements import sql
 
 
-def look(url: str, environment: str) -> Iterator[CheckResult]:
+def run_checks(url: str, environment: str) -> Iterator[CheckResult]:
     """Run all checks. Raise if the file cannot be opened or belongs to another environment."""
     path = path_of(url)
     with closing(connect(path, read_only=not os.access(path, os.W_OK))) as conn:
-        version = identify(conn, path)
+        version = read_schema_version(conn, path)
         yield checks.ok("ledger", path)
         defect = wal_defect()
         yield (
@@ -46,12 +46,12 @@ def look(url: str, environment: str) -> Iterator[CheckResult]:
         try:
             migrate.pending(conn, path)
         except RedriveError as error:
-            yield checks.refused("schema", error)
+            yield checks.check_from_error("schema", error)
         else:
-            yield from checks.schema(migrate.migrations(), version)
+            yield from checks.check_schema_version(migrate.migrations(), version)
         if version:
             yield from _check_alembic(conn, path)
-            with translated(path):
+            with translate_errors(path):
                 (ledger_time,) = conn.execute(sql("clock_read")).fetchone()
             # A stored time in the past is normal: it is the time of the last write.
             yield checks.clock(min(0, wall_us() - ledger_time), 0, "ledger time")
@@ -59,7 +59,7 @@ def look(url: str, environment: str) -> Iterator[CheckResult]:
 
 def _check_alembic(conn: sqlite3.Connection, path: Path) -> Iterator[CheckResult]:
     """Warn if Alembic manages the ledger's file, because its autogenerate drops the tables that it does not know."""
-    with translated(path):
+    with translate_errors(path):
         objects = conn.execute(sql("schema_names")).fetchall()
     if ("table", "alembic_version") in objects:
         advice = "make sure that env.py sets include_name to redrive.contrib.alembic.ignore_redrive_tables(...)"
@@ -87,14 +87,14 @@ async def _claims_test_job(url: str) -> bool:
     routes = [(job.handler, job.envelope_version)]
     create(url, "check", LedgerClock())
     with closing(SqliteLedger(url, "check", LedgerClock())) as ledger:
-        await ledger.take_async(EnqueueRequest("check", "check", [job]), {})
+        await ledger.submit_async(EnqueueRequest("check", "check", [job]), {})
         worker = await ledger.register_worker("check", routes)
         claimed = await ledger.claim(worker, routes, LaneDemand(1), lease_us=60_000_000)
     return [lease.payload for lease in claimed.leases] == [job.payload]
 
 
 def _check_writable(conn: sqlite3.Connection, path: Path) -> CheckResult:
-    with translated(path):
+    with translate_errors(path):
         if ("trigger", "redrive_retired") in conn.execute(sql("schema_names")).fetchall():
             return checks.failed("writable", "no, it was copied to PostgreSQL", "use the PostgreSQL URL")
     # SQLite creates the write-ahead log in the same directory.

@@ -40,21 +40,21 @@ class LedgerClock:
         last, since = self._anchor
         return max(self._wall(), last + (self._monotonic() - since))
 
-    def observed(self, now: int) -> None:
+    def observe(self, now: int) -> None:
         """Record ``now`` as the current ledger time."""
         self._anchor = (now, self._monotonic())
         self.skew_us = now - self._wall()
 
-    def stored(self, highest: int) -> int:
+    def advance_to(self, highest: int) -> int:
         """Return ledger time, advancing to the stored time ``highest`` if that is later.
 
         Without this, a read-only process whose clock lags a writer's would not see leases expire.
         """
         if highest > self.estimate():
-            self.observed(highest)
+            self.observe(highest)
         return self.estimate()
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Reset to the host clock after a clock repair."""
         self._anchor = (0, self._monotonic())
         self.skew_us = 0

@@ -13,7 +13,7 @@ from redrive.domain.delivery import AFTER_SUCCESS, AttemptCompletion, Completion
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import SUCCESS, Flag
 from redrive.ledger.lifecycle.close import close_one, store_results
-from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey, batches, report_dead_letters
+from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey, group_failures, report_dead_letters
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 
@@ -32,7 +32,7 @@ def close(tx: RawTx, now: int, worker: int, closings: Sequence[AttemptCompletion
         if len(successes) == len(closings):
             return [CompletionStatus.APPLIED] * len(closings)
         closed_ids.update(map(id, successes))
-    for verdict, failures in batches(closings).items():
+    for verdict, failures in group_failures(closings).items():
         if _close_failures(tx, now, verdict, failures):
             closed_ids.update(id(c) for c, _ in failures)
     return [CompletionStatus.APPLIED if id(c) in closed_ids else close_one(tx, now, worker, c) for c in closings]

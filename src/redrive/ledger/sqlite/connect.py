@@ -64,7 +64,7 @@ def path_of(url: str) -> Path:
 
 
 @contextmanager
-def translated(path: Path) -> Iterator[None]:
+def translate_errors(path: Path) -> Iterator[None]:
     """Re-raise SQLite errors as redrive errors."""
     try:
         yield
@@ -148,7 +148,7 @@ def connect_ledger(path: Path) -> sqlite3.Connection:
     """Connect to an existing ledger and check that its file locks are valid, which matters after a fork."""
     conn = connect(path)
     try:
-        with translated(path):
+        with translate_errors(path):
             conn.create_function("filter_matches", 2, filter_matches, deterministic=True)
             conn.execute(sql("clock_read")).fetchone()
         check_inherited(path)
@@ -156,11 +156,11 @@ def connect_ledger(path: Path) -> sqlite3.Connection:
         conn.close()
         raise
     for suffix in ("-wal", "-shm"):
-        share_alike(path, path.with_name(path.name + suffix))
+        match_file_permissions(path, path.with_name(path.name + suffix))
     return conn
 
 
-def share_alike(path: Path, beside: Path) -> None:
+def match_file_permissions(path: Path, beside: Path) -> None:
     """Copy the ledger's group and mode to the file ``beside``, so that the same users can access both.
 
     A new file gets its creator's primary group, which other users of the ledger may not belong to. Only the owner or
@@ -187,7 +187,7 @@ def connect(path: Path, *, create: bool = False, read_only: bool = False) -> sql
         raise LedgerError(f"SQLite {sqlite3.sqlite_version} is too old", hint="redrive needs SQLite 3.38 or newer")
     mode = "ro" if read_only else "rwc" if create else "rw"
     uri = f"file:{quote(str(path))}?mode={mode}"
-    with translated(path):
+    with translate_errors(path):
         conn = sqlite3.connect(
             uri,
             uri=True,
@@ -227,9 +227,9 @@ def use_wal(conn: sqlite3.Connection) -> None:
         time.sleep(0.005)
 
 
-def identify(conn: sqlite3.Connection, path: Path) -> int:
+def read_schema_version(conn: sqlite3.Connection, path: Path) -> int:
     """Return the ledger's schema version, or 0 if the file contains no ledger."""
-    with translated(path):
+    with translate_errors(path):
         # Use one snapshot: another process may create the ledger between these reads.
         owns_transaction = not conn.in_transaction
         if owns_transaction:

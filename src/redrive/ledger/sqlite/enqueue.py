@@ -13,7 +13,7 @@ from typing import Any
 
 from redrive.domain import identity
 from redrive.domain.delivery import (
-    REPEATS_LISTED,
+    MAX_RECORDED_DUPLICATES,
     AcceptResult,
     Disposition,
     EnqueueResult,
@@ -23,7 +23,7 @@ from redrive.domain.delivery import (
     PublishResult,
     QueueStage,
 )
-from redrive.domain.metrics import REPEAT
+from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.policy import Policy
 from redrive.errors import Conflict
 from redrive.ledger.base import FanOutOf
@@ -35,17 +35,17 @@ from redrive.ledger.sqlite.tx import Params, Tx
 
 @lru_cache(maxsize=4096)
 def _route(handler: str, envelope_version: int) -> int:
-    return identity.route_of(handler, envelope_version)
+    return identity.compute_route_id(handler, envelope_version)
 
 
 @lru_cache(maxsize=16384)
 def _flow(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
-    return identity.flow_of(handler, envelope_version, destination, tenant)
+    return identity.compute_flow_id(handler, envelope_version, destination, tenant)
 
 
 @lru_cache(maxsize=16384)
 def _share(tenant: str) -> int:
-    return identity.share_of(tenant)
+    return identity.compute_share_id(tenant)
 
 
 @lru_cache(maxsize=1024)
@@ -53,7 +53,7 @@ def _policy_row(policy: Policy) -> tuple[int, str]:
     return policy.version, policy.spec()
 
 
-def tick(tx: Tx, estimate: int) -> int:
+def advance_clock(tx: Tx, estimate: int) -> int:
     """Advance and return ledger time. As a transaction's first statement, this also acquires the write lock."""
     now: int = tx.rows(sql("clock_tick"), (estimate,))[0][0]
     return now
@@ -153,9 +153,9 @@ def _record_repeat(
 ) -> EnqueueResult:
     decided = AcceptResult.DUPLICATE if same_payload else AcceptResult.CONFLICT
     total = tx.rows(sql("repeat_count"), (seq, int(same_payload), int(not same_payload)))[0][0]
-    if total <= REPEATS_LISTED:
+    if total <= MAX_RECORDED_DUPLICATES:
         tx.run(sql("repeat_insert"), (seq, total, now, decided.value, path, producer))
-    count_rejections(tx, {f"{REPEAT}{decided}": 1})
+    count_rejections(tx, {f"{DUPLICATE_PREFIX}{decided}": 1})
     return EnqueueResult(seq, delivery_id, decided)
 
 
@@ -258,7 +258,7 @@ def accept_all(tx: Tx, now: int, items: Sequence[NewDelivery], *, path: str, pro
     results = accept(tx, now, items, path=path, producer=producer)
     if any(result.decided is AcceptResult.CONFLICT for result in results):
         tx.run("ROLLBACK TO redrive_accept")
-        note_conflicts(tx, now, results, path=path, producer=producer)
+        record_conflicts(tx, now, results, path=path, producer=producer)
     elif needs_savepoint and path != ENGINES_PATH and (refusal := admit(tx, now, _created_pairs(items, results))):
         tx.run("ROLLBACK TO redrive_accept")
         count_refused(tx, path)
@@ -276,7 +276,7 @@ def _created_pairs(items: Iterable[NewDelivery], results: Iterable[EnqueueResult
     )
 
 
-def note_conflicts(tx: Tx, now: int, results: Sequence[EnqueueResult], *, path: str, producer: str) -> None:
+def record_conflicts(tx: Tx, now: int, results: Sequence[EnqueueResult], *, path: str, producer: str) -> None:
     """Record conflicts with existing deliveries after their batch was rolled back."""
     for result in results:
         if result.decided is AcceptResult.CONFLICT and tx.rows(sql("identity_find"), (result.delivery_id,)):
@@ -301,7 +301,7 @@ def publish_all(
         tx.run("ROLLBACK TO redrive_publish")
         for result in results:
             if result.decided is AcceptResult.CONFLICT:
-                note_conflicts(tx, now, result.deliveries, path=path, producer=producer)
+                record_conflicts(tx, now, result.deliveries, path=path, producer=producer)
                 if not result.deliveries:
                     count_unlisted_conflicts(tx, 1)
     elif (

@@ -19,26 +19,26 @@ from typing import Any, Final
 from redrive.domain import gates
 from redrive.domain.gates import GateKind
 from redrive.domain.ports import LaneDemand
-from redrive.domain.round_robin import dealt
+from redrive.domain.round_robin import allocate_leases
 from redrive.ledger.lifecycle.round_robin import RoundRobin
 from redrive.ledger.sqlite.gating import ClaimLimits, GateRow
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 
-SPREAD: Final = 64
+LIMITED_SCAN_SIZE: Final = 64
 """Tenants, or flows of one tenant, read per query when limits may apply."""
-WIDE: Final = 512
+UNLIMITED_SCAN_SIZE: Final = 512
 """Tenants or flows read per query when no limits apply, so that every row read can be claimed."""
-HOPS: Final = 512
+MAX_EXTRA_STEPS: Final = 512
 """Extra tenants and flows that one claim may examine. Round robin may use half, and the scan uses the rest."""
-WAKES: Final = 1000
-REMEMBERED: Final = 10_000
+MAX_WAKEUPS: Final = 1000
+MAX_CURSORS: Final = 10_000
 
 Line = tuple[int, int]
 """A queue, identified by route (handler version) and lane (first attempts, retries or replays)."""
 Place = tuple[int, int]
 """A scan position: tenant share and flow."""
-BEGINNING: Final[Place] = (-1, -1)
+START_CURSOR: Final[Place] = (-1, -1)
 Share = tuple[int, int, int, list[int] | None]
 """A tenant's share number, its first and last flow and, if it has only one flow, its first due seqs."""
 
@@ -47,7 +47,7 @@ Share = tuple[int, int, int, list[int] | None]
 class _TenantScan:
     """The progress of a search through all tenants' queues that has not yet found a delivery to claim."""
 
-    at: Place = BEGINNING
+    at: Place = START_CURSOR
     origin: Place | None = None
     """The starting position, or None to start a new scan."""
     around: bool = False
@@ -73,7 +73,7 @@ class SqliteRotation:
         key = (*line, share)
         self.flows[key] = flow
         self.flows.move_to_end(key)
-        if len(self.flows) > REMEMBERED:
+        if len(self.flows) > MAX_CURSORS:
             self.flows.popitem(last=False)
 
 
@@ -108,7 +108,7 @@ class FairSelection:
     ) -> None:
         self._tx, self._now, self._turns, self._want = tx, now, turns, want
         self._without = json.dumps(without) if without else None
-        self.gating = ClaimLimits(tx, now, want)
+        self.limits = ClaimLimits(tx, now, want)
         self._has_limits = False
         self._hops = 0
         self._blocked_routes: set[int] = set()
@@ -119,14 +119,14 @@ class FairSelection:
         self._drained_flows: list[tuple[int, int, int, int]] = []
         """Flows with fewer due deliveries than their quota."""
         self.seqs: list[int] = []
-        self.cut = False
+        self.is_truncated = False
         """Whether the search stopped before visiting every flow."""
         self.solo = False
 
     @property
     def _max_hops(self) -> int:
         """The maximum number of tenants and tenant queues that one claim examines."""
-        return HOPS if self._has_limits else HOPS + self._want
+        return MAX_EXTRA_STEPS if self._has_limits else MAX_EXTRA_STEPS + self._want
 
     @property
     def _remaining(self) -> int:
@@ -136,7 +136,7 @@ class FairSelection:
         """Fill ``seqs`` with due deliveries."""
         has_limits, lines, self.solo, next_wake_at = self._read_queue_state(routes)
         if next_wake_at is not None and next_wake_at <= self._now:
-            self._tx.run(sql("fair_wake"), (self._now, WAKES))
+            self._tx.run(sql("fair_wake"), (self._now, MAX_WAKEUPS))
             has_limits, lines, self.solo, next_wake_at = self._read_queue_state(routes)
         self._has_limits = has_limits or self._without is not None
         # Serve replays and retries up to their quotas, then first attempts, then the capped lanes again.
@@ -157,26 +157,26 @@ class FairSelection:
         flows_to_sleep = self._idle_flows if self._remaining <= 0 else self._idle_flows + self._drained_flows
         if flows_to_sleep:
             self._tx.run(sql("fair_sleep"), (json.dumps(flows_to_sleep), self._now))
-        self.cut = self.cut and self._remaining > 0
+        self.is_truncated = self.is_truncated and self._remaining > 0
         if self._remaining > 0:
             next_wake_at = self._read_queue_state(routes)[3] if flows_to_sleep else next_wake_at
-            self.gating.opens(next_wake_at)
-            self.cut = self.cut or (next_wake_at is not None and next_wake_at <= self._now)
+            self.limits.record_opening(next_wake_at)
+            self.is_truncated = self.is_truncated or (next_wake_at is not None and next_wake_at <= self._now)
 
     def choose_solo(self, routes: Sequence[int]) -> None:
         """Fill ``seqs`` with deliveries that must run in an isolated process."""
         self._has_limits = self._read_queue_state(routes)[0]
         for route in routes:
             for seq in self._query_json("fair_solo", (route, self._now, 256)):
-                if self._remaining <= 0 or self.gating.bar is not None:
+                if self._remaining <= 0 or self.limits.bar is not None:
                     break
                 flow = _Flow(seq, 0, seqs=[seq])
                 if self._has_limits:
                     self._load_limits([flow])
                 self._select_from_flow(flow, 1)
-            if self._remaining <= 0 or self.gating.bar == GateKind.ALL:
+            if self._remaining <= 0 or self.limits.bar == GateKind.ALL:
                 break
-            self.gating.bar = None
+            self.limits.bar = None
 
     def _read_queue_state(self, routes: Sequence[int]) -> tuple[bool, list[list[int]], bool, int | None]:
         has_limits, lines, solo, next_wake_at = self._query_json("fair_look", (json.dumps(routes), self._now))
@@ -196,15 +196,15 @@ class FairSelection:
         backlog_flows: list[_Flow] = []
         has_unvisited = self._select_round_robin(line, target, backlog_flows)
         self._fill_batch(line, target, backlog_flows)
-        if has_unvisited and len(self.seqs) < target and self.gating.bar is None:
+        if has_unvisited and len(self.seqs) < target and self.limits.bar is None:
             self._scan_all_flows(line, target)
-        if self.gating.bar == GateKind.HANDLER:
+        if self.limits.bar == GateKind.HANDLER:
             self._blocked_routes.add(line[0])
-            self.gating.bar = None
+            self.limits.bar = None
         return len(self.seqs) - count_before
 
     def _is_blocked(self, route: int) -> bool:
-        return route in self._blocked_routes or self.gating.bar is not None
+        return route in self._blocked_routes or self.limits.bar is not None
 
     def _select_round_robin(self, line: Line, target: int, backlog_flows: list[_Flow]) -> bool:
         """Select deliveries from tenants by weighted round robin, resuming where the previous claim stopped.
@@ -214,9 +214,14 @@ class FairSelection:
         needed = target - len(self.seqs)
         last_share, turn_left = self._turns.at.get(line, (-1, 0))
         start_share = last_share - (turn_left > 0)  # resume an unfinished turn
-        spread = min(SPREAD if self._has_limits else WIDE, needed)
-        cursor, cursor_pinned, has_unvisited, hop_limit = None, False, False, self._hops + self._max_hops - HOPS // 2
-        min_quota = max(1, needed // (SPREAD if self._has_limits else WIDE))
+        spread = min(LIMITED_SCAN_SIZE if self._has_limits else UNLIMITED_SCAN_SIZE, needed)
+        cursor, cursor_pinned, has_unvisited, hop_limit = (
+            None,
+            False,
+            False,
+            self._hops + self._max_hops - MAX_EXTRA_STEPS // 2,
+        )
+        min_quota = max(1, needed // (LIMITED_SCAN_SIZE if self._has_limits else UNLIMITED_SCAN_SIZE))
         for step, (shares, is_last_batch) in enumerate(self._tenant_batches(line, start_share, spread, min_quota)):
             if not (is_last_batch or turn_left or self._has_limits or self.seqs):
                 heads = [seq for *_, seqs in shares for seq in seqs or ()]
@@ -240,7 +245,7 @@ class FairSelection:
             weights = {share: max(flow.weight for flow in group) for share, group in ready_flows.items()}
             resumed = turn_left if last_share in weights else 0
             if is_last_batch and step == 0:
-                turns, next_cursor = dealt(
+                turns, next_cursor = allocate_leases(
                     weights, last_share, resumed, self._estimate_allowed(flows, target - len(self.seqs))
                 )
             else:
@@ -263,7 +268,7 @@ class FairSelection:
                     cursor = (share, unused if denied or len(self.seqs) >= target else 0)
                 cursor_pinned = cursor_pinned or denied
             cursor = next_cursor or cursor
-            if len(self.seqs) >= target or self.gating.bar is not None:
+            if len(self.seqs) >= target or self.limits.bar is not None:
                 break
             if self._hops >= hop_limit and not is_last_batch:
                 has_unvisited = True
@@ -327,7 +332,7 @@ class FairSelection:
             yield batch, is_last_batch
             if is_last_batch:
                 return
-            after, batch_size = batch[-1][0], max(batch_size, min(SPREAD, batch_size * 4))
+            after, batch_size = batch[-1][0], max(batch_size, min(LIMITED_SCAN_SIZE, batch_size * 4))
 
     def _next_flows(self, line: Line, shares: Sequence[Share], limit: int, min_quota: int) -> tuple[list[_Flow], bool]:
         """Return up to ``limit`` queues per tenant, starting after the one served last, and whether more exist."""
@@ -363,20 +368,22 @@ class FairSelection:
         if walk.origin is None:
             walk.origin, walk.around, walk.look_at = walk.at, False, None
         count_before, is_complete = len(self.seqs), False
-        while len(self.seqs) < target and self.gating.bar is None and not is_complete:
+        while len(self.seqs) < target and self.limits.bar is None and not is_complete:
             if self._hops >= self._max_hops:
-                self.cut = True
+                self.is_truncated = True
                 break
-            places: list[Place] = [(s, f) for s, f in self._query_json("fair_walk", (*line, *walk.at, 2 * SPREAD))]
+            places: list[Place] = [
+                (s, f) for s, f in self._query_json("fair_walk", (*line, *walk.at, 2 * LIMITED_SCAN_SIZE))
+            ]
             self._hops += max(1, len(places))
             had_wrapped, reached_end = walk.around, bool(places) and places[-1][0] is None
             if reached_end:
                 places.pop()
-                is_complete, walk.around = had_wrapped or walk.origin == BEGINNING, True
+                is_complete, walk.around = had_wrapped or walk.origin == START_CURSOR, True
             if had_wrapped:
                 within = [place for place in places if place <= walk.origin]
                 is_complete, places = is_complete or len(within) < len(places), within
-            walk.at = BEGINNING if reached_end else places[-1] if places else walk.at
+            walk.at = START_CURSOR if reached_end else places[-1] if places else walk.at
             candidates = [self._candidate(line, *place) for place in places]
             self._ensure_limits_loaded(line, candidates)
             eligible = [
@@ -393,8 +400,8 @@ class FairSelection:
             self._fill_batch(line, target, backlog_flows)
         if len(self.seqs) > count_before or is_complete:
             walk.origin = None
-        self.gating.opens(walk.look_at)
-        walk.look_at = self.gating.look_at
+        self.limits.record_opening(walk.look_at)
+        walk.look_at = self.limits.next_check_at
 
     def _load_due(self, line: Line, flows: Sequence[_Flow]) -> None:
         """Load the next due deliveries of each queue in ``flows``, up to that queue's quota."""
@@ -420,9 +427,9 @@ class FairSelection:
     def _load_limits(self, flows: Sequence[_Flow]) -> None:
         heads = [flow.seqs[0] for flow in flows]
         excluded_seqs = self._query_json("fair_without", (json.dumps(heads), self._without)) if self._without else ()
-        for flow, flow_gates in zip(flows, self.gating.over(heads), strict=True):
-            flow.judged, flow.closed = True, self.gating.shut(flow_gates) or flow.seqs[0] in excluded_seqs
-            flow.limiting = [gate for gate in flow_gates if gate.limits]
+        for flow, flow_gates in zip(flows, self.limits.gates_for(heads), strict=True):
+            flow.judged, flow.closed = True, self.limits.is_blocked(flow_gates) or flow.seqs[0] in excluded_seqs
+            flow.limiting = [gate for gate in flow_gates if gate.is_limited]
             flow.weight = max((gate.weight for gate in flow_gates if gate.kind == GateKind.TENANT), default=1)
 
     def _estimate_allowed(self, flows: Sequence[_Flow], wanted_count: int) -> int:
@@ -431,8 +438,8 @@ class FairSelection:
         for flow in flows:
             if not flow.closed and not flow.limiting:
                 return wanted_count
-            for gate in () if flow.closed else [min(flow.limiting, key=lambda gate: gate.left)]:
-                tightest_limits[gate.gate] = gate.left
+            for gate in () if flow.closed else [min(flow.limiting, key=lambda gate: gate.remaining)]:
+                tightest_limits[gate.gate] = gate.remaining
         return max(1, min(wanted_count, sum(tightest_limits.values())))
 
     def _select_from_flow(self, flow: _Flow, limit: int) -> int:
@@ -442,10 +449,10 @@ class FairSelection:
             return 0
         selected_seqs = flow.seqs[:limit]
         if flow.limiting:
-            allowed = self.gating.permitted(flow.limiting, len(selected_seqs))
+            allowed = self.limits.allowed_count(flow.limiting, len(selected_seqs))
             flow.denied = allowed < len(selected_seqs)
             selected_seqs = selected_seqs[:allowed]
-            self.gating.take(flow.limiting, selected_seqs)
+            self.limits.consume(flow.limiting, selected_seqs)
         count = len(selected_seqs)
         flow.seqs, flow.read, flow.taken = flow.seqs[count:], flow.read - count, flow.taken + count
         self.seqs += selected_seqs

@@ -18,7 +18,7 @@ from redrive.ledger.sqlite.tx import RawTx
 
 PLACE_US: Final = 100_000
 """Polling interval at a concurrency limit. Workers are not notified when another worker frees a permit."""
-WIDE: Final = (GateKind.ALL, GateKind.HANDLER)
+ROUTE_WIDE_KINDS: Final = (GateKind.ALL, GateKind.HANDLER)
 """Limit scopes that cover a whole route. If one is blocked, searching the route is pointless."""
 
 
@@ -47,12 +47,12 @@ class GateRow:
         return until if until > now else 0
 
     @property
-    def limits(self) -> bool:
+    def is_limited(self) -> bool:
         """Whether a rate limit, concurrency limit or circuit breaker restricts the number of leases."""
         return self.interval_ns is not None or self.concurrency is not None or self.breaker != Breaker.CLOSED
 
     @property
-    def left(self) -> int:
+    def remaining(self) -> int:
         return self.room - self.used
 
 
@@ -70,9 +70,9 @@ class ClaimLimits:
         """Whether a scope with a concurrency limit throttled a delivery."""
         self.bar: int | None = None
         """The kind of route-wide scope (global or handler) that is blocked, if any."""
-        self.look_at: int | None = None
+        self.next_check_at: int | None = None
 
-    def over(self, seqs: Sequence[int]) -> list[list[GateRow]]:
+    def gates_for(self, seqs: Sequence[int]) -> list[list[GateRow]]:
         """Return the limit scopes of each delivery, with their remaining capacity computed."""
         scopes: list[list[GateRow]] = [[] for _ in seqs]
         for index, *columns in json.loads(self._tx.rows(sql("gates_over"), (json.dumps(seqs),))[0][0]):
@@ -80,13 +80,13 @@ class ClaimLimits:
                 self._gate_rows.get(columns[0]) or self._gate_rows.setdefault(columns[0], GateRow(*columns))
             )
         unmeasured = {
-            g.gate: g for rows in scopes for g in rows if g.limits and g.room < 0 and not g.closed_until(self._now)
+            g.gate: g for rows in scopes for g in rows if g.is_limited and g.room < 0 and not g.closed_until(self._now)
         }
         if unmeasured:
             self._compute_capacity(list(unmeasured.values()))
         return scopes
 
-    def shut(self, own: Sequence[GateRow]) -> bool:
+    def is_blocked(self, own: Sequence[GateRow]) -> bool:
         """Return whether a pause, block or circuit breaker applies, and record when to try again."""
         blocks = [(until, gate) for gate in own if (until := gate.closed_until(self._now))]
         if not blocks:
@@ -94,24 +94,24 @@ class ClaimLimits:
         self.closed = True
         for _, gate in blocks:
             self._mark_route_blocked(gate)
-        self.opens(max(until for until, _ in blocks))
+        self.record_opening(max(until for until, _ in blocks))
         return True
 
-    def opens(self, at: int | None) -> None:
+    def record_opening(self, at: int | None) -> None:
         """Record that work may become available at ledger time ``at``."""
         if at is not None and at < gates.FOREVER:
-            self.look_at = at if self.look_at is None else min(self.look_at, at)
+            self.next_check_at = at if self.next_check_at is None else min(self.next_check_at, at)
 
-    def permitted(self, limiting: Sequence[GateRow], wanted: int) -> int:
+    def allowed_count(self, limiting: Sequence[GateRow], wanted: int) -> int:
         """Return how many of ``wanted`` deliveries the limits allow, and record any throttling."""
-        allowed = min([wanted, *(gate.left for gate in limiting)])
+        allowed = min([wanted, *(gate.remaining for gate in limiting)])
         if allowed < wanted:
             for gate in limiting:
-                if gate.left <= allowed:
+                if gate.remaining <= allowed:
                     self._mark_exhausted(gate, allowed)
         return allowed
 
-    def take(self, limiting: Sequence[GateRow], seqs: Sequence[int]) -> None:
+    def consume(self, limiting: Sequence[GateRow], seqs: Sequence[int]) -> None:
         """Count selected deliveries against their limits."""
         self._selected += [(seq, limiting) for seq in seqs]
         for gate in limiting:
@@ -123,7 +123,9 @@ class ClaimLimits:
         permits, probes = [], set()
         for gate in self._gate_rows.values():
             if gate.used and gate.interval_ns is not None:
-                tx.run(sql("gate_spend"), (gate.gate, gates.spent(gate.tat_ns, gate.interval_ns, now, gate.used)))
+                tx.run(
+                    sql("gate_spend"), (gate.gate, gates.spend_tokens(gate.tat_ns, gate.interval_ns, now, gate.used))
+                )
         for seq, limiting in self._selected:
             for gate in limiting:
                 if gate.concurrency is not None:
@@ -143,7 +145,7 @@ class ClaimLimits:
         for gate in limiting:
             gate.room = 1 if gate.breaker != Breaker.CLOSED else self._want
             if gate.interval_ns is not None:
-                gate.room = min(gate.room, gates.tokens(gate.tat_ns, gate.interval_ns, gate.burst, self._now))
+                gate.room = min(gate.room, gates.available_tokens(gate.tat_ns, gate.interval_ns, gate.burst, self._now))
             if gate.concurrency is not None:
                 gate.room = min(gate.room, max(0, gate.concurrency - permits_in_use[gate.gate]))
 
@@ -170,14 +172,14 @@ class ClaimLimits:
         self.closed = True
         retry_at = self._now + PLACE_US
         if gate.interval_ns is not None:
-            tat = gates.spent(gate.tat_ns, gate.interval_ns, self._now, gate.used + extra_used)
-            if not gates.tokens(tat, gate.interval_ns, gate.burst, self._now):
-                token_count = gates.chunk(gate.interval_ns, gate.burst)
+            tat = gates.spend_tokens(gate.tat_ns, gate.interval_ns, self._now, gate.used + extra_used)
+            if not gates.available_tokens(tat, gate.interval_ns, gate.burst, self._now):
+                token_count = gates.token_batch_size(gate.interval_ns, gate.burst)
                 retry_at = gates.refilled_at(tat, gate.interval_ns, gate.burst, token_count)
-        self.opens(retry_at)
+        self.record_opening(retry_at)
         self.full = self.full or gate.concurrency is not None
         self._mark_route_blocked(gate)
 
     def _mark_route_blocked(self, gate: GateRow) -> None:
-        if gate.kind in WIDE and self.bar != GateKind.ALL:
+        if gate.kind in ROUTE_WIDE_KINDS and self.bar != GateKind.ALL:
             self.bar = gate.kind

@@ -29,7 +29,7 @@ _FLOCK_FORMAT: Final = "hhqqi4x"
 """``struct flock`` on 64-bit Linux: type, whence, start, length, owner."""
 _FD_DIRECTORY: Final = "/dev/fd"
 NOBODY: Final = 0
-INSTEAD: Final = (
+FORK_HINT: Final = (
     "close your SQLite connections before forking (with SQLAlchemy: engine.dispose()), or start the process with "
     "subprocess or multiprocessing's spawn or forkserver method"
 )
@@ -54,7 +54,7 @@ def check_inherited(path: Path) -> None:
     """
     hold_inherited_locks(path)
     if Path(_FD_DIRECTORY).is_dir() and not _descriptors(_shm_path(path)):
-        raise LedgerError(f"ledger {path}: this process was forked while a connection to it was open", hint=INSTEAD)
+        raise LedgerError(f"ledger {path}: this process was forked while a connection to it was open", hint=FORK_HINT)
 
 
 def check_begun_here(path: Path) -> None:
@@ -62,7 +62,7 @@ def check_begun_here(path: Path) -> None:
 
     Call this while SQLite considers this process to hold the write lock.
     """
-    if fork.forked() and _write_lock_owner(path) not in (os.getpid(), None):
+    if fork.is_forked_child() and _write_lock_owner(path) not in (os.getpid(), None):
         raise InvalidInput(
             "the connection's transaction began before this process was forked and belongs to the parent process",
             param="connection",
@@ -72,10 +72,10 @@ def check_begun_here(path: Path) -> None:
 
 def check_lock(path: Path) -> None:
     """Raise :class:`LedgerError` if a write lock timeout was caused by a transaction inherited through a fork."""
-    if fork.forked() and _write_lock_owner(path) == NOBODY:
+    if fork.is_forked_child() and _write_lock_owner(path) == NOBODY:
         raise LedgerError(
             f"ledger {path} is permanently locked in this process, which was forked while a transaction was open",
-            hint=INSTEAD,
+            hint=FORK_HINT,
         )
 
 

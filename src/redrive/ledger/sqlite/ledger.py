@@ -24,8 +24,8 @@ from redrive.domain.ports import (
     LaneDemand,
     ReapResult,
     RenewalResult,
-    at_once,
-    unheard,
+    ignore_grant,
+    no_grace_period,
 )
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import LedgerError, LedgerReadOnly
@@ -41,17 +41,17 @@ from redrive.ledger.sqlite import enqueue, migrate
 from redrive.ledger.sqlite import reserve as reservations
 from redrive.ledger.sqlite.callers import run_in, run_in_async
 from redrive.ledger.sqlite.clock import LedgerClock
-from redrive.ledger.sqlite.connect import connect, connect_ledger, identify, path_of, translated
+from redrive.ledger.sqlite.connect import connect, connect_ledger, path_of, read_schema_version, translate_errors
 from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.sqlite.statements import sql
-from redrive.ledger.sqlite.structure import damage
+from redrive.ledger.sqlite.structure import find_corruption
 from redrive.ledger.sqlite.tx import RawTx, Tx
 from redrive.ledger.sqlite.writer import Operation, SqliteWriter
 from redrive.ledger.tables import policies, workers
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx as AnyTx
 from redrive.process import fork
-from redrive.process.fork import GATE
+from redrive.process.fork import FORK_LOCK
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -73,8 +73,8 @@ def create(
         raise LedgerReadOnly(
             f"the directory {path.parent} cannot be written", param="ledger", hint="check its permissions"
         )
-    with GATE, contextlib.closing(connect(path, create=True)) as conn:
-        if identify(conn, path):
+    with FORK_LOCK, contextlib.closing(connect(path, create=True)) as conn:
+        if read_schema_version(conn, path):
             migrate.check_environment(conn, path, environment)  # fail before changing anything
         now = (clock or LedgerClock()).estimate()
         applied = migrate.apply(conn, path, now, environment, finish=finish, force=force)
@@ -93,7 +93,7 @@ class SqliteLedger:
         self.path = path_of(url)
         self.environment = environment
         self.clock = clock or LedgerClock()
-        with GATE, contextlib.closing(connect(self.path)) as conn:
+        with FORK_LOCK, contextlib.closing(connect(self.path)) as conn:
             migrate.check(conn, self.path)
             migrate.check_environment(conn, self.path, environment)
         self.writer = SqliteWriter(self.path, self.clock)
@@ -104,8 +104,8 @@ class SqliteLedger:
         self._watcher: sqlite3.Connection | None = None
         self._watchers = 0
         self._closed = False
-        GATE.before_forks.add(self, SqliteLedger.close_idle)
-        fork.in_child(self, SqliteLedger._begin_anew)
+        FORK_LOCK.before_forks.add(self, SqliteLedger.close_idle)
+        fork.register_after_fork(self, SqliteLedger._begin_anew)
 
     def close(self) -> None:
         """Finish queued writes and close every connection."""
@@ -115,7 +115,7 @@ class SqliteLedger:
         self.writer.close()
         if self._pool is not None:
             self._pool.shutdown(wait=True)
-        with GATE:
+        with FORK_LOCK:
             self.close_idle()
 
     def close_idle(self) -> None:
@@ -129,8 +129,8 @@ class SqliteLedger:
 
     def _begin_anew(self) -> None:
         """Discard the parent's threads and connections in a forked child."""
-        fork.leave(self._watcher, self._pool, *self._readers)
-        self.writer.begin_anew()
+        fork.keep_inherited(self._watcher, self._pool, *self._readers)
+        self.writer.reset_after_fork()
         self._readers = []
         self._watcher = self._pool = None
         self._leftovers = AbandonedClaims()
@@ -141,29 +141,29 @@ class SqliteLedger:
 
     # Enqueueing and publishing.
 
-    def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    def submit(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         return self.transact_sync(_write_operation(order, rejected), "enqueue")
 
-    async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         return await self.transact(_write_operation(order, rejected), "enqueue")
 
-    def take_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> None:
+    def submit_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> None:
         """Decline, because preparing jobs inside the transaction would block every other writer."""
 
-    def take_in(self, connection: Any, order: WriteRequest[R]) -> R:
+    def submit_in(self, connection: Any, order: WriteRequest[R]) -> R:
         return self.run_in(connection, _write_operation(order, {}))
 
-    async def take_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
+    async def submit_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
         return await self.run_in_async(connection, _write_operation(order, {}))
 
-    def take_own(self, tx: AnyTx, now: int, order: WriteRequest[R]) -> R:
+    def submit_own(self, tx: AnyTx, now: int, order: WriteRequest[R]) -> R:
         return _write_operation(order, {})(tx, now)
 
     def accept_own(self, tx: AnyTx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
         return enqueue.accept(tx, now, items, path=ENGINES_PATH, producer=ENGINES_PATH)
 
     def run_in(self, connection: Any, operation: AnyOperation[T]) -> T:
-        with GATE:
+        with FORK_LOCK:
             return run_in(connection, self.path, self.environment, self.clock, operation)
 
     async def run_in_async(self, connection: Any, operation: AnyOperation[T]) -> T:
@@ -188,21 +188,21 @@ class SqliteLedger:
 
     def transact_sync(self, operation: Operation[T], point: str = "operator") -> T:
         """Run ``operation(tx, now)`` in a write transaction and block until it commits."""
-        return fork.result_of(self.writer.submit(operation, point))
+        return fork.wait_for_result(self.writer.submit(operation, point))
 
     def read_sync(self, query: Callable[[Tx], T]) -> T:
         """Run ``query(tx)`` on one consistent snapshot, without blocking or being blocked by writers."""
         if self._closed:
             raise LedgerError("the ledger is closed")
         self.writer.file.check()
-        with GATE:
+        with FORK_LOCK:
             try:
                 conn = self._readers.pop()
             except IndexError:
                 conn = connect_ledger(self.path)
                 conn.execute("PRAGMA query_only = ON")
             try:
-                with translated(self.path):
+                with translate_errors(self.path):
                     conn.execute("BEGIN")
                     try:
                         return query(RawTx(conn))
@@ -252,20 +252,20 @@ class SqliteLedger:
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
-        granted: Granted = unheard,
+        granted: Granted = ignore_grant,
     ) -> ClaimResult:
         if sum(wants) <= 0 or not routes:
             return ClaimResult([], [])
         turns = self._turns.setdefault(worker, SqliteRotation())
         order = turns.rota.order(routes, wants)
-        route_ids = [identity.route_of(*route) for route in order]
+        route_ids = [identity.compute_route_id(*route) for route in order]
 
         def operation(tx: RawTx, now: int) -> ClaimResult:
             workers.require_registered(tx, worker)
             claimed = reservations.reserve(
                 tx, now, worker, route_ids, wants, lease_us, turns, solo=solo, without=without
             )
-            turns.rota.served(order, wants, claimed.leases)
+            turns.rota.record_served(order, wants, claimed.leases)
             granted(claimed.leases)
             return claimed
 
@@ -273,10 +273,10 @@ class SqliteLedger:
         return await self._leftovers.wait(worker, claim)
 
     async def report(self, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
-        return await self.transact(lambda tx, now: worker_report.report(tx, now, worker, report, rules), "report")
+        return await self.transact(lambda tx, now: worker_report.store_report(tx, now, worker, report, rules), "report")
 
     async def leftover(self, worker: int) -> list[Lease]:
-        return await self._leftovers.take(worker)
+        return await self._leftovers.pop_leases(worker)
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         return await self.writer.run(lambda tx, now: bulk_close.close(tx, now, worker, closings), "close")
@@ -294,7 +294,7 @@ class SqliteLedger:
         limit: int,
         u: Sequence[float],
         routes: Iterable[tuple[str, int]],
-        lost_by: Callable[[int], int] = at_once,
+        lost_by: Callable[[int], int] = no_grace_period,
     ) -> ReapResult:
         own_routes = frozenset(routes)
 
@@ -311,7 +311,7 @@ class SqliteLedger:
         return await self.read(lambda tx: bool(tx.rows(sql("reap_due"), (self._now_in(tx),))[0][0]))
 
     async def next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
-        route_ids = [identity.route_of(*route) for route in routes]
+        route_ids = [identity.compute_route_id(*route) for route in routes]
 
         def query(tx: Tx) -> int | None:
             times = [tx.rows(sql("next_due"), (route_id, after))[0][0] for route_id in route_ids]
@@ -320,11 +320,11 @@ class SqliteLedger:
         return await self.read(query)
 
     async def outstanding(self, routes: Sequence[tuple[str, int]]) -> bool:
-        route_ids = [identity.route_of(*route) for route in routes]
+        route_ids = [identity.compute_route_id(*route) for route in routes]
         return await self.read(lambda tx: any(tx.rows(sql("outstanding"), (route_id,))[0][0] for route_id in route_ids))
 
     def stamp(self) -> int:
-        with GATE:
+        with FORK_LOCK:
             if self._watcher is None:
                 self._watcher = connect_ledger(self.path)
                 self._watchers += 1
@@ -338,18 +338,20 @@ class SqliteLedger:
         return await self.read(self._now_in)
 
     def _now_in(self, tx: Tx) -> int:
-        return self.clock.stored(tx.rows(sql("clock_read"))[0][0])
+        return self.clock.advance_to(tx.rows(sql("clock_read"))[0][0])
 
     async def policy(self, version: int) -> Policy:
-        cached_policy = policies.known(version)
+        cached_policy = policies.get_cached(version)
         return (
-            cached_policy if cached_policy is not None else await self.read(lambda tx: policies.policy_of(tx, version))
+            cached_policy
+            if cached_policy is not None
+            else await self.read(lambda tx: policies.load_policy(tx, version))
         )
 
     # SQLite-specific maintenance.
 
     def check_structure(self) -> list[str]:
-        return self.read_sync(damage)
+        return self.read_sync(find_corruption)
 
     def repair_clock(self, operation: Callable[[AnyTx, int, int], T]) -> T:
         old_time = 0
@@ -357,16 +359,16 @@ class SqliteLedger:
         def repair(tx: RawTx, now: int) -> T:
             nonlocal old_time
             old_time = now
-            self.clock.forget()
+            self.clock.reset()
             host_now = self.clock.estimate()
             try:
                 return operation(tx, now, host_now)
             finally:
-                self.clock.observed(now)
+                self.clock.observe(now)
 
         result = self.transact_sync(repair, "clock")
         if self.read_sync(lambda tx: tx.rows(sql("clock_read"))[0][0]) < old_time:
-            self.clock.forget()  # a reader may have observed the old time before the commit
+            self.clock.reset()  # a reader may have observed the old time before the commit
         return result
 
 

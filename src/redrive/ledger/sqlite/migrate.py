@@ -13,8 +13,8 @@ from redrive.domain.ports import LIVE_US
 from redrive.errors import Conflict, LedgerCorrupt, NotALedger
 from redrive.ledger import migrate as migration_rules
 from redrive.ledger.migrate import PendingMigrations, RunningWorker, SchemaMigration
-from redrive.ledger.sqlite.connect import APPLICATION_ID, identify, translated, use_wal
-from redrive.ledger.sqlite.statements import arranged, sql
+from redrive.ledger.sqlite.connect import APPLICATION_ID, read_schema_version, translate_errors, use_wal
+from redrive.ledger.sqlite.statements import order_params, sql
 
 PACKAGE: Final = "redrive.ledger.sqlite"
 
@@ -46,7 +46,7 @@ def apply(
     A new ledger is assigned to ``environment``. Breaking migrations require ``finish``, and raise
     :class:`~redrive.errors.Conflict` while workers of an older release are running, unless ``force`` is set.
     """
-    with translated(path):
+    with translate_errors(path):
         # Use one snapshot: another process may create the ledger between these reads.
         conn.execute("BEGIN")
         try:
@@ -57,8 +57,8 @@ def apply(
         use_wal(conn)
         conn.execute("BEGIN IMMEDIATE")
         try:
-            version = identify(conn, path)
-            todo, _ = migration_rules.lacking(migrations(), version, finish=finish)
+            version = read_schema_version(conn, path)
+            todo, _ = migration_rules.pending_migrations(migrations(), version, finish=finish)
             _check_names(conn, path, todo)
             pragmas = _marker_pragmas(conn, version, todo)
             conn.execute(sql("migration_table"))
@@ -89,13 +89,13 @@ def script(
     conn: sqlite3.Connection, path: Path, now: int, environment: str, *, finish: bool = False, force: bool = False
 ) -> str:
     """Return the SQL that :func:`apply` would run, or an empty string if nothing is pending."""
-    version = identify(conn, path)
+    version = read_schema_version(conn, path)
     if version:
         check_environment(conn, path, environment)
     todo, _ = _pending_migrations(conn, path, finish=finish)
     if not todo:
         return ""
-    with translated(path):
+    with translate_errors(path):
         if version and not force:
             _refuse_older(conn, path, todo, now)
         _check_names(conn, path, todo)
@@ -115,19 +115,19 @@ def script(
 
 def pending(conn: sqlite3.Connection, path: Path, *, finish: bool = False) -> PendingMigrations:
     """Return the pending migrations. Raise as :func:`check` does if the file is not a ledger or is too new."""
-    _require_ledger(conn, path, identify(conn, path))
+    _require_ledger(conn, path, read_schema_version(conn, path))
     return _pending_migrations(conn, path, finish=finish)
 
 
 def _pending_migrations(conn: sqlite3.Connection, path: Path, *, finish: bool) -> PendingMigrations:
-    version = identify(conn, path)
+    version = read_schema_version(conn, path)
     _refuse_newer(conn, path, version)
-    return migration_rules.lacking(migrations(), version, finish=finish)
+    return migration_rules.pending_migrations(migrations(), version, finish=finish)
 
 
 def check(conn: sqlite3.Connection, path: Path) -> None:
     """Raise :class:`NotALedger` or :class:`LedgerVersion` unless this release can use the file without migrating."""
-    version = identify(conn, path)
+    version = read_schema_version(conn, path)
     _require_ledger(conn, path, version)
     migration_rules.check_usable(migrations(), version, str(path))
     _refuse_newer(conn, path, version)
@@ -135,13 +135,13 @@ def check(conn: sqlite3.Connection, path: Path) -> None:
 
 def check_environment(conn: sqlite3.Connection, path: Path, environment: str) -> None:
     """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
-    with translated(path):
+    with translate_errors(path):
         row = conn.execute(sql("environment")).fetchone()
     migration_rules.check_environment(None if row is None else row[0], environment, str(path))
 
 
 def _require_ledger(conn: sqlite3.Connection, path: Path, version: int) -> None:
-    with translated(path):
+    with translate_errors(path):
         if version == 0 and conn.execute(sql("schema_names")).fetchall():
             raise NotALedger(
                 f"{path} is a SQLite database without a ledger",
@@ -195,7 +195,7 @@ def _refuse_newer(conn: sqlite3.Connection, path: Path, version: int) -> None:
     latest_version = migrations()[-1].version
     if version <= latest_version:
         return
-    with translated(path):
+    with translate_errors(path):
         breaking = conn.execute(sql("migration_breaking"), (latest_version,)).fetchone()[0]
     migration_rules.refuse_newer(breaking, version, str(path))
 
@@ -210,5 +210,5 @@ def _refuse_older(conn: sqlite3.Connection, path: Path, todo: tuple[SchemaMigrat
 
 def _literal_statement(name: str, *values: object) -> str:
     statement = sql(name)
-    literals = [migration_rules.literal(value) for value in arranged(statement, values)]
+    literals = [migration_rules.sql_literal(value) for value in order_params(statement, values)]
     return "".join(map("".join, zip(statement.split("?"), [*literals, ";\n"], strict=True)))

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import accumulate, repeat
 from typing import Any, Final
 
-from redrive.domain.delivery import Lease, leases_of
+from redrive.domain.delivery import Lease, leases_from_rows
 from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.ledger.sqlite.fair import FairSelection, SqliteRotation
 from redrive.ledger.sqlite.statements import sql
@@ -52,16 +52,16 @@ def reserve(
             raise AssertionError(
                 f"reserved {updated_count} of {len(choice.seqs)} selected deliveries, {len(leases)} can be read"
             )
-        probes = choice.gating.charge(now + lease_us)
+        probes = choice.limits.charge(now + lease_us)
     return ClaimResult(
         leases,
         wait_times,
-        choice.gating.look_at,
-        more=choice.cut,
+        choice.limits.next_check_at,
+        more=choice.is_truncated,
         probes=probes,
         solo=choice.solo,
-        closed=choice.gating.closed,
-        full=choice.gating.full,
+        closed=choice.limits.closed,
+        full=choice.limits.full,
     )
 
 
@@ -85,7 +85,7 @@ def _read_leases(tx: RawTx, seqs: Sequence[int], started_at: int, until: int) ->
     columns[1], columns[16] = map(bytes.fromhex, columns[1]), map(bytes.fromhex, columns[16])
     columns[18] = [bytes.fromhex(event_id) if event_id else None for event_id in columns[18]]
     columns[11:11] = repeat(started_at), repeat(until)
-    ordered = sorted(zip(priority, available_at, leases_of(zip(*columns, strict=False)), strict=True))
+    ordered = sorted(zip(priority, available_at, leases_from_rows(zip(*columns, strict=False)), strict=True))
     return [lease for _, _, lease in ordered], [started_at - due for _, due, _ in ordered]
 
 

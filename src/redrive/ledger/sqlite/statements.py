@@ -1,7 +1,7 @@
 """Named SQL statements for SQLite.
 
 The SQL files use numbered parameters (``?1``), which can be reused and documented. Python 3.14's sqlite3 accepts a
-sequence only for anonymous parameters, so the numbers are stripped here and :func:`arranged` reorders the values.
+sequence only for anonymous parameters, so the numbers are stripped here and :func:`order_params` reorders the values.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Any, Final
 
-from redrive.ledger.statements import StatementName, bare, texts
+from redrive.ledger.statements import StatementName, load_statements, strip_comments
 
 _NUMBERED: Final = re.compile(r"\?(\d+)")
 
@@ -25,24 +25,24 @@ class Statement(str):
 @cache
 def sql(name: str) -> Statement:
     """Return the statement called ``name``, without comments."""
-    return numbered(texts("sqlite")[name])
+    return parse_numbered_sql(load_statements("sqlite")[name])
 
 
-def numbered(text: str) -> Statement:
+def parse_numbered_sql(text: str) -> Statement:
     """Convert SQL with numbered parameters to a :class:`Statement`."""
-    text = bare(text)
+    text = strip_comments(text)
     order = tuple(int(number) - 1 for number in _NUMBERED.findall(text))
     statement = Statement(_NUMBERED.sub("?", text))
     statement.order = None if order == tuple(range(len(order))) else order
     return statement
 
 
-def arranged(statement: str, params: Sequence[Any]) -> Sequence[Any]:
+def order_params(statement: str, params: Sequence[Any]) -> Sequence[Any]:
     """Reorder ``params`` to match the statement's placeholders."""
     order = getattr(statement, "order", None)
     return params if order is None else [params[index] for index in order]
 
 
-def text_of(statement: str) -> str:
+def get_statement(statement: str) -> str:
     """Resolve a named statement to its SQL. Return literal SQL unchanged."""
     return sql(statement) if type(statement) is StatementName else statement

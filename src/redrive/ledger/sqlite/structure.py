@@ -7,7 +7,7 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.tx import Tx
 
 
-def damage(tx: Tx) -> list[str]:
+def find_corruption(tx: Tx) -> list[str]:
     """Read the whole ledger and return one message per storage error.
 
     Application tables in the same file are skipped. They may need functions or collations that only the application

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, Literal
 
-from redrive.ledger.sqlite.statements import arranged, text_of
+from redrive.ledger.sqlite.statements import get_statement, order_params
 from redrive.ledger.tx import Params, Row, Savepoint, Tx
 
 if TYPE_CHECKING:
@@ -59,13 +59,13 @@ class SqliteTx:
             yield _SqliteSavepoint(self.run)
         except BaseException:
             del self.after_commit[callback_count:]
-            if self.alive():  # else SQLite itself has rolled everything back (disk full, I/O error)
+            if self.is_open():  # else SQLite itself has rolled everything back (disk full, I/O error)
                 self.run(f"ROLLBACK TO {_SAVEPOINT}")
                 self.run(f"RELEASE {_SAVEPOINT}")
             raise
         self.run(f"RELEASE {_SAVEPOINT}")
 
-    def alive(self) -> bool:
+    def is_open(self) -> bool:
         """Return whether the transaction is still open."""
         return True
 
@@ -88,20 +88,20 @@ class RawTx(SqliteTx):
         return self._after_commit
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
-        sql = text_of(sql)
-        return self.conn.execute(sql, arranged(sql, params)).fetchall()
+        sql = get_statement(sql)
+        return self.conn.execute(sql, order_params(sql, params)).fetchall()
 
     def run(self, sql: str, params: Params = ()) -> int:
-        sql = text_of(sql)
-        return self.conn.execute(sql, arranged(sql, params)).rowcount
+        sql = get_statement(sql)
+        return self.conn.execute(sql, order_params(sql, params)).rowcount
 
     def many(self, sql: str, params: Sequence[Params]) -> int:
-        sql = text_of(sql)
+        sql = get_statement(sql)
         if getattr(sql, "order", None) is not None:
-            params = [arranged(sql, row) for row in params]
+            params = [order_params(sql, row) for row in params]
         return self.conn.executemany(sql, params).rowcount
 
-    def alive(self) -> bool:
+    def is_open(self) -> bool:
         return self.conn.in_transaction
 
 
@@ -114,10 +114,10 @@ class CursorTx(SqliteTx):
         self.conn = conn
 
     def _execute(self, statement: str, params: Params) -> sqlite3.Cursor:
-        statement = text_of(statement)
+        statement = get_statement(statement)
         cursor = self.conn.cursor()
         cursor.row_factory = None
-        return cursor.execute(statement, arranged(statement, params))
+        return cursor.execute(statement, order_params(statement, params))
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
         return self._execute(sql, params).fetchall()
@@ -125,7 +125,7 @@ class CursorTx(SqliteTx):
     def run(self, sql: str, params: Params = ()) -> int:
         return self._execute(sql, params).rowcount
 
-    def alive(self) -> bool:
+    def is_open(self) -> bool:
         return self.conn.in_transaction
 
 
@@ -138,9 +138,9 @@ class SqliteSqlAlchemyTx(SqliteTx):
         self.connection = connection
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
-        sql = text_of(sql)
-        return [tuple(row) for row in self.connection.exec_driver_sql(sql, tuple(arranged(sql, params))).fetchall()]
+        sql = get_statement(sql)
+        return [tuple(row) for row in self.connection.exec_driver_sql(sql, tuple(order_params(sql, params))).fetchall()]
 
     def run(self, sql: str, params: Params = ()) -> int:
-        sql = text_of(sql)
-        return self.connection.exec_driver_sql(sql, tuple(arranged(sql, params))).rowcount
+        sql = get_statement(sql)
+        return self.connection.exec_driver_sql(sql, tuple(order_params(sql, params))).rowcount

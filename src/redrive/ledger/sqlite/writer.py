@@ -21,7 +21,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from redrive.errors import LedgerError
 from redrive.ledger.sqlite import connect as connection_setup
-from redrive.ledger.sqlite.checkpoint import checkpoint, is_as_long
+from redrive.ledger.sqlite.checkpoint import checkpoint, has_wal_reached
 from redrive.ledger.sqlite.clock import ALARM_US, LedgerClock
 from redrive.ledger.sqlite.connect import FileIdentity, connect_ledger, translate
 from redrive.ledger.sqlite.inherited import check_lock
@@ -29,7 +29,7 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.process import fork
 from redrive.process.failpoint import hit
-from redrive.process.fork import GATE
+from redrive.process.fork import FORK_LOCK
 from redrive.process.threads import start_thread
 
 T = TypeVar("T")
@@ -94,9 +94,9 @@ class SqliteWriter:
         if conn is not None:
             conn.close()
 
-    def begin_anew(self) -> None:
+    def reset_after_fork(self) -> None:
         """Discard the parent's queue, thread and connection in a forked child."""
-        fork.leave(self._conn)
+        fork.keep_inherited(self._conn)
         self._conn = self._thread = None
         self._lock = threading.Lock()
         self._queue = queue.SimpleQueue()
@@ -153,7 +153,7 @@ class SqliteWriter:
             self._queue.put(None)
         if self._thread is not None:
             self._thread.join()
-        with GATE:
+        with FORK_LOCK:
             self.close_idle()
 
     def _run_loop(self) -> None:
@@ -233,7 +233,7 @@ class SqliteWriter:
     def _connection(self) -> Iterator[sqlite3.Connection]:
         """Borrow the writer's connection, blocking forks while it is in use."""
         self.file.check()
-        with GATE:
+        with FORK_LOCK:
             conn, self._conn = self._conn, None
             if conn is None:
                 conn = connect_ledger(self._path)
@@ -305,7 +305,7 @@ class SqliteWriter:
 
     def _advance_clock(self, conn: sqlite3.Connection) -> int:
         now: int = conn.execute(sql("clock_tick"), (self._clock.estimate(),)).fetchone()[0]
-        self._clock.observed(now)
+        self._clock.observe(now)
         is_ahead = self._clock.skew_us > ALARM_US
         if is_ahead and not self._warned_of_skew:
             _log.warning(
@@ -321,8 +321,8 @@ class SqliteWriter:
         if self._commits < _CHECKPOINT_COMMITS:
             return
         try:
-            with GATE:
-                if is_as_long(self._path, _CHECKPOINT_BYTES) and not self._checkpoint():
+            with FORK_LOCK:
+                if has_wal_reached(self._path, _CHECKPOINT_BYTES) and not self._checkpoint():
                     return  # another process is writing: the next commit tries again
         except (OSError, sqlite3.Error, LedgerError) as exc:
             _log.warning("checkpoint failed: %s", exc)

@@ -13,9 +13,9 @@ from typing import Final, NamedTuple
 
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import schema
-from redrive.ledger.queries.filters import HIGHEST, keys_between
-from redrive.ledger.statements import sql, steady
-from redrive.ledger.tables.retention import ENDED, RetentionRules
+from redrive.ledger.queries.filters import MAX_SEQ, keys_between
+from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables.retention import FINAL_STATES, RetentionRules
 from redrive.ledger.tx import Tx, int_array
 
 PAGE_DELIVERIES: Final = 2_000
@@ -89,7 +89,7 @@ def pages(ledger: Ledger, selection: HistoryFilter) -> Iterator[HistoryPage]:
     lowest, _ = ledger.read_sync(
         lambda tx: keys_between(tx, columns.seq, columns.first_queued_at, selection.since or None, None)
     )
-    below: int | None = HIGHEST
+    below: int | None = MAX_SEQ
     while below is not None:
         page, below = ledger.read_sync(partial(_read_page, selection=selection, lowest=lowest or 0, below=below))
         yield page
@@ -97,7 +97,7 @@ def pages(ledger: Ledger, selection: HistoryFilter) -> Iterator[HistoryPage]:
 
 def _read_page(tx: Tx, selection: HistoryFilter, lowest: int, below: int) -> tuple[HistoryPage, int | None]:
     """Read one page, and return it with the next page's ``below``, or None after the last page."""
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     successes, deliveries, next_below = _read_deliveries(tx, selection, lowest, below)
     fit_count = bisect_left(list(accumulate(delivery.leases for delivery in deliveries)), PAGE_ATTEMPTS) + 1
     if fit_count < len(deliveries):
@@ -139,7 +139,7 @@ def complete_since(tx: Tx) -> int:
     for at, details in tx.rows(sql("tuning_purges"), (_MAX_PURGES,)):
         purge = json.loads(details)
         rules = parse(purge.get("rules", ""))
-        for state in ENDED:
+        for state in FINAL_STATES:
             if purge.get(state.label):
                 since = max(since, at - (rules.of(state) or 0) + 1)
     return since

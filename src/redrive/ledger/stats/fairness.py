@@ -11,14 +11,14 @@ from typing import Final
 
 from redrive.domain import fairness
 from redrive.domain.gates import GateKind, Rate
-from redrive.domain.identity import share_of
+from redrive.domain.identity import compute_share_id
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Record
-from redrive.ledger.statements import sql, steady
-from redrive.ledger.stats.load import ROUTES, WINDOW_US, WORKERS, closed
+from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS, WINDOW_US, is_gate_closed
 from redrive.ledger.tx import Tx
 
 _MAX_TENANTS: Final = 20_000
@@ -97,13 +97,13 @@ class FleetStatistics(Record):
     gates: tuple[LimitStatistics, ...]
 
 
-def figures(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatistics:
+def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatistics:
     """Return statistics for the last ``window_us`` microseconds. The start is rounded down to a whole minute."""
-    steady(tx)
+    prefer_index_scans(tx)
     since = now - window_us
     since -= since % MINUTE
     elapsed_us = now - since
-    gate_views = gates.every(tx, now)
+    gate_views = gates.list_gates(tx, now)
     weights = {view.name: view.weight for view in gate_views if view.kind == GateKind.TENANT.label}
     tenants = [
         TenantStatistics(
@@ -117,15 +117,15 @@ def figures(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatistics:
     served = sum(figure.served for figure in tenants)
     dwell = sum(figure.dwell_us * figure.served for figure in tenants)
     claims, empty_claims, lock_wait, attempts, busy_us = tx.rows(sql("figures_work"), (since,))[0]
-    worker_slots = [slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))]
+    worker_slots = [slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))]
     capacity_us = tx.rows(sql("figures_slots"), (since, now, now - LIVE_US))[0][0]
     return FleetStatistics(
         now_at=now,
         since_at=since,
         window_us=elapsed_us,
         tenants=tuple(tenants),
-        jain=_rounded(fairness.jain([*service.values(), *[0.0] * starved_count])),
-        jain_waiting=_rounded(fairness.jain(waiting_service)) if len(waiting_service) > 1 else None,
+        jain=_rounded(fairness.jain_index([*service.values(), *[0.0] * starved_count])),
+        jain_waiting=_rounded(fairness.jain_index(waiting_service)) if len(waiting_service) > 1 else None,
         waiting_tenants=len(waiting_service),
         kept_back_tenants=throttled_count,
         served=served,
@@ -152,9 +152,9 @@ def _waiting_tenants(
 
     Returns the weighted attempt count of each unthrottled tenant, and the numbers of starved and throttled tenants.
     """
-    by_share = {share_of(name): amount for name, amount in service.items()}
+    by_share = {compute_share_id(name): amount for name, amount in service.items()}
     oldest_due: dict[int, tuple[int, int]] = {}
-    for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
+    for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         for lane in range(3):
             for share, seq, due_at in tx.rows(sql("figures_shares"), (route, lane, _MAX_TENANTS)):
                 if share and due_at <= now:
@@ -171,7 +171,7 @@ def _waiting_tenants(
 
 def _is_throttled(tx: Tx, now: int, seq: int) -> bool:
     _, handler, tenant, _, destination, *_ = tx.rows(sql("show"), (seq,))[0]
-    return any(closed(view, now) for view in gates.over(tx, now, handler, destination, tenant))
+    return any(is_gate_closed(view, now) for view in gates.gates_for_delivery(tx, now, handler, destination, tenant))
 
 
 def _gate_statistics(view: GateView, service: Mapping[str, float], served: int, elapsed_us: int) -> LimitStatistics:

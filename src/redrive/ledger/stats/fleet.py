@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from redrive.domain.identity import route_of
+from redrive.domain.identity import compute_route_id
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.records import NONE, Count, Record
-from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import startable, throttled
 from redrive.ledger.tables import schedules
 from redrive.ledger.tx import Tx
@@ -23,7 +23,7 @@ _MAX_ROUTES: Final = 1000
 _MAX_WORKERS: Final = 1000
 SILENT_US: Final = 90_000_000
 """Time without a heartbeat after which a worker is marked silent: three intervals of at most 30 seconds."""
-LISTED_US: Final = 86_400_000_000
+LOST_WORKER_LISTED_US: Final = 86_400_000_000
 """How long a worker that did not shut down cleanly stays listed after its last heartbeat."""
 
 Route = tuple[str, int]
@@ -108,12 +108,12 @@ class Envelopes(Record):
     """Whether every (handler, envelope version) pair in use is listed. False if a scan limit was reached."""
 
 
-def due(tx: Tx, now: int) -> DueView:
+def count_due(tx: Tx, now: int) -> DueView:
     """Count the due deliveries. The cost grows with their number, up to the cap, but not with future deliveries.
 
     If some scopes are blocked or limited, extra statements scan the flows to find the deliveries that can start.
     """
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
     count, oldest_due_at, next_due_at, leased, expired = tx.rows(sql("due"), (now, DUE_CAP + 1, _MAX_ROUTES))[0]
     ready, blocked = Count(min(count, DUE_CAP), count > DUE_CAP), NONE
@@ -121,7 +121,7 @@ def due(tx: Tx, now: int) -> DueView:
         due_work = throttled.due_work(tx, now, closed_gates, DUE_CAP)
         ready, oldest_due_at, blocked = due_work.free, due_work.free_since, due_work.gated
         next_due_at = min((at for at in (next_due_at, due_work.opens_at) if at is not None), default=None)
-    next_due_at = min((at for at in (next_due_at, schedules.next_at(tx, now)) if at is not None), default=None)
+    next_due_at = min((at for at in (next_due_at, schedules.next_wakeup_at(tx, now)) if at is not None), default=None)
     return DueView(
         now_at=now,
         due=ready,
@@ -131,15 +131,15 @@ def due(tx: Tx, now: int) -> DueView:
         kept_back=blocked,
         leased=leased,
         expired_leases=expired,
-        startable=startable.of_all_handlers(tx, now, ready),
+        startable=startable.count_within_shared_limits(tx, now, ready),
     )
 
 
 def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
     """Count the due deliveries whose (handler, payload version) pair is not in ``routes``."""
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
-    route_ids = {route_of(*route) for route in routes}
+    route_ids = {compute_route_id(*route) for route in routes}
     total = 0
     for (route,) in tx.rows(sql("routes_waiting"), (_MAX_ROUTES,)):
         for priority in range(4) if route not in route_ids else ():
@@ -149,21 +149,21 @@ def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
     return Count(min(total, DUE_CAP), total > DUE_CAP)
 
 
-def kept_back(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, int | None]:
+def count_throttled(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, int | None]:
     """Count the throttled or blocked due deliveries of these handler versions, and return when the first can start."""
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
     closed_gates = throttled.closed_gates(tx, now)
     if not closed_gates:
         return NONE, None
-    route_ids = {route_of(*route) for route in routes}
+    route_ids = {compute_route_id(*route) for route in routes}
     due_work = throttled.due_work(tx, now, closed_gates, DUE_CAP, route_ids.__contains__)
     return due_work.gated, due_work.opens_at
 
 
-def workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
+def list_workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
     """List workers, newest first. Workers that vanished without shutting down stay listed as stale for a day."""
-    steady(tx)
+    prefer_index_scans(tx)
     now = ledger_now(tx, now)
     return tuple(
         ListedWorker(
@@ -182,18 +182,18 @@ def workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
             webhook_slots=webhook_slots,
         )
         for name, host, pid, version, routes_json, started_at, seen_at, leases, app_version, slots, webhook_slots in (
-            tx.rows(sql("workers_list"), (now - LISTED_US, _MAX_WORKERS))
+            tx.rows(sql("workers_list"), (now - LOST_WORKER_LISTED_US, _MAX_WORKERS))
         )
     )
 
 
-def envelopes(tx: Tx, now: int) -> Envelopes:
+def count_by_envelope(tx: Tx, now: int) -> Envelopes:
     """Count unfinished deliveries by handler, envelope version and policy version, with the workers that can run them.
 
     Counts with ``more`` are lower bounds. For a large route, only the first deliveries in claim order are scanned, so
     some policy versions may be missing. If ``complete`` is true, every route is listed.
     """
-    steady(tx)
+    prefer_index_scans(tx)
     now = ledger_now(tx, now)
     worker_versions: dict[Route, list[str]] = {}
     for _, _, _, version, routes_json, _, _ in tx.rows(sql("workers_seen"), (now - LIVE_US, _MAX_WORKERS)):

@@ -6,23 +6,23 @@ from typing import Final, NamedTuple
 
 from redrive.domain import fairness
 from redrive.domain.gates import GateKind
-from redrive.domain.metrics import REPEAT
+from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayProgress, ReplayState
-from redrive.domain.schedule import LONGEST_WAIT
+from redrive.domain.schedule import MAX_WAIT
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
-from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import DueView
-from redrive.ledger.stats.load import WORKERS
+from redrive.ledger.stats.load import MAX_WORKERS
 from redrive.ledger.tables import schedules, stuck
 from redrive.ledger.tx import Tx
 
-CAPS: Final = {"sqlite": 1_000_000, "postgres": 100_000}
+COUNT_CAPS: Final = {"sqlite": 1_000_000, "postgres": 100_000}
 """Maximum exact count of unfinished deliveries and dead letters. Above it, PostgreSQL uses planner estimates."""
-STOPPED: Final = 100
+MAX_STOPPED_DESTINATIONS: Final = 100
 """Maximum number of paused destinations, and of disabled destinations, that are reported by name."""
 _MAX_TENANTS: Final = 1000
 _MAX_REPLAYS: Final = 100
@@ -78,17 +78,17 @@ class Gauges(NamedTuple):
 def read(tx: Tx, estimate: int) -> Gauges:
     """Read the gauges. Takes a few milliseconds with a small backlog, regardless of the amount of finished work."""
     now = ledger_now(tx, estimate)
-    due = fleet.due(tx, now)
-    steady(tx, sort=False)
-    cap = CAPS[tx.dialect]
+    due = fleet.count_due(tx, now)
+    prefer_index_scans(tx, sort=False)
+    cap = COUNT_CAPS[tx.dialect]
     environment, _, _, schema, _ = tx.rows(sql("status_ledger"), (0,))[0]
     dead_letters, oldest_dead_at = tx.rows(sql("metrics_letters"), (cap, _MAX_TENANTS))[0]
-    active_pauses = pauses.in_force(tx, now)
+    active_pauses = pauses.list_active(tx, now)
     pauses_by_kind = dict.fromkeys((kind.label for kind in GateKind), 0)
     for pause in active_pauses:
         pauses_by_kind[pause.kind] += 1
     paused_ids = [pause.name for pause in active_pauses if pause.kind == GateKind.DESTINATION.label]
-    worker_slots = tuple(slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS)))
+    worker_slots = tuple(slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS)))
     return Gauges(
         now_at=now,
         environment=environment,
@@ -99,7 +99,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
         dead_letters=dead_letters,
         oldest_dead_us=0 if oldest_dead_at is None else max(0, now - oldest_dead_at),
         workers=worker_slots,
-        stopped=_stopped_destinations(tx, paused_ids[:STOPPED]),
+        stopped=_stopped_destinations(tx, paused_ids[:MAX_STOPPED_DESTINATIONS]),
         pauses=pauses_by_kind,
         releases=tuple(
             ActiveReplay(ReplayState(state), ReplayProgress(*counts), 1e9 / pace_ns)
@@ -119,7 +119,7 @@ def _stopped_destinations(tx: Tx, paused_ids: list[str]) -> tuple[StoppedDestina
         rows = tx.rows(sql("why_destination"), (destination_id,))
         tenant, display_name = rows[0][:2] if rows else ("", destination_id)
         stopped.append(StoppedDestination(tenant, display_name, "paused"))
-    disabled = tx.rows(sql("destinations_disabled"), (STOPPED,))
+    disabled = tx.rows(sql("destinations_disabled"), (MAX_STOPPED_DESTINATIONS,))
     return (*stopped, *(StoppedDestination(tenant, name, "disabled") for _, tenant, name, _, _ in disabled))
 
 
@@ -127,7 +127,7 @@ def _jain_index(tx: Tx, now: int) -> float | None:
     weights: dict[str, int] = dict(tx.rows(sql("metrics_weights"), (int(GateKind.TENANT), _MAX_TENANTS)))
     since = now - now % MINUTE - MINUTE
     served = tx.rows(sql("figures_tenants"), (since, _MAX_TENANTS))
-    return fairness.jain(count / weights.get(tenant, 1) for tenant, count, _, _ in served)
+    return fairness.jain_index(count / weights.get(tenant, 1) for tenant, count, _, _ in served)
 
 
 def _scheduled_until(tx: Tx, now: int, *, has_workers: bool) -> int:
@@ -137,8 +137,8 @@ def _scheduled_until(tx: Tx, now: int, *, has_workers: bool) -> int:
     """
     overdue = [
         schedule
-        for schedule in schedules.every(tx, now)
-        if schedule.next_at < now - (LONGEST_WAIT if schedule.busy else 0)
+        for schedule in schedules.list_schedules(tx, now)
+        if schedule.next_at < now - (MAX_WAIT if schedule.busy else 0)
     ]
     return min(
         [
@@ -154,12 +154,12 @@ def _scheduled_until(tx: Tx, now: int, *, has_workers: bool) -> int:
 
 def _is_missed(tx: Tx, schedule: schedules.ScheduleState) -> bool:
     """Return whether a schedule without a worker should still run, because it is neither paused nor removed."""
-    return schedule.paused_at is None and schedules.left_out_until(tx, schedule) is None
+    return schedule.paused_at is None and schedules.last_undeclared_at(tx, schedule) is None
 
 
 def _enqueue_decisions(tx: Tx) -> dict[str, int]:
     counts: dict[str, int] = dict(tx.rows(sql("rejections")))
-    repeat_counts = {decision: counts.pop(REPEAT + decision, 0) for decision in ("duplicate", "conflict")}
+    repeat_counts = {decision: counts.pop(DUPLICATE_PREFIX + decision, 0) for decision in ("duplicate", "conflict")}
     counts.pop(OVER_CEILING, None)  # these were accepted, not rejected
     created = tx.rows(sql("metrics_created"))[0][0]
     return {"created": created, **repeat_counts, "rejected": sum(counts.values())}

@@ -7,22 +7,23 @@ from typing import Final, NamedTuple
 
 from redrive.domain import identity
 from redrive.domain.delivery import HoldReason
-from redrive.domain.envelope import CURRENT
+from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.ledger.limits.admission import versions_of
-from redrive.ledger.limits.credentials import sharing
-from redrive.ledger.queries.ambiguity import verdicts
+from redrive.ledger.limits.credentials import destinations_sharing
+from redrive.ledger.queries.ambiguity import assess_effects
 from redrive.ledger.records import Count
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats import load
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
-LOOKED: Final = 3_000
+MAX_EXAMINED: Final = 3_000
 """Maximum number of deliveries whose attempts are examined."""
-SEARCHED: Final = 50_000
-"""Number of deliveries scanned for the ``ambiguous`` flag or a 5xx status if there are more than :data:`LOOKED`."""
+MAX_SCANNED: Final = 50_000
+"""Number of deliveries scanned for the ``ambiguous`` flag or a 5xx status if there are more than :data:`MAX_EXAMINED`.
+"""
 _MAX_INT64: Final = 2**63 - 1
 
 
@@ -36,7 +37,7 @@ class FlowRange(NamedTuple):
     last_flow: int = _MAX_INT64
 
 
-def flows(
+def find_flow_ranges(
     tx: Tx, *, tenant: str | None = None, destination: str | None = None, handler: str | None = None
 ) -> list[FlowRange] | None:
     """Return the index ranges that hold the waiting deliveries of a tenant, webhook destination or handler.
@@ -45,7 +46,7 @@ def flows(
 
     Returns None for a job destination, because its flows do not form a known index range.
     """
-    share_range = (0, _MAX_INT64) if tenant is None else (identity.share_of(tenant),) * 2
+    share_range = (0, _MAX_INT64) if tenant is None else (identity.compute_share_id(tenant),) * 2
     if destination is not None:
         registered = destinations.find(tx, destination)
         if registered is None:
@@ -54,20 +55,20 @@ def flows(
             return []
         return list(_destination_flows(registered.tenant, destination))
     if handler is not None:
-        routes = sorted(identity.route_of(handler, version) for version in versions_of(CURRENT))
+        routes = sorted(identity.compute_route_id(handler, version) for version in versions_of(CURRENT_VERSION))
     else:
-        routes = load.routes(tx)
+        routes = load.waiting_routes(tx)
     return [FlowRange(route, share_range[0], 0, share_range[1], _MAX_INT64) for route in routes]
 
 
 def _destination_flows(tenant: str, destination: str) -> Iterator[FlowRange]:
-    share = identity.share_of(tenant)
-    for version in versions_of(CURRENT):
-        flow = identity.flow_of(WEBHOOK, version, destination, tenant)
-        yield FlowRange(identity.route_of(WEBHOOK, version), share, flow, share, flow)
+    share = identity.compute_share_id(tenant)
+    for version in versions_of(CURRENT_VERSION):
+        flow = identity.compute_flow_id(WEBHOOK, version, destination, tenant)
+        yield FlowRange(identity.compute_route_id(WEBHOOK, version), share, flow, share, flow)
 
 
-def tried(
+def retrying_seqs(
     tx: Tx, chosen: Sequence[FlowRange], holds: HoldReason | None = HoldReason.OPERATOR
 ) -> tuple[list[int], bool]:
     """Return the sequence numbers of deliveries awaiting a retry in these index ranges, and whether more may exist.
@@ -78,43 +79,45 @@ def tried(
 
     The claim index separates retries from first attempts, so a backlog of new work adds no cost.
     """
-    steady(tx)
+    prefer_index_scans(tx)
     max_hold = len(HoldReason) if holds is None else int(holds)
     rows = list[tuple[int, int]]()
     for flow_range in chosen:
-        rows += tx.rows(sql("why_attempted"), (*flow_range, max_hold, LOOKED + 1 - len(rows)))
-        if len(rows) > LOOKED:
+        rows += tx.rows(sql("why_attempted"), (*flow_range, max_hold, MAX_EXAMINED + 1 - len(rows)))
+        if len(rows) > MAX_EXAMINED:
             break
     else:
         return [seq for seq, is_match in rows if is_match], False
     marked_seqs = list[int]()
     for flow_range in chosen:
-        if len(marked_seqs) < LOOKED:
-            params = (*flow_range, max_hold, SEARCHED // len(chosen) + 1, LOOKED - len(marked_seqs))
+        if len(marked_seqs) < MAX_EXAMINED:
+            params = (*flow_range, max_hold, MAX_SCANNED // len(chosen) + 1, MAX_EXAMINED - len(marked_seqs))
             marked_seqs += (seq for (seq,) in tx.rows(sql("why_marked"), params))
     return marked_seqs, True
 
 
 def in_doubt(tx: Tx, seqs: Sequence[int]) -> list[int]:
     """Return the seqs of the given deliveries whose outcome is ambiguous."""
-    return [seq for seq, judgement in verdicts(tx, seqs).items() if judgement.ambiguous]
+    return [seq for seq, judgement in assess_effects(tx, seqs).items() if judgement.ambiguous]
 
 
-def behind(tx: Tx, gate: Gate) -> Count | None:
+def count_in_scope(tx: Tx, gate: Gate) -> Count | None:
     """Count a scope's waiting deliveries that may have taken effect, excluding those held by an operator.
 
     Returns None if the count cannot be determined.
     """
     more_destinations = False
     if gate.kind is GateKind.CREDENTIAL:
-        destination_ids, more_destinations = sharing(tx, gate.name)
+        destination_ids, more_destinations = destinations_sharing(tx, gate.name)
         flow_ranges = [
-            flow for destination_id in destination_ids for flow in flows(tx, destination=destination_id) or ()
+            flow
+            for destination_id in destination_ids
+            for flow in find_flow_ranges(tx, destination=destination_id) or ()
         ]
     else:
-        scope_flows = flows(tx, **({} if gate.kind is GateKind.ALL else {gate.kind.label: gate.name}))
+        scope_flows = find_flow_ranges(tx, **({} if gate.kind is GateKind.ALL else {gate.kind.label: gate.name}))
         if scope_flows is None:
             return None
         flow_ranges = scope_flows
-    seqs, truncated = tried(tx, flow_ranges)
+    seqs, truncated = retrying_seqs(tx, flow_ranges)
     return Count(len(in_doubt(tx, seqs)), truncated or more_destinations)

@@ -17,28 +17,28 @@ from redrive.domain import fairness
 from redrive.domain.fairness import Bottleneck
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.identity import flow_of, share_of
+from redrive.domain.identity import compute_flow_id, compute_share_id
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, Record
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 
 WINDOW_US: Final = 300_000_000
 """Default period over which load is measured."""
-LOOKED: Final = 10_000
+MAX_SCANNED: Final = 10_000
 """Maximum number of deliveries that one backlog query scans."""
-ARRIVALS: Final = 10_000
+MAX_ARRIVALS: Final = 10_000
 """Maximum number of enqueued deliveries counted when measuring a scope's arrival rate."""
 _SHORTER_WINDOWS_US: Final = (60_000_000, 10_000_000, 1_000_000)
 _ORDER_SKEW_US: Final = 10_000_000
 """Allowance for seq order and timestamp order diverging under concurrent transactions."""
 _FINISHED_SAMPLE_SIZE: Final = 2_000
-ROUTES: Final = 1_000
-WORKERS: Final = 1_000
+MAX_ROUTES: Final = 1_000
+MAX_WORKERS: Final = 1_000
 _MAX_LIMITED_SCOPES: Final = 50
 """Maximum number of limited scopes that ``status`` checks for overload."""
 
@@ -64,7 +64,7 @@ class WaitGroup(Record):
     """Earliest start time (if running) or due time in the group."""
     seq: int
 
-    def plus(self, other: WaitGroup) -> WaitGroup:
+    def merge(self, other: WaitGroup) -> WaitGroup:
         """Merge two groups."""
         earliest = min(self, other, key=lambda group: (group.at, group.seq))
         count = Count(self.count.count + other.count.count, self.count.more or other.count.more)
@@ -118,7 +118,7 @@ class Load(Record):
     """Whether the load exceeds maximum throughput both over the window and in the last minute."""
 
 
-def closed(view: GateView, now: int) -> bool:
+def is_gate_closed(view: GateView, now: int) -> bool:
     """Return whether a scope currently prevents new attempts from starting."""
     breaker_open = view.breaker_until_at is not None and view.breaker_until_at > now
     return view.paused or view.blocked_until_at is not None or breaker_open or view.tokens == 0 or view.full
@@ -127,23 +127,23 @@ def closed(view: GateView, now: int) -> bool:
 # --- backlog -----------------------------------------------------------------------------------------
 
 
-def live(
+def group_unfinished(
     tx: Tx, now: int, *, handler: str | None = None, destination: str | None = None, tenant: str | None = None
 ) -> Live:
     """Group the unfinished deliveries of a handler, destination or tenant by condition. None matches everything.
 
-    For a tenant, counts are exact up to :data:`LOOKED` unfinished deliveries of that tenant. Otherwise they are exact
-    up to that many in the whole ledger. Above that, a destination's newest deliveries are sampled and, if the tenant is
-    given, its due deliveries are counted in the claim index.
+    For a tenant, counts are exact up to :data:`MAX_SCANNED` unfinished deliveries of that tenant. Otherwise they are
+    exact up to that many in the whole ledger. Above that, a destination's newest deliveries are sampled and, if the
+    tenant is given, its due deliveries are counted in the claim index.
     """
     if tenant is not None and destination is None:
-        return together(live_by_destination(tx, now, tenant, handler).values())
-    steady(tx)
-    is_complete = tx.rows(sql("count_live"), (LOOKED + 1,))[0][0] <= LOOKED
+        return merge_backlogs(group_unfinished_by_destination(tx, now, tenant, handler).values())
+    prefer_index_scans(tx)
+    is_complete = tx.rows(sql("count_live"), (MAX_SCANNED + 1,))[0][0] <= MAX_SCANNED
     if not is_complete and destination is not None:
-        rows = tx.rows(sql("why_newest_destination"), (destination, now, LOOKED))
+        rows = tx.rows(sql("why_newest_destination"), (destination, now, MAX_SCANNED))
     else:
-        rows = tx.rows(sql("why_live"), (handler, destination, tenant, now, LOOKED))
+        rows = tx.rows(sql("why_live"), (handler, destination, tenant, now, MAX_SCANNED))
     backlog = {
         WaitCondition(condition): WaitGroup(Count(count, not is_complete), at, seq)
         for condition, count, at, seq in rows
@@ -155,44 +155,47 @@ def live(
     return backlog
 
 
-def routes(tx: Tx) -> list[int]:
+def waiting_routes(tx: Tx) -> list[int]:
     """Return the IDs of the (handler, payload version) pairs with waiting deliveries, even held or scheduled ones."""
-    return sorted({row[0] for name in ("routes_waiting", "routes_aside") for row in tx.rows(sql(name), (ROUTES,))})
+    return sorted({row[0] for name in ("routes_waiting", "routes_aside") for row in tx.rows(sql(name), (MAX_ROUTES,))})
 
 
-def live_by_destination(tx: Tx, now: int, tenant: str, handler: str | None = None) -> dict[str, Live]:
+def group_unfinished_by_destination(tx: Tx, now: int, tenant: str, handler: str | None = None) -> dict[str, Live]:
     """Group a tenant's unfinished deliveries by destination and condition.
 
     Other tenants' backlogs do not affect the result, with one exception: PostgreSQL can miss a long lease if more than
-    :data:`LOOKED` deliveries have a deadline before it expires.
+    :data:`MAX_SCANNED` deliveries have a deadline before it expires.
     """
-    steady(tx)
+    prefer_index_scans(tx)
     backlogs: dict[str, Live] = {}
-    rows = tx.rows(sql("why_live_tenant"), (share_of(tenant), handler, now, LOOKED + 1, json.dumps(routes(tx))))
+    rows = tx.rows(
+        sql("why_live_tenant"),
+        (compute_share_id(tenant), handler, now, MAX_SCANNED + 1, json.dumps(waiting_routes(tx))),
+    )
     for destination, condition, count, at, seq, scanned in rows:
         backlogs.setdefault(destination, {})[WaitCondition(condition)] = WaitGroup(
-            Count(count, scanned > LOOKED), at, seq
+            Count(count, scanned > MAX_SCANNED), at, seq
         )
     return backlogs
 
 
-def together(parts: Iterable[Live]) -> Live:
+def merge_backlogs(parts: Iterable[Live]) -> Live:
     """Merge several backlog summaries."""
     merged: Live = {}
     for backlog in parts:
         for condition, group in backlog.items():
-            merged[condition] = merged[condition].plus(group) if condition in merged else group
+            merged[condition] = merged[condition].merge(group) if condition in merged else group
     return merged
 
 
 def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> WaitGroup | None:
     """Count a tenant's due deliveries for one destination, using the claim index."""
-    share, total, first = share_of(tenant), 0, (0, 0)
-    for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
+    share, total, first = compute_share_id(tenant), 0, (0, 0)
+    for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         handler, version = tx.rows(sql("route_name"), (route,))[0]
-        flow = flow_of(handler, version, destination, tenant)
+        flow = compute_flow_id(handler, version, destination, tenant)
         for lane in range(3):
-            count, at, seq = tx.rows(sql("why_line"), (route, lane, share, flow, now, LOOKED + 1))[0]
+            count, at, seq = tx.rows(sql("why_line"), (route, lane, share, flow, now, MAX_SCANNED + 1))[0]
             if count:
                 first = (at, seq) if not total else min(first, (at, seq))
             total += count
@@ -207,16 +210,18 @@ class LoadMeter:
 
     def __init__(self, tx: Tx, now: int, window_us: int = WINDOW_US) -> None:
         self.tx, self.now, self.window_us = tx, now, window_us
-        self.gates: Mapping[Gate, GateView] = {view.gate: view for view in gates.every(tx, now)}
-        steady(tx)
+        self.gates: Mapping[Gate, GateView] = {view.gate: view for view in gates.list_gates(tx, now)}
+        prefer_index_scans(tx)
         self.fleet = [
             ({handler for handler, _ in json.loads(routes)}, slots)
-            for routes, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
+            for routes, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
         ]
         since = now - window_us
         *_, attempts, busy_us = tx.rows(sql("figures_work"), (since - since % MINUTE,))[0]
         self.attempt_us = busy_us / attempts if attempts else None
-        self.attempts_each = fairness.expected_attempts(*tx.rows(sql("figures_ended"), (now, _FINISHED_SAMPLE_SIZE))[0])
+        self.attempts_per_delivery = fairness.expected_attempts(
+            *tx.rows(sql("figures_ended"), (now, _FINISHED_SAMPLE_SIZE))[0]
+        )
         self.names = ScopeFormatter(tx)
         self._min_seq_cache: dict[int, int] = {}
 
@@ -240,15 +245,15 @@ class LoadMeter:
                 lower = seq + 1
         return lower
 
-    def arrivals(self, gate: Gate, window_us: int) -> float:
+    def arrival_rate(self, gate: Gate, window_us: int) -> float:
         """Return the deliveries enqueued per second in a scope.
 
-        If the window contains more than :data:`ARRIVALS` deliveries, a shorter, more recent window is used.
+        If the window contains more than :data:`MAX_ARRIVALS` deliveries, a shorter, more recent window is used.
         """
         spans_us = [window_us, *(shorter_us for shorter_us in _SHORTER_WINDOWS_US if shorter_us < window_us)]
         for span_us in spans_us:
             matched, scanned = self._count_arrivals(gate, self.now - span_us)
-            if scanned < ARRIVALS:
+            if scanned < MAX_ARRIVALS:
                 return fairness.per_second(matched, span_us) if span_us == window_us else matched * 1e6 / span_us
         return matched * 1e6 / span_us
 
@@ -256,17 +261,17 @@ class LoadMeter:
         """Return the number of recent deliveries in a scope, and the number scanned to find them."""
         min_seq = self._min_seq_since(since)
         if gate.kind is GateKind.DESTINATION:
-            rows = self.tx.rows(sql("figures_arrivals_destination"), (min_seq, since, gate.name, ARRIVALS))
+            rows = self.tx.rows(sql("figures_arrivals_destination"), (min_seq, since, gate.name, MAX_ARRIVALS))
         elif gate.kind is GateKind.TENANT:
-            rows = self.tx.rows(sql("figures_arrivals_tenant"), (min_seq, since, gate.name, ARRIVALS))
+            rows = self.tx.rows(sql("figures_arrivals_tenant"), (min_seq, since, gate.name, MAX_ARRIVALS))
         else:
             name = gate.name if gate.kind is GateKind.HANDLER else None
-            rows = self.tx.rows(sql("figures_arrivals"), (min_seq, since, name, ARRIVALS))
+            rows = self.tx.rows(sql("figures_arrivals"), (min_seq, since, name, MAX_ARRIVALS))
         return rows[0][0], rows[0][-1]
 
     def load(self, gate: Gate, waiting: Count | None = None) -> Load:
         """Compare a scope's load with its maximum throughput. ``waiting`` is queried if it is not given."""
-        scopes, handler = self.over(gate)
+        scopes, handler = self.enclosing_scopes(gate)
         worker_slots = [slots for handlers, slots in self.fleet if handler is None or handler in handlers]
         slots, attempt_us = sum(worker_slots), self.attempt_us
         if worker_slots and not slots:  # older releases do not report their slots
@@ -278,12 +283,12 @@ class LoadMeter:
         tightest_view = min(limited_views, key=lambda view: view.concurrency or 0, default=None)
         max_concurrency = None if tightest_view is None else tightest_view.concurrency
         capacity = fairness.capacity(slots, attempt_us, None if rate is None else rate.per_second, max_concurrency)
-        arrivals = self.arrivals(gate, self.window_us)
-        recent_rate = self.arrivals(gate, MINUTE) * self.attempts_each
-        offered_rate = arrivals * self.attempts_each
+        arrivals = self.arrival_rate(gate, self.window_us)
+        recent_rate = self.arrival_rate(gate, MINUTE) * self.attempts_per_delivery
+        offered_rate = arrivals * self.attempts_per_delivery
         if waiting is None:
-            waiting = self.waiting(gate)
-        is_overloaded = fairness.overloaded(capacity, offered_rate, recent_rate, waiting.count)
+            waiting = self.count_due(gate)
+        is_overloaded = fairness.is_overloaded(capacity, offered_rate, recent_rate, waiting.count)
         bottleneck = {
             Bottleneck.RATE: rate_gate,
             Bottleneck.CONCURRENCY: None if tightest_view is None else tightest_view.gate,
@@ -307,10 +312,10 @@ class LoadMeter:
             bound=capacity.bound.value,
             window_us=self.window_us,
             arrivals_per_second=round(arrivals, 4),
-            attempts_each=round(self.attempts_each, 3),
+            attempts_each=round(self.attempts_per_delivery, 3),
             offered_per_second=round(offered_rate, 4),
             waiting=waiting,
-            drain_us=fairness.drain_us(waiting.count, self.attempts_each, capacity.per_second, offered_rate),
+            drain_us=fairness.drain_us(waiting.count, self.attempts_per_delivery, capacity.per_second, offered_rate),
             over=is_overloaded,
         )
 
@@ -318,15 +323,15 @@ class LoadMeter:
     def _busiest_handler(self) -> Gate:
         """The handler with the most due deliveries."""
         max_due, busiest = -1, Gate(GateKind.HANDLER, WEBHOOK)
-        for (route,) in self.tx.rows(sql("routes_waiting"), (ROUTES,)):
+        for (route,) in self.tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
             due = sum(
-                self.tx.rows(sql("route_due"), (route, priority, self.now, LOOKED))[0][0] for priority in range(4)
+                self.tx.rows(sql("route_due"), (route, priority, self.now, MAX_SCANNED))[0][0] for priority in range(4)
             )
             if due > max_due:
                 max_due, busiest = due, Gate(GateKind.HANDLER, self.tx.rows(sql("route_name"), (route,))[0][0])
         return busiest
 
-    def over(self, gate: Gate) -> tuple[Sequence[Gate], str | None]:
+    def enclosing_scopes(self, gate: Gate) -> tuple[Sequence[Gate], str | None]:
         """Return the limit scopes that contain ``gate``, including itself, and its deliveries' handler if known."""
         global_gate = Gate(GateKind.ALL)
         if gate.kind is GateKind.HANDLER:
@@ -334,12 +339,12 @@ class LoadMeter:
         if gate.kind is GateKind.DESTINATION:
             rows = self.tx.rows(sql("why_destination"), (gate.name,))
             if rows:
-                return gates.names(self.tx, WEBHOOK, gate.name, rows[0][0]), WEBHOOK
+                return gates.delivery_scopes(self.tx, WEBHOOK, gate.name, rows[0][0]), WEBHOOK
         return ((global_gate,) if gate == global_gate else (global_gate, gate)), None
 
-    def waiting(self, *gates: Gate) -> Count:
+    def count_due(self, *gates: Gate) -> Count:
         """Count the due deliveries that belong to all the given scopes, which must be of different kinds."""
-        backlog = live(
+        backlog = group_unfinished(
             self.tx, self.now, **{gate.kind.label: gate.name for gate in gates if gate.kind is not GateKind.ALL}
         )
         counts = [

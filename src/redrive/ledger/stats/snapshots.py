@@ -6,7 +6,7 @@ from typing import Final, Literal, NamedTuple
 
 from redrive.domain.units import SECOND
 from redrive.ledger.statements import sql
-from redrive.ledger.times import span
+from redrive.ledger.times import format_span
 from redrive.ledger.tx import Tx
 
 OLD_S: Final = 60
@@ -39,7 +39,7 @@ class SnapshotHolder(NamedTuple):
     def description(self) -> str:
         """The holder and the age of its snapshot."""
         details = [f"process {self.pid}" if self.pid else "", f"user {self.user!r}" if self.user else ""]
-        details.append("" if self.seconds is None else f"open for {span(self.seconds * SECOND)}")
+        details.append("" if self.seconds is None else f"open for {format_span(self.seconds * SECOND)}")
         details.append(f"{self.transactions:,} transactions old")
         name = f" {self.name!r}" if self.name else ""
         return f"{self.kind.replace('_', ' ')}{name} ({', '.join(filter(None, details))})"

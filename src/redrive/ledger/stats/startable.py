@@ -8,48 +8,48 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from redrive.domain.gates import Breaker, Gate, GateKind
-from redrive.domain.identity import route_of
+from redrive.domain.identity import compute_route_id
 from redrive.ledger.limits import gates
 from redrive.ledger.records import Count
-from redrive.ledger.statements import ledger_now, sql, steady
-from redrive.ledger.stats.throttled import FLOWS, reopens_at
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.stats.throttled import MAX_FLOWS, reopens_at
 from redrive.ledger.tx import Tx
 
 _KINDS: Final = (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT, GateKind.CREDENTIAL)
 """The scopes whose names ``due_flows`` and ``due_aside`` return, in column order."""
-COUNTED_GROUPS: Final = 100
-"""Maximum number of count queries in :func:`of_all_handlers`, one for each combination of limits."""
+MAX_COUNT_QUERIES: Final = 100
+"""Maximum number of count queries in :func:`count_within_shared_limits`, one for each combination of limits."""
 
 
-def startable(tx: Tx, now: int, routes: Iterable[tuple[str, int]], cap: int) -> tuple[int, int | None]:
+def count_startable(tx: Tx, now: int, routes: Iterable[tuple[str, int]], cap: int) -> tuple[int, int | None]:
     """Return how many due deliveries of ``routes`` their limits allow to start, up to ``cap``, and the oldest due time.
 
     The count is at least 1 if there are too many flows to examine.
     """
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
-    route_ids = {route_of(*route) for route in routes}
+    route_ids = {compute_route_id(*route) for route in routes}
     startable_count, oldest = _count_startable(
-        tx, now, {Gate(GateKind.ALL): cap} | _limited_scopes(tx, now, cap), route_ids.__contains__, FLOWS + 1
+        tx, now, {Gate(GateKind.ALL): cap} | _limited_scopes(tx, now, cap), route_ids.__contains__, MAX_FLOWS + 1
     )
     return startable_count.count, oldest
 
 
-def of_all_handlers(tx: Tx, now: int, due: Count) -> Count:
+def count_within_shared_limits(tx: Tx, now: int, due: Count) -> Count:
     """Return how many of the ``due`` deliveries, which no scope blocks, fit within concurrency and rate limits."""
     capacities = _limited_scopes(tx, now, due.count) if due.count else {}
     if not capacities:
         return due
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     startable_count, _ = _count_startable(
-        tx, now, {Gate(GateKind.ALL): due.count} | capacities, lambda route: True, COUNTED_GROUPS
+        tx, now, {Gate(GateKind.ALL): due.count} | capacities, lambda route: True, MAX_COUNT_QUERIES
     )
     return due if startable_count.count == due.count else startable_count
 
 
 def _limited_scopes(tx: Tx, now: int, cap: int) -> dict[Gate, int]:
     """Return the free capacity of each scope that allows fewer than ``cap`` attempts to start."""
-    return {view.gate: free for view in gates.every(tx, now) if (free := _free_capacity(view, now, cap)) < cap}
+    return {view.gate: free for view in gates.list_gates(tx, now) if (free := _free_capacity(view, now, cap)) < cap}
 
 
 def _count_startable(
@@ -71,7 +71,7 @@ def _count_startable(
             for scope in scopes:
                 room[scope] -= count
 
-    flows = tx.rows(sql("due_flows"), (now, FLOWS + 1))
+    flows = tx.rows(sql("due_flows"), (now, MAX_FLOWS + 1))
     flows_by_scopes = defaultdict(list)
     for route, lane, share, flow, is_due, *names in flows:
         if is_due and includes(route):
@@ -83,11 +83,11 @@ def _count_startable(
                 admit(scopes, len(members), now)
             else:
                 admit(scopes, *tx.rows(sql("due_in_line"), (json.dumps(members), now, free_capacity))[0])
-    staged_rows = tx.rows(sql("due_aside"), (now, FLOWS + 1))
+    staged_rows = tx.rows(sql("due_aside"), (now, MAX_FLOWS + 1))
     for route, count, due_at, *names in staged_rows:
         if includes(route):
             admit(limited_scopes(names), count, due_at)
-    truncated = queries_left < 0 or len(flows) > FLOWS or sum(row[1] for row in staged_rows) > FLOWS
+    truncated = queries_left < 0 or len(flows) > MAX_FLOWS or sum(row[1] for row in staged_rows) > MAX_FLOWS
     if truncated and not admitted:
         admit((Gate(GateKind.ALL),), 1, 0)
     total = Count(sum(count for count, _ in admitted), truncated)

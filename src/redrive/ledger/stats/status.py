@@ -8,17 +8,17 @@ from typing import Final
 
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.gates import Breaker
-from redrive.domain.metrics import REPEAT
+from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.limits import gates, pauses
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, DisabledDestination, StatusView, UnclaimedWork, WorkerView
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.load import overloads
 from redrive.ledger.tables import stuck
 from redrive.ledger.tx import Tx
 
-CAP: Final = 100_000
+COUNT_CAP: Final = 100_000
 """Cap on the counts of finished deliveries and of each group of waiting deliveries."""
 LIVE_CAP: Final = 1_000_000
 """Cap on the count of unfinished deliveries. It is an index-only scan of about 50 million entries a second."""
@@ -34,8 +34,8 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
     A count with ``more`` is a lower bound. The cost is a few milliseconds with a small backlog and does not grow with
     the number of finished deliveries.
     """
-    steady(tx, sort=False)
-    environment, created_at, stored_now, schema, accepted = tx.rows(sql("status_ledger"), (CAP + 1,))[0]
+    prefer_index_scans(tx, sort=False)
+    environment, created_at, stored_now, schema, accepted = tx.rows(sql("status_ledger"), (COUNT_CAP + 1,))[0]
     now = max(now, stored_now) if tx.dialect == "sqlite" else stored_now
     host_time = host_now if host_now is not None else time.time_ns() // 1000
     leases, oldest_lease, expired = tx.rows(sql("leases"), (now,))[0]
@@ -43,7 +43,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
     due, oldest_due, unclaimed = _summarize_waiting(tx, now, workers)
     dispositions, held, held_by_operator = _count_by_state(tx, leases)
     blocked_scopes = _blocked_scopes(tx, now)
-    duplicates, conflicts, repeat_rows = tx.rows(sql("repeats_total"), (CAP + 1,))[0]
+    duplicates, conflicts, repeat_rows = tx.rows(sql("repeats_total"), (COUNT_CAP + 1,))[0]
     return StatusView(
         environment=environment,
         schema_version=schema,
@@ -59,13 +59,13 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
         held=held,
         held_singly=held_by_operator,
         disabled=tuple(DisabledDestination(*row) for row in tx.rows(sql("destinations_disabled"), (_MAX_DISABLED,))),
-        pauses=pauses.in_force(tx, now),
-        dead_letters_open=_capped(tx.rows(sql("count_dead_letters"), (CAP + 1,))[0][0]),
+        pauses=pauses.list_active(tx, now),
+        dead_letters_open=_capped(tx.rows(sql("count_dead_letters"), (COUNT_CAP + 1,))[0][0]),
         workers=workers,
         unclaimed=unclaimed,
-        rejections={code: count for code, count in tx.rows(sql("rejections")) if not code.startswith(REPEAT)},
-        duplicates=Count(duplicates, repeat_rows > CAP),
-        conflicts=Count(conflicts, repeat_rows > CAP),
+        rejections={code: count for code, count in tx.rows(sql("rejections")) if not code.startswith(DUPLICATE_PREFIX)},
+        duplicates=Count(duplicates, repeat_rows > COUNT_CAP),
+        conflicts=Count(conflicts, repeat_rows > COUNT_CAP),
         receiver_duplicates=tx.rows(sql("receiver_duplicates_total"))[0][0],
         wal_defect=_wal_defect(tx),
         overloads=overloads(tx, now, due),
@@ -79,7 +79,7 @@ def _blocked_scopes(tx: Tx, now: int) -> list[GateView]:
     """Return the scopes that are blocked or whose circuit breaker is not closed. Only restricted scopes have rows."""
     return [
         view
-        for view in gates.every(tx, now)
+        for view in gates.list_gates(tx, now)
         if view.blocked_until_at is not None or view.breaker != Breaker.CLOSED.label
     ]
 
@@ -93,7 +93,7 @@ def _wal_defect(tx: Tx) -> str | None:
 
 
 def _capped(count: int) -> Count:
-    return Count(min(count, CAP), count > CAP)
+    return Count(min(count, COUNT_CAP), count > COUNT_CAP)
 
 
 def _live_workers(tx: Tx, now: int) -> tuple[WorkerView, ...]:
@@ -125,14 +125,14 @@ def _summarize_waiting(
     unclaimed = []
     for (route,) in tx.rows(sql("routes_waiting"), (_MAX_ROWS,)):
         for priority in range(4):
-            cap = CAP + 1 - min(total, CAP)
+            cap = COUNT_CAP + 1 - min(total, COUNT_CAP)
             count, since = tx.rows(sql("route_due"), (route, priority, now, cap))[0]
             total += count
             if since is not None:
                 oldest = since if oldest is None else min(oldest, since)
         handler, version = tx.rows(sql("route_name"), (route,))[0]
         if (handler, version) not in served_routes:
-            waiting = tx.rows(sql("route_waiting"), (route, CAP + 1))[0][0]
+            waiting = tx.rows(sql("route_waiting"), (route, COUNT_CAP + 1))[0][0]
             unclaimed.append(UnclaimedWork(handler, version, _capped(waiting)))
     unclaimed.sort(key=lambda entry: (entry.handler, entry.envelope_version))
     return _capped(total), oldest, tuple(unclaimed)
@@ -141,18 +141,18 @@ def _summarize_waiting(
 def _count_by_state(tx: Tx, leased: int) -> tuple[dict[str, Count], Count, Count]:
     """Return the counts by state, the number of held deliveries, and the number held by an operator.
 
-    Unfinished and dead deliveries are counted through indexes. Other states are counted among the newest :data:`CAP`
-    deliveries, so they are lower bounds on a larger ledger.
+    Unfinished and dead deliveries are counted through indexes. Other states are counted among the newest
+    :data:`COUNT_CAP` deliveries, so they are lower bounds on a larger ledger.
     """
     recent_counts: dict[int, int] = {}
     held = held_by_operator = scanned = 0
-    for disposition, hold, count in tx.rows(sql("count_newest"), (CAP + 1,)):
+    for disposition, hold, count in tx.rows(sql("count_newest"), (COUNT_CAP + 1,)):
         recent_counts[disposition] = recent_counts.get(disposition, 0) + count
         scanned += count
         if hold != HoldReason.NONE and disposition == Disposition.WAITING:
             held += count
             held_by_operator += count if hold != HoldReason.DESTINATION_DISABLED else 0
-    is_complete = scanned <= CAP
+    is_complete = scanned <= COUNT_CAP
     counts = {state.label: Count(recent_counts.get(state, 0), not is_complete) for state in Disposition}
     if is_complete:
         return counts, Count(held), Count(held_by_operator)

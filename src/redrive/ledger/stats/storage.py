@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 from redrive.domain.delivery import Disposition
 from redrive.domain.keyless import is_keyless_event, is_keyless_job
 from redrive.domain.units import DAY
-from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.snapshots import SnapshotHolder, old_snapshots
-from redrive.ledger.tables.retention import ENDED, RetentionRules
+from redrive.ledger.tables.retention import FINAL_STATES, RetentionRules
 from redrive.ledger.tx import Tx, int_array
 
 _SAMPLE_SIZE: Final = 200
@@ -50,7 +50,7 @@ class _Sample(NamedTuple):
     @property
     def final_state(self) -> Disposition:
         """The delivery's state, assuming that an unfinished one will be delivered."""
-        return Disposition(self.disposition) if self.disposition in ENDED else Disposition.DELIVERED
+        return Disposition(self.disposition) if self.disposition in FINAL_STATES else Disposition.DELIVERED
 
     def stored_bytes(self, sizes: _RowBytes) -> float:
         """Estimate the disk usage of the finished delivery, with its share of its event."""
@@ -118,7 +118,7 @@ def measure(tx: Tx, estimate: int, rules: RetentionRules | None) -> LedgerStorag
 
 def _sample_since(tx: Tx, since: int) -> tuple[list[_Sample], float]:
     """Return a sample of the deliveries enqueued after ``since``, and the number of deliveries that each represents."""
-    steady(tx)
+    prefer_index_scans(tx)
     after, last = tx.rows(sql("storage_seqs"), (since,))[0]
     population = range(after + 1, last + 1)
     if not population:

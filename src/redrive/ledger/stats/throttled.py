@@ -18,9 +18,9 @@ from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
-FLOWS: Final = 10_000
+MAX_FLOWS: Final = 10_000
 """Maximum number of flows, and of deliveries outside the claim index, to classify. The rest count as startable."""
-SOON_US: Final = 1_000_000
+REOPEN_GRACE_US: Final = 1_000_000
 """A scope that reopens within this time does not count as blocked, because even a burst worker waits for it."""
 
 
@@ -39,8 +39,8 @@ class DueWork:
 
 def closed_gates(tx: Tx, now: int) -> dict[Gate, int]:
     """Map each blocked scope to the time it reopens. Concurrency limits are excluded, since slots free up any time."""
-    reopen_times = {view.gate: reopens_at(view) for view in gates.every(tx, now)}
-    return {gate: until for gate, until in reopen_times.items() if until > now + SOON_US}
+    reopen_times = {view.gate: reopens_at(view) for view in gates.list_gates(tx, now)}
+    return {gate: until for gate, until in reopen_times.items() if until > now + REOPEN_GRACE_US}
 
 
 def reopens_at(view: GateView) -> int:
@@ -59,9 +59,9 @@ def due_work(
 
     ``closed`` is the result of :func:`closed_gates`.
     """
-    flows = tx.rows(sql("due_flows"), (now, FLOWS + 1))
-    staged_rows = tx.rows(sql("due_aside"), (now, FLOWS + 1))
-    truncated = len(flows) > FLOWS or sum(count for _, count, *_ in staged_rows) > FLOWS
+    flows = tx.rows(sql("due_flows"), (now, MAX_FLOWS + 1))
+    staged_rows = tx.rows(sql("due_aside"), (now, MAX_FLOWS + 1))
+    truncated = len(flows) > MAX_FLOWS or sum(count for _, count, *_ in staged_rows) > MAX_FLOWS
     free, blocked, opens_at = _Part(), _Part(), FOREVER
     for route, lane, share, flow, is_due, *names in flows:
         if is_due and mine(route):

@@ -1,7 +1,7 @@
 """Monotonic counters of worker activity, for metrics. All functions run in the caller's transaction.
 
-To bound cardinality, only the first :data:`PLACES` (handler, destination) pairs get a slot with their own counters.
-Later pairs are counted as ``other``. A pair loses its slot after :data:`KEPT_US` without an attempt.
+To bound cardinality, only the first :data:`MAX_DESTINATIONS` (handler, destination) pairs get a slot with their own
+counters. Later pairs are counted as ``other``. A pair loses its slot after :data:`RETENTION_US` without an attempt.
 """
 
 from __future__ import annotations
@@ -11,24 +11,32 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, WorkerCounter, bucket_names, in_buckets, microseconds
+from redrive.domain.metrics import (
+    ATTEMPT_BUCKETS_S,
+    COMPLETION_BUCKETS_S,
+    SUM,
+    WorkerCounter,
+    bucket_names,
+    count_by_bucket,
+    microseconds,
+)
 from redrive.domain.outcome import Category
 from redrive.domain.units import DAY
 from redrive.domain.worker_report import WorkerReport
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx
 
-PLACES: Final = 100
+MAX_DESTINATIONS: Final = 100
 OTHER: Final = "other"
-KEPT_US: Final = 8 * DAY
+RETENTION_US: Final = 8 * DAY
 """Idle time after which a pair's counters are deleted. Long enough to keep those of weekly jobs."""
 SHARDS: Final = 8
 """Rows per counter, to reduce lock contention between workers."""
 _MARKER_COUNTER: Final = WorkerCounter.RECEIVER_DUPLICATES
-_ATTEMPT_BUCKETS: Final = bucket_names(ATTEMPT_S)
-_COMPLETION_BUCKETS: Final = bucket_names(COMPLETION_S)
-_COMPLETION_US: Final = microseconds(COMPLETION_S)
+_ATTEMPT_BUCKETS: Final = bucket_names(ATTEMPT_BUCKETS_S)
+_COMPLETION_BUCKETS: Final = bucket_names(COMPLETION_BUCKETS_S)
+_COMPLETION_US: Final = microseconds(COMPLETION_BUCKETS_S)
 _Key = tuple[str, str, str, str]
 """A counter key: (metric, handler, destination, outcome or histogram bucket)."""
 
@@ -66,11 +74,11 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
                 sums[WorkerCounter.DURATION, handler, destination, name] += count
     handlers = {handler: label[0] for (handler, _), label in labels.items()}
     for handler, version, remaining_ages in report.succeeded:
-        max_age = policy_of(tx, version).max_age
+        max_age = load_policy(tx, version).max_age
         durations_us = sorted(
             [max_age - remaining_us if remaining_us < max_age else 0 for remaining_us in remaining_ages]
         )
-        buckets = in_buckets(durations_us, _COMPLETION_US)
+        buckets = count_by_bucket(durations_us, _COMPLETION_US)
         for name, count in (*zip(_COMPLETION_BUCKETS, buckets, strict=True), (SUM, sum(durations_us))):
             sums[WorkerCounter.COMPLETION, handlers[handler], "", name] += count
     # Sorted to avoid deadlocks between reports.
@@ -81,7 +89,7 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
 def _assign_labels(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[str, str], tuple[str, str, bool]]:
     """Map each (handler, destination) pair to the labels under which it is counted, and whether those are new.
 
-    Once :data:`PLACES` pairs have counters, further pairs are counted together under :data:`OTHER`.
+    Once :data:`MAX_DESTINATIONS` pairs have counters, further pairs are counted together under :data:`OTHER`.
     """
     known_labels = {(handler, destination) for handler, destination in tx.rows(sql("work_counter_places"))}
     used_labels = {label for label in known_labels if label[1] != OTHER}
@@ -89,7 +97,7 @@ def _assign_labels(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[st
     labels_by_pair = {}
     for pair in sorted(pairs):
         label = pair
-        if pair not in known_labels and len(used_labels) >= PLACES:
+        if pair not in known_labels and len(used_labels) >= MAX_DESTINATIONS:
             label = (pair[0] if pair[0] in handlers else OTHER, OTHER)
         labels_by_pair[pair] = (*label, label not in known_labels)
         known_labels.add(label)
@@ -98,9 +106,9 @@ def _assign_labels(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[st
     return labels_by_pair
 
 
-def tidy(tx: Tx, now: int) -> None:
-    """Delete the counters of (handler, destination) pairs that have been idle for :data:`KEPT_US`."""
-    for idle_pair in tx.rows(sql("work_counter_idle"), (now - KEPT_US,)):
+def delete_idle(tx: Tx, now: int) -> None:
+    """Delete the counters of (handler, destination) pairs that have been idle for :data:`RETENTION_US`."""
+    for idle_pair in tx.rows(sql("work_counter_idle"), (now - RETENTION_US,)):
         tx.run(sql("work_counter_drop"), idle_pair)
 
 

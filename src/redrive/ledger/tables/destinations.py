@@ -13,10 +13,10 @@ from typing import Final, NamedTuple
 
 from redrive.domain.delivery import HoldReason
 from redrive.domain.policy import Policy
-from redrive.ledger.statements import sql, steady
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 
-REMOVED: Final = "~removed"
+REMOVED_SUFFIX: Final = "~removed"
 """Appended to a removed destination's name, which frees the name. Users cannot choose a name with a tilde."""
 _RECENT_SCAN_LIMIT: Final = 5_000
 """Number of recent deliveries searched for a duplicate reported by the destination's current URL."""
@@ -45,7 +45,7 @@ class DestinationRow(NamedTuple):
     @property
     def removed(self) -> bool:
         """Whether the destination was removed. ``disabled_at`` and ``disabled_why`` then describe the removal."""
-        return REMOVED in self.name
+        return REMOVED_SUFFIX in self.name
 
 
 def revision(tx: Tx) -> int:
@@ -54,7 +54,7 @@ def revision(tx: Tx) -> int:
     return number
 
 
-def touch(tx: Tx) -> None:
+def bump_revision(tx: Tx) -> None:
     """Set a new registry revision to invalidate caches."""
     tx.run(sql("registry_touch"), (secrets.randbits(62),))
 
@@ -65,7 +65,7 @@ def insert(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
         return False
     store_policy(tx, row.destination_id, policy)
     tx.many(sql("subscription_insert"), [(row.destination_id, event_filter) for event_filter in filters])
-    touch(tx)
+    bump_revision(tx)
     return True
 
 
@@ -78,7 +78,7 @@ def update(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
     store_policy(tx, row.destination_id, policy)
     tx.run(sql("subscription_clear"), (row.destination_id,))
     tx.many(sql("subscription_insert"), [(row.destination_id, event_filter) for event_filter in filters])
-    touch(tx)
+    bump_revision(tx)
 
 
 def remove(tx: Tx, now: int, row: DestinationRow, reason: str) -> str:
@@ -86,13 +86,13 @@ def remove(tx: Tx, now: int, row: DestinationRow, reason: str) -> str:
 
     Having no subscription means all events, so it gets one that matches none. Older producers honour that too.
     """
-    name = f"{row.name}{REMOVED}"
-    if find_named(tx, row.tenant, name) is not None:
+    name = f"{row.name}{REMOVED_SUFFIX}"
+    if find_by_name(tx, row.tenant, name) is not None:
         name += f"-{row.destination_id[-8:]}"
     tx.run(sql("destination_remove"), (row.destination_id, name, reason, now))
     tx.run(sql("subscription_clear"), (row.destination_id,))
     tx.run(sql("subscription_insert"), (row.destination_id, f"redrive.removed.{row.destination_id}"))
-    touch(tx)
+    bump_revision(tx)
     return name
 
 
@@ -115,13 +115,13 @@ def find(tx: Tx, destination_id: str) -> DestinationRow | None:
     return DestinationRow._make(rows[0]) if rows else None
 
 
-def find_named(tx: Tx, tenant: str, name: str) -> DestinationRow | None:
+def find_by_name(tx: Tx, tenant: str, name: str) -> DestinationRow | None:
     """Return the tenant's destination with this name, or None."""
     rows = tx.rows(sql("destination_find_named"), (tenant, name))
     return DestinationRow._make(rows[0]) if rows else None
 
 
-def listed(tx: Tx, tenant: str | None) -> list[DestinationRow]:
+def list_destinations(tx: Tx, tenant: str | None) -> list[DestinationRow]:
     """Return the destinations of one tenant, or of all if ``tenant`` is None, ordered by tenant and name."""
     return [DestinationRow._make(row) for row in tx.rows(sql("destination_list"), (tenant,))]
 
@@ -135,7 +135,7 @@ def set_enabled(tx: Tx, destination_id: str, enabled: bool, now: int, why: str |
     """Enable or disable a destination. Return False if it was already in that state."""
     if not tx.run(sql("destination_enable"), (destination_id, int(enabled), None if enabled else now, why, now)):
         return False
-    touch(tx)
+    bump_revision(tx)
     return True
 
 
@@ -146,7 +146,7 @@ def hold_waiting(
 
     Returns the number changed and the last seq. A number below ``limit`` means that none remain.
     """
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     no_hold, disabled_hold = int(HoldReason.NONE), int(HoldReason.DESTINATION_DISABLED)
     changed = tx.rows(
         sql("hold_destination"),
@@ -173,13 +173,13 @@ def _probe_seq(tx: Tx, destination_id: str) -> int | None:
 
 def has_waiting(tx: Tx, destination_id: str) -> bool:
     """Return whether a destination has waiting deliveries that are not held."""
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     return bool(tx.rows(sql("hold_pending"), (destination_id,))[0][0])
 
 
 def held_destinations(tx: Tx) -> set[str]:
     """Return the destinations with held deliveries. The cost does not depend on the number of deliveries."""
-    steady(tx, sort=False)
+    prefer_index_scans(tx, sort=False)
     return {row[0] for row in tx.rows(sql("hold_destinations"))}
 
 
@@ -188,7 +188,7 @@ def receiver_duplicates(tx: Tx, destination_id: str) -> int:
     return sum(row[0] for row in tx.rows(sql("receiver_duplicate_find"), (destination_id,)))
 
 
-def recognised(tx: Tx, destination_id: str, since: int) -> int:
+def count_recognized_duplicates(tx: Tx, destination_id: str, since: int) -> int:
     """Count the duplicates that a receiver has reported, as a sign that it would also detect a resent delivery.
 
     ``since`` is the time from which the deliveries to resend were first sent.
@@ -230,4 +230,4 @@ def set_schema(tx: Tx, event_type: str, schema: str | None, now: int) -> None:
         tx.run(sql("event_schema_remove"), (event_type,))
     else:
         tx.run(sql("event_schema_set"), (event_type, schema, now))
-    touch(tx)
+    bump_revision(tx)

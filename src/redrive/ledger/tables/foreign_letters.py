@@ -8,7 +8,7 @@ from dataclasses import asdict, replace
 from typing import Final, NamedTuple
 
 from redrive.domain.message import decode
-from redrive.domain.origin import Origin, Topology, locate
+from redrive.domain.origin import Origin, Topology, locate_origin
 from redrive.domain.outcome import Category
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
@@ -99,7 +99,7 @@ def _locate_origin(row: _Row, payload: bytes, queue_topology: Topology) -> Origi
     is_sqs = "routing_key" not in (message.origin or {})
     if is_sqs and row.reason != Category.UNSPECIFIED:  # SQS itself moved the message, and named its source
         return Origin(row.origin, "")
-    return locate(message, queue_topology)
+    return locate_origin(message, queue_topology)
 
 
 def _read_payloads(tx: Tx, rows: Sequence[_Row]) -> Iterator[tuple[_Row, bytes]]:

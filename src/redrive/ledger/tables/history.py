@@ -12,7 +12,7 @@ BY_OPERATOR: Final = "operator"
 """Category of ``held`` and ``released`` entries for an operator's hold. Holds for a disabled destination have none."""
 
 
-def hold_of(category: str | None) -> HoldReason:
+def hold_reason(category: str | None) -> HoldReason:
     """Return why a delivery was held (by an operator, or for a disabled destination), given its history category."""
     return HoldReason.OPERATOR if category == BY_OPERATOR else HoldReason.DESTINATION_DISABLED
 
@@ -187,12 +187,12 @@ class ClockHistory:
     now: int
     repairs: Sequence[tuple[int, int]] = ()
 
-    def backwards(self, earlier: int, later: int) -> bool:
+    def is_out_of_order(self, earlier: int, later: int) -> bool:
         """Return whether ``later`` precedes ``earlier`` and no clock repair explains it."""
         return later < earlier and not any(
             new_time <= later and earlier <= old_time for old_time, new_time in self.repairs
         )
 
-    def future(self, at: int) -> bool:
+    def is_in_future(self, at: int) -> bool:
         """Return whether ``at`` is in the future and no clock repair explains it."""
         return at > self.now and not any(new_time <= at <= old_time for old_time, new_time in self.repairs)

@@ -12,12 +12,12 @@ from redrive.ledger.tx import Tx
 _policy_cache: Final[dict[int, Policy]] = {}
 
 
-def known(version: int) -> Policy | None:
+def get_cached(version: int) -> Policy | None:
     """Return the cached policy with this version, or None."""
     return _policy_cache.get(version)
 
 
-def policy_of(tx: Tx, version: int) -> Policy:
+def load_policy(tx: Tx, version: int) -> Policy:
     """Return the policy with this version. Raises :class:`LedgerCorrupt` if it is missing from the ledger."""
     policy = _policy_cache.get(version)
     if policy is None:

@@ -17,7 +17,7 @@ from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Row, Tx, int_array
 
-HIGHEST: Final = 2**63 - 1
+MAX_NUMBER: Final = 2**63 - 1
 NOT_SEEN_AGAIN: Final = "not_seen_again"
 """The result of an imported message that was published and did not return to the dead-letter queue."""
 
@@ -156,23 +156,23 @@ class RedriveView(Record):
             "pace": str(self.pace),
             "awaits_approval": self.awaits_approval,
             "released": progress.released,
-            "under_way": progress.under_way,
-            "to_go": progress.to_go,
+            "under_way": progress.in_flight,
+            "to_go": progress.remaining,
         }
 
 
-def listed(tx: Tx, redrive_id: str | None = None, before: int | None = None, limit: int = 1) -> list[RedriveView]:
+def list_replays(tx: Tx, redrive_id: str | None = None, before: int | None = None, limit: int = 1) -> list[RedriveView]:
     """Return replays, newest first, or only the one with ``redrive_id``."""
-    rows = tx.rows(sql("redrive_list"), (redrive_id, HIGHEST if before is None else before, limit))
+    rows = tx.rows(sql("redrive_list"), (redrive_id, MAX_NUMBER if before is None else before, limit))
     return [RedriveView.from_row(row) for row in rows]
 
 
-def found(tx: Tx, redrive_id: str) -> RedriveView:
+def get_replay(tx: Tx, redrive_id: str) -> RedriveView:
     """Return a replay by ID. Raises :class:`NotFound` if it does not exist."""
-    return _first_or_raise(listed(tx, _check_id(redrive_id)), redrive_id)
+    return _first_or_raise(list_replays(tx, _check_id(redrive_id)), redrive_id)
 
 
-def locked(tx: Tx, redrive_id: str) -> RedriveView:
+def lock_replay(tx: Tx, redrive_id: str) -> RedriveView:
     """Return a replay and lock it until the transaction ends. Raises :class:`NotFound` if it does not exist."""
     return _first_or_raise(
         [RedriveView.from_row(row) for row in tx.rows(sql("redrive_lock"), (_check_id(redrive_id),))], redrive_id
@@ -184,14 +184,14 @@ def _check_id(redrive_id: str) -> str:
     return redrive_id.strip().lower()
 
 
-def missing(redrive_id: str) -> NotFound:
+def not_found_error(redrive_id: str) -> NotFound:
     """Build the error for a replay that does not exist or that the caller may not see."""
     return NotFound(f"replay {redrive_id} not found", param="id", hint="to see all replays, run: redrive plan list")
 
 
 def _first_or_raise(views: list[RedriveView], redrive_id: str) -> RedriveView:
     if not views:
-        raise missing(redrive_id)
+        raise not_found_error(redrive_id)
     return views[0]
 
 
@@ -211,15 +211,15 @@ class DeadLetterStatus(NamedTuple):
     succeeded_late: int
 
 
-def standing(tx: Tx, letters: Collection[int]) -> list[DeadLetterStatus]:
+def dead_letter_states(tx: Tx, letters: Collection[int]) -> list[DeadLetterStatus]:
     """Return the state of these dead letters and their deliveries, omitting purged ones."""
     return [DeadLetterStatus._make(row) for row in tx.rows(sql("redrive_standing"), (int_array(tx, letters),))]
 
 
-def lock_letters(tx: Tx, letters: Collection[int]) -> list[DeadLetterStatus]:
+def lock_dead_letters(tx: Tx, letters: Collection[int]) -> list[DeadLetterStatus]:
     """Lock the deliveries of these dead letters until the transaction ends, then return their state."""
     tx.rows(sql("letters_lock"), (int_array(tx, letters),))
-    return standing(tx, letters)
+    return dead_letter_states(tx, letters)
 
 
 class PlannedItem(NamedTuple):
@@ -256,14 +256,14 @@ class UnstartedItem(NamedTuple):
     """Either waiting, or leased for the first attempt."""
 
 
-def unstarted(tx: Tx, redrive: int, *, resend: bool = False) -> list[UnstartedItem]:
+def unstarted_deliveries(tx: Tx, redrive: int, *, resend: bool = False) -> list[UnstartedItem]:
     """Return a replay's released deliveries that have no completed attempt, in dead letter order."""
     return [
         UnstartedItem._make(row) for row in tx.rows(sql("resend_unbegun" if resend else "redrive_unbegun"), (redrive,))
     ]
 
 
-def others(tx: Tx, now: int, redrive: int, seqs: Iterable[int]) -> list[Row]:
+def other_replays(tx: Tx, now: int, redrive: int, seqs: Iterable[int]) -> list[Row]:
     """Return (seq, replay number, replay state) for each of these deliveries that is also in another replay."""
     return tx.rows(sql("redrive_others"), (int_array(tx, seqs), now, redrive))
 
@@ -279,9 +279,9 @@ class ProgressUpdate(NamedTuple):
     looked: int
 
 
-def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> ProgressUpdate:
+def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) -> ProgressUpdate:
     """Record the results of up to ``limit`` in-flight items that have finished."""
-    if not redrive.progress.under_way:
+    if not redrive.progress.in_flight:
         return ProgressUpdate(redrive.progress, redrive.resumed_from, redrive.reached, 0)
     finished_rows = tx.rows(sql("resend_ended" if redrive.is_resend else "redrive_ended"), (redrive.number, limit))
     results = [

@@ -41,7 +41,7 @@ class StoredEvent(NamedTuple):
     has_delivery: bool
 
 
-def planned(tx: Tx, redrive: RedriveView) -> Iterator[tuple[ResendItem, str]]:
+def planned_items(tx: Tx, redrive: RedriveView) -> Iterator[tuple[ResendItem, str]]:
     """Yield a resend's items with their states, oldest first."""
     for after in range(0, redrive.selected, _PAGE_SIZE):
         for event, destination, original, _, state, *_ in tx.rows(
@@ -79,9 +79,9 @@ def insert(
     seq: int = tx.rows(sql("resend_identity"), (delivery_id, event.seq, now))[0][0]
     budget = (policy.version, policy.max_attempts, now + policy.max_age)
     tx.post(sql("resend_delivery"), (seq, delivery_id, event.seq, target, destination.scope, *budget, now))
-    route = identity.route_of(WEBHOOK, event.envelope_version)
-    flow = identity.flow_of(WEBHOOK, event.envelope_version, target, tenant)
-    tx.post(sql("resend_state"), (seq, route, flow, identity.share_of(tenant)))
+    route = identity.compute_route_id(WEBHOOK, event.envelope_version)
+    flow = identity.compute_flow_id(WEBHOOK, event.envelope_version, target, tenant)
+    tx.post(sql("resend_state"), (seq, route, flow, identity.compute_share_id(tenant)))
     cause = (redrive.author, redrive.reason)
     tx.post(sql("transition_insert"), (seq, now, RESEND, 0, 0, redrive.id, *cause))
     if original is not None:

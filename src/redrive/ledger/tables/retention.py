@@ -24,11 +24,11 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 FOREVER: Final = "forever"
-IDENTITY: Final = 365 * DAY
+DEFAULT_TOMBSTONE_US: Final = 365 * DAY
 """Default tombstone retention in microseconds. It is raised to match any longer delivery retention period."""
-SHORTEST: Final = HOUR
+MIN_RETENTION_US: Final = HOUR
 """Minimum retention period. It equals the longest lease, so no worker is still due to report an outcome."""
-ENDED: Final = (Disposition.DELIVERED, Disposition.NO_OP, Disposition.DEAD, Disposition.CANCELLED)
+FINAL_STATES: Final = (Disposition.DELIVERED, Disposition.NO_OP, Disposition.DEAD, Disposition.CANCELLED)
 """The final states, in the order of the SQL statements' parameters."""
 
 
@@ -51,13 +51,15 @@ class RetentionRules(Record):
     cancelled: int | None = _period("Retention period for cancelled deliveries.")
     identity: int | None = _period(
         "How long a deleted delivery's idempotency key is remembered. Must be at least as long as the other periods.",
-        IDENTITY,
+        DEFAULT_TOMBSTONE_US,
     )
 
     def __post_init__(self) -> None:
         for name, period_us in self.items():
-            if period_us is not None and period_us < SHORTEST:
-                raise ConfigError(f"retention: {name} must be at least {duration_text(SHORTEST)}", param="retention")
+            if period_us is not None and period_us < MIN_RETENTION_US:
+                raise ConfigError(
+                    f"retention: {name} must be at least {duration_text(MIN_RETENTION_US)}", param="retention"
+                )
         longest = self.longest
         if self.identity is not None and self.identity < longest:
             raise ConfigError(
@@ -91,7 +93,9 @@ class RetentionRules(Record):
             )
         with errors_at("retention", param="retention", kind=ConfigError):
             periods = read_table(raw, rules, listing="valid rules")
-        periods.setdefault("identity", max(IDENTITY, *(period_us or 0 for period_us in periods.values()), 0))
+        periods.setdefault(
+            "identity", max(DEFAULT_TOMBSTONE_US, *(period_us or 0 for period_us in periods.values()), 0)
+        )
         return cls(**periods)
 
     def items(self) -> Iterator[tuple[str, int | None]]:
@@ -115,7 +119,7 @@ class RetentionRules(Record):
 
     @property
     def _finite_periods(self) -> list[int]:
-        return [period_us for period_us in map(self.of, ENDED) if period_us is not None]
+        return [period_us for period_us in map(self.of, FINAL_STATES) if period_us is not None]
 
     @property
     def window(self) -> str:
@@ -126,7 +130,7 @@ class RetentionRules(Record):
             return "idempotency keys never expire, even after their deliveries are deleted"
         expiries = [
             (duration_text(period_us + self.identity), state.label)
-            for state in ENDED
+            for state in FINAL_STATES
             if (period_us := self.of(state)) is not None
         ]
         description = ", ".join(f"{text} after it ended as {label}" for text, label in expiries)
@@ -187,7 +191,7 @@ class RetentionView(Record):
     """Total number of deliveries purged so far."""
 
 
-def view(tx: Tx) -> RetentionView:
+def read_progress(tx: Tx) -> RetentionView:
     """Return the progress of ledger retention. Cheap at any ledger size."""
     ran_at, _, purged, _, _, oldest_at = tx.rows(sql("retention_state"))[0]
     return RetentionView(oldest_at, ran_at or None, purged)

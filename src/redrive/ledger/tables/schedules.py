@@ -54,15 +54,15 @@ class Occurrence(NamedTuple):
     """State of the run's delivery. None, like ``delivery_id``, if there was no run or its delivery was purged."""
 
 
-def every(tx: Tx, now: int, name: str | None = None) -> list[ScheduleState]:
+def list_schedules(tx: Tx, now: int, name: str | None = None) -> list[ScheduleState]:
     """Return all schedules, or only the one called ``name``."""
     return [ScheduleState(*row) for row in tx.rows(sql("schedule_list"), (now - LIVE_US, now - 2 * LIVE_US, name))]
 
 
-def next_at(tx: Tx, now: int, names: Container[str] | None = None) -> int | None:
+def next_wakeup_at(tx: Tx, now: int, names: Container[str] | None = None) -> int | None:
     """Return when a worker is next needed for the named schedules (default: all), for starting workers on demand."""
     wake_times = list[int]()
-    for schedule in every(tx, now):
+    for schedule in list_schedules(tx, now):
         if schedule.busy or not (names is None or schedule.name in names):
             continue
         if schedule.requested:
@@ -80,7 +80,7 @@ def _needed_at(tx: Tx, now: int, schedule: ScheduleState) -> int | None:
     """
     if schedule.next_at > now - HOUR:
         return schedule.next_at
-    if left_out_until(tx, schedule) is not None:
+    if last_undeclared_at(tx, schedule) is not None:
         return None
     worked_at = tx.rows(sql("schedule_worked"))[0][0] or 0
     try:
@@ -94,10 +94,10 @@ def lock(tx: Tx, now: int, name: str) -> ScheduleState | None:
     """Lock and return a schedule, so that only one transaction processes its due times."""
     tx.rows(sql("schedule_lock"), (name,))
     # A separate statement sees the changes committed while this one waited for the lock.
-    return next(iter(every(tx, now, name)), None)
+    return next(iter(list_schedules(tx, now, name)), None)
 
 
-def left_out_until(tx: Tx, standing: ScheduleState, worker: int = 0) -> int | None:
+def last_undeclared_at(tx: Tx, standing: ScheduleState, worker: int = 0) -> int | None:
     """Return the last time that the application ran without this schedule, or None if it has not.
 
     Only workers newer than the schedule's last worker count, excluding the caller ``worker``, which defines it again. A
@@ -124,7 +124,7 @@ def left_out_until(tx: Tx, standing: ScheduleState, worker: int = 0) -> int | No
 def declare(tx: Tx, now: int, names: Iterable[str]) -> None:
     """Record that a new worker defines these schedules, although it may never run them.
 
-    :func:`left_out_until` then ignores the workers that have started so far.
+    :func:`last_undeclared_at` then ignores the workers that have started so far.
     """
     for name in sorted(names):
         tx.run(sql("maintenance_turn"), (_declaration_key(name), now, now))
@@ -138,12 +138,12 @@ def _parse_handlers(routes: str) -> set[str]:
     return {handler for handler, _ in json.loads(routes)}
 
 
-def begin(tx: Tx, now: int, name: str, timing: str, handler: str, worker: int, next_at: int) -> None:
+def insert_schedule(tx: Tx, now: int, name: str, timing: str, handler: str, worker: int, next_at: int) -> None:
     """Insert a new schedule. Due times before ``now`` are not run."""
     tx.run(sql("schedule_insert"), (name, timing, handler, worker, now, next_at))
 
 
-def move(tx: Tx, standing: ScheduleState) -> None:
+def save_progress(tx: Tx, standing: ScheduleState) -> None:
     """Store a schedule's progress, timing and owning worker."""
     row = (standing.decided_at, standing.next_at, standing.run_seq)
     tx.run(sql("schedule_decided"), (*standing[:4], *row))
@@ -155,22 +155,22 @@ def set_back(tx: Tx, now: int) -> None:
     Occurrences that already ran keep their rows and do not run twice. The next run does not wait for the previous one,
     whose retry may be scheduled as far ahead as the clock was.
     """
-    for schedule in every(tx, now):
+    for schedule in list_schedules(tx, now):
         if schedule.decided_at > now:
             tx.run(sql("occurrence_undecide"), (schedule.name, now))
             try:
                 next_due_at = next(read_timing(schedule.timing).after(now))
             except InvalidInput:  # this host cannot parse the timing, so leave it to a worker
                 next_due_at = now
-            move(tx, schedule._replace(decided_at=now, next_at=next_due_at, run_seq=None))
+            save_progress(tx, schedule._replace(decided_at=now, next_at=next_due_at, run_seq=None))
 
 
-def taken(tx: Tx, name: str, due: Sequence[int]) -> set[int]:
+def handled_due_times(tx: Tx, name: str, due: Sequence[int]) -> set[int]:
     """Return the due times in the range of ``due`` that already have a delivery or a requested run."""
     return {at for (at,) in tx.rows(sql("occurrence_run"), (name, due[0], due[-1]))} if due else set()
 
 
-def requested(tx: Tx, name: str, limit: int) -> list[int]:
+def requested_due_times(tx: Tx, name: str, limit: int) -> list[int]:
     """Return the due times of requested runs that have not started, oldest first."""
     return [at for (at,) in tx.rows(sql("occurrence_requested"), (name, limit))]
 
@@ -196,7 +196,7 @@ def history(tx: Tx, name: str, before: int, decision: DueDecision | None, limit:
     return [Occurrence(*row) for row in tx.rows(sql("occurrence_list"), (name, before, decision, limit))]
 
 
-def forget(tx: Tx, name: str, before: int, limit: int) -> int:
+def delete_history(tx: Tx, name: str, before: int, limit: int) -> int:
     """Delete up to ``limit`` occurrences that were due and processed before ``before``. Return the number deleted."""
     return tx.run(sql("occurrence_forget"), (name, before, limit))
 
@@ -207,7 +207,7 @@ def remove(tx: Tx, now: int, name: str) -> int:
     return tx.run(sql("occurrence_withdraw"), (name, now))
 
 
-def with_history(tx: Tx) -> list[str]:
+def names_with_history(tx: Tx) -> list[str]:
     """Return the names of the schedules that have history, including removed ones."""
     names, name = [], ""
     while name := tx.rows(sql("occurrence_next_schedule"), (name,))[0][0]:

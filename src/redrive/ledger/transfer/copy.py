@@ -19,13 +19,13 @@ from redrive.domain.units import SECOND
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger import opening
 from redrive.ledger.postgres import migrate
-from redrive.ledger.postgres.connect import PostgresUrl, connect, translated
+from redrive.ledger.postgres.connect import PostgresUrl, connect, translate_errors
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.records import Record
 from redrive.ledger.sqlite.clock import ALARM_US, wall_us
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.ledger.statements import ledger_now, sql
-from redrive.ledger.times import span
+from redrive.ledger.times import format_span
 from redrive.ledger.transfer import source as sqlite
 from redrive.ledger.transfer import tables
 from redrive.ledger.transfer.statements import statement
@@ -67,10 +67,10 @@ def copy_ledger(
         raise InvalidInput("the target is not a PostgreSQL URL", param="to", hint="use postgresql://user@host/database")
     opening.check_url(to)
     address, now = PostgresUrl.parse(to), (clock or wall_us)()
-    with sqlite.locked(url, environment) as source, translated(address.where), closing(connect(address)) as conn:
+    with sqlite.locked(url, environment) as source, translate_errors(address.where), closing(connect(address)) as conn:
         target = PsycopgTx(conn, address.schema)
         ledger_tables, other_tables = sqlite.table_names(source)
-        schema_exists = migrate.version_of(conn, address) > 0
+        schema_exists = migrate.read_schema_version(conn, address) > 0
         previous_copy = sqlite.retirement(source)
         if previous_copy is None:
             sqlite.check_stopped(source, now)
@@ -112,7 +112,7 @@ def _wait_for_server_clock(source: RawTx, target: PsycopgTx) -> None:
     skew_us = ledger_now(source, 0) - ledger_now(target, 0)
     if skew_us > ALARM_US:
         raise Conflict(
-            f"the SQLite ledger's time is {span(skew_us)} ahead of the PostgreSQL server's clock",
+            f"the SQLite ledger's time is {format_span(skew_us)} ahead of the PostgreSQL server's clock",
             hint="nothing was copied; synchronize the clocks of both hosts, then run: redrive verify --repair-clock",
         )
     time.sleep(max(skew_us, 0) / SECOND)

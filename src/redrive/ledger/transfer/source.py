@@ -11,8 +11,8 @@ from redrive.errors import Conflict, InvalidInput, LedgerVersion
 from redrive.ledger import opening
 from redrive.ledger.sqlite import migrate
 from redrive.ledger.sqlite.clock import wall_us
-from redrive.ledger.sqlite.connect import connect, identify, path_of, translated
-from redrive.ledger.sqlite.enqueue import tick
+from redrive.ledger.sqlite.connect import connect, path_of, read_schema_version, translate_errors
+from redrive.ledger.sqlite.enqueue import advance_clock
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
@@ -34,12 +34,12 @@ def locked(url: str, environment: str) -> Iterator[RawTx]:
         hint = "pass --ledger sqlite:///PATH; to move between PostgreSQL servers, use pg_dump"
         raise InvalidInput("this command needs a SQLite ledger", param="ledger", hint=hint)
     path = path_of(url)
-    with closing(connect(path)) as conn, translated(path):
+    with closing(connect(path)) as conn, translate_errors(path):
         conn.execute("PRAGMA cache_size = -2048")  # sequential reads gain nothing from a large cache
         conn.execute("BEGIN IMMEDIATE")
         migrate.check(conn, path)
         migrate.check_environment(conn, path, environment)
-        if identify(conn, path) > migrate.migrations()[-1].version:
+        if read_schema_version(conn, path) > migrate.migrations()[-1].version:
             raise LedgerVersion(f"ledger {path} was migrated by a newer release", hint="upgrade redrive on this host")
         yield RawTx(conn)
 
@@ -68,7 +68,7 @@ def retirement(tx: RawTx) -> Retirement | None:
 
 def retire(tx: RawTx, now: int, target: str, actor: str, reason: str | None) -> None:
     """Record the copy in the audit log, and reject all later writes."""
-    append_audit(tx, tick(tx, now), actor, "ledger.copied", "ledger", reason, after=target)
+    append_audit(tx, advance_clock(tx, now), actor, "ledger.copied", "ledger", reason, after=target)
     tx.run(statement("retire"))
 
 
@@ -78,6 +78,6 @@ def reopen(url: str, environment: str, *, actor: str, reason: str) -> bool:
         if retirement(tx) is None:
             return False
         tx.run(statement("reopen"))
-        append_audit(tx, tick(tx, wall_us()), actor, "ledger.reopened", "ledger", reason)
+        append_audit(tx, advance_clock(tx, wall_us()), actor, "ledger.reopened", "ledger", reason)
         tx.run("COMMIT")
     return True

@@ -14,7 +14,7 @@ from typing import Final
 from redrive.domain.policy import Policy
 from redrive.errors import Conflict, LedgerError, LedgerVersion
 from redrive.ledger.postgres.connect import driver
-from redrive.ledger.postgres.statements import rendered
+from redrive.ledger.postgres.statements import render_sql
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.ledger.tables.destinations import store_policy
@@ -93,7 +93,7 @@ def _copy_table(source: RawTx, target: PsycopgTx, table: str) -> Iterator[int]:
     """Yield the row count of each COPY. With a single COPY, libpq would buffer without limit for a slow server."""
     columns = _columns(source, table)
     column_mask = [f"{table}.{column}" not in _DERIVED for column in columns]
-    copy_sql = rendered(statement("write", table, list(compress(columns, column_mask))), target.schema).dollar
+    copy_sql = render_sql(statement("write", table, list(compress(columns, column_mask))), target.schema).dollar
     cursor = target.conn.cursor()
     for batch in _batches(source.conn.execute(statement("read", table))):
         try:

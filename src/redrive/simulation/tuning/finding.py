@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from redrive.insight.tuning.advice import Advice
 from redrive.insight.tuning.history import RetryResult
 from redrive.insight.tuning.recovery import RecoveryEstimate
-from redrive.ledger.times import iso, span, utc
+from redrive.ledger.times import format_iso, format_span, format_utc
 from redrive.simulation.tuning.change import SuggestedChange, settings
 from redrive.webhooks.destinations import Destination
 
@@ -45,8 +45,8 @@ class TuningFinding:
             "handler": history.handler,
             "destination": self.destination and self.destination.name,
             "tenant": self.destination and self.destination.tenant,
-            "first_at": iso(min(history.arrivals)),
-            "last_at": iso(max(history.arrivals)),
+            "first_at": format_iso(min(history.arrivals)),
+            "last_at": format_iso(max(history.arrivals)),
             "policy": settings(recovery.policy),
             **self.advice.as_dict(),
             "change": self.change and self.change.as_dict(),
@@ -70,13 +70,14 @@ class TuningFinding:
             if (count := recovery.fates[fate])
         ]
         waits = {"queued": totals.queued_us, "in backoff": totals.backoff_us, "blocked": totals.blocked_us}
-        waiting = ", ".join(f"{span(us // totals.deliveries)} {name}" for name, us in waits.items() if us)
+        waiting = ", ".join(f"{format_span(us // totals.deliveries)} {name}" for name, us in waits.items() if us)
         busy_share = totals.executing_us / max(totals.executing_us + sum(waits.values()), 1)
         return [
-            ("Deliveries", f"{totals.deliveries:,} from {utc(min(arrivals))} to {utc(max(arrivals))}"),
+            ("Deliveries", f"{totals.deliveries:,} from {format_utc(min(arrivals))} to {format_utc(max(arrivals))}"),
             (
                 "Current policy",
-                f"max_attempts {policy.max_attempts}, cap {span(policy.cap)}, max_age {span(policy.max_age)}",
+                f"max_attempts {policy.max_attempts}, cap {format_span(policy.cap)}, "
+                f"max_age {format_span(policy.max_age)}",
             ),
             (
                 "First attempt",
@@ -93,7 +94,7 @@ class TuningFinding:
             ("Mean time waiting", waiting or "none"),
             (
                 "Mean time executing",
-                f"{span(totals.executing_us // totals.deliveries)} ({busy_share:.1%} of the total)",
+                f"{format_span(totals.executing_us // totals.deliveries)} ({busy_share:.1%} of the total)",
             ),
         ]
 
@@ -130,7 +131,7 @@ class TuningFinding:
         by_age = ReportTable(
             "Recovery by age",
             ("Within", "Cumulative"),
-            [(span(row.age_us), f"{row.cumulative:.1%}") for row in recovery.by_age()],
+            [(format_span(row.age_us), f"{row.cumulative:.1%}") for row in recovery.by_age()],
         )
         by_category = ReportTable(
             "Recovery by category",

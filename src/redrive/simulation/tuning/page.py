@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from redrive.domain.units import SECOND
 from redrive.insight.tuning.recovery import AGES_US, age_bracket
 from redrive.insight.tuning.tradeoff import tradeoffs
-from redrive.ledger.times import span
+from redrive.ledger.times import format_span
 from redrive.simulation import report
 from redrive.simulation.tuning.finding import TuningFinding, overview
 
@@ -89,7 +89,7 @@ def _draw_recovery(finding: TuningFinding, figure: Figure) -> None:
     if budget is not None:
         style = {"color": _ACCENT, "linestyle": "--", "linewidth": 1.3}
         by_attempt.axvline(budget.max_attempts, label=f"Recommended cap: {budget.max_attempts}", **style)
-        by_age.axvline(budget.max_age_us / SECOND, label=f"Recommended age: {span(budget.max_age_us)}", **style)
+        by_age.axvline(budget.max_age_us / SECOND, label=f"Recommended age: {format_span(budget.max_age_us)}", **style)
     report.duration_axis(by_age.xaxis)
     figure.legend(loc="outside lower center", ncols=4)
 

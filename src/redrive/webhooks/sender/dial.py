@@ -216,7 +216,7 @@ class Dialler:
     ) -> SenderConnection:
         loop = asyncio.get_running_loop()
         connection = SenderConnection(pools, pool, sock, secure=context is not None)
-        fork.in_child(connection, fork.detach)
+        fork.register_after_fork(connection, fork.detach)
         until = min(loop.time() + timeouts.tls, total_at)
         try:
             # The transport now owns the socket and closes it on every path.

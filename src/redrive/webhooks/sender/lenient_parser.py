@@ -35,7 +35,7 @@ class InvalidHead(Exception):
         self.code = code
 
 
-def read_odd_head(data: bytes) -> LenientHead | None:
+def parse_lenient_head(data: bytes) -> LenientHead | None:
     """Parse the final response head in ``data``, or return None if it is incomplete. Raises :class:`InvalidHead`."""
     start = 0
     for _ in range(MAX_INTERIM + 1):

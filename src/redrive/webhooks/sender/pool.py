@@ -24,12 +24,12 @@ from typing import Final
 from redrive.webhooks.sender.protocol import NEVER, SenderConnection
 from redrive.webhooks.sender.request import HttpEndpoint
 
-TICK_S: Final = 0.02
+DEADLINE_CHECK_INTERVAL_S: Final = 0.02
 """Seconds between deadline checks. One scan of busy connections and waiters is cheaper than a timer per request."""
 
-SOON_S: Final = 1.0
+EARLY_CLOSE_S: Final = 1.0
 """A peer that closes within this many seconds of a response is assumed not to support keep-alive."""
-TRIAL_S: Final = 0.1
+KEEP_ALIVE_TRIAL_S: Final = 0.1
 """Maximum seconds that a request waits for the keep-alive trial before a new connection is opened."""
 MAX_CLOSERS: Final = 10_000
 """Maximum number of endpoints remembered as not supporting keep-alive."""
@@ -54,17 +54,17 @@ class EndpointPool:
     ``admitted`` counts the requests in flight by destination, and ``queued`` holds those that wait for admission.
     """
 
-    __slots__ = ("admitted", "endpoint", "idle", "keeps", "queued", "taken", "trial", "waiters", "watched")
+    __slots__ = ("admitted", "endpoint", "idle", "keeps_alive", "queued", "slots_in_use", "trial", "waiters", "watched")
 
     def __init__(self, endpoint: HttpEndpoint) -> None:
         self.endpoint = endpoint
         self.admitted: dict[Hashable, int] = {}
         self.queued: dict[Hashable, OrderedDict[_Waiter, None]] = {}
         self.idle: list[SenderConnection] = []
-        self.taken = 0
+        self.slots_in_use = 0
         self.waiters: OrderedDict[_Waiter, bool] = OrderedDict()
         self.watched: list[SenderConnection] = []
-        self.keeps = False
+        self.keeps_alive = False
         self.trial: SenderConnection | None = None
 
 
@@ -81,7 +81,7 @@ class Pools:
         max_age_s: float,
     ) -> None:
         self.loop = loop
-        self.taken = 0
+        self.slots_in_use = 0
         self._max_connections = max_connections
         self._max_per_endpoint = max_per_endpoint
         self._idle_s = idle_s
@@ -139,7 +139,7 @@ class Pools:
             self._forget_pool(pool)
 
     def _is_full(self, pool: EndpointPool) -> bool:
-        return pool.taken >= self._max_per_endpoint * (len(pool.admitted) or 1)
+        return pool.slots_in_use >= self._max_per_endpoint * (len(pool.admitted) or 1)
 
     # -- acquiring -------------------------------------------------------------------------------
 
@@ -149,28 +149,28 @@ class Pools:
             pool = self._pools[endpoint] = EndpointPool(endpoint)
         return pool
 
-    def take(self, pool: EndpointPool, *, fresh: bool) -> SenderConnection | Slot | None:
+    def acquire(self, pool: EndpointPool, *, fresh: bool) -> SenderConnection | Slot | None:
         """Return an idle connection (unless ``fresh``), a slot for a new one, or None if the caller must wait."""
         if not fresh and pool.idle:
-            return self.take_idle(pool)
+            return self.acquire_idle(pool)
         if self._closing is not None:
             return None
         if pool.waiters:
             return None  # earlier waiters go first
         if self._is_full(pool) and pool.watched and not fresh and self._has_trial(pool):
             for connection in pool.watched:
-                connection.deadline = min(connection.deadline, self.loop.time() + TRIAL_S)
+                connection.deadline = min(connection.deadline, self.loop.time() + KEEP_ALIVE_TRIAL_S)
             return None  # if the trial succeeds, the watched connections become reusable
         while self._is_full(pool) and (pool.idle or pool.watched):
             min((*pool.idle, *pool.watched), key=lambda connection: connection.deadline).close()
-        if self.taken >= self._max_connections and self._unused:
+        if self.slots_in_use >= self._max_connections and self._unused:
             self._close_least_recently_used()
-        if self._is_full(pool) or self.taken >= self._max_connections:
+        if self._is_full(pool) or self.slots_in_use >= self._max_connections:
             return None  # nothing could be evicted, or a waiter got the freed slot
         self._grant(pool)
         return SLOT
 
-    def take_idle(self, pool: EndpointPool) -> SenderConnection:
+    def acquire_idle(self, pool: EndpointPool) -> SenderConnection:
         """Pop the most recently used idle connection. The pool must have one."""
         connection = pool.idle.pop()
         self._mark_busy(connection)
@@ -190,7 +190,7 @@ class Pools:
                 if isinstance(granted, SenderConnection):
                     self.release(granted)
                 elif granted is not None:
-                    self.free(pool)
+                    self.free_slot(pool)
             raise
         finally:
             del self._deadlines[waiter]
@@ -206,8 +206,8 @@ class Pools:
 
     def _grant(self, pool: EndpointPool) -> None:
         self._pools[pool.endpoint] = pool  # evicting its last connection may have unregistered the pool
-        pool.taken += 1
-        self.taken += 1
+        pool.slots_in_use += 1
+        self.slots_in_use += 1
 
     def _mark_busy(self, connection: SenderConnection) -> None:
         del self._unused[connection]
@@ -229,16 +229,16 @@ class Pools:
             connection.close()
             return
         pool = connection.pool
-        connection.answered_at = now
-        if not pool.keeps and not self._may_reuse(connection):
+        connection.responded_at = now
+        if not pool.keeps_alive and not self._may_reuse(connection):
             if self._waiting and not (pool.waiters and self._has_trial(pool)):
                 connection.close()
             else:
-                connection.deadline = now + (TRIAL_S if self._waiting else self._idle_s)
+                connection.deadline = now + (KEEP_ALIVE_TRIAL_S if self._waiting else self._idle_s)
                 pool.watched.append(connection)
                 self._mark_unused(connection)
             return
-        if pool.keeps and pool.watched:
+        if pool.keeps_alive and pool.watched:
             watched, pool.watched = pool.watched, []
             for watched_connection in watched:
                 self._mark_busy(watched_connection)
@@ -249,7 +249,7 @@ class Pools:
         """Hand a connection to the next waiter, or keep it idle."""
         pool = connection.pool
         if self._waiting:
-            if self.taken >= self._max_connections and self._is_unfair(pool):
+            if self.slots_in_use >= self._max_connections and self._is_unfair(pool):
                 connection.close()  # its slot goes to the endpoint that has the fewest
                 return
             while pool.waiters:
@@ -264,7 +264,7 @@ class Pools:
                 else:
                     waiter.set_result(connection)
                 return
-            if self.taken >= self._max_connections and not all(map(self._is_full, self._waiting)):
+            if self.slots_in_use >= self._max_connections and not all(map(self._is_full, self._waiting)):
                 connection.close()
                 return
         connection.deadline = now + self._idle_s
@@ -276,11 +276,11 @@ class Pools:
         pool = connection.pool
         if pool.endpoint in self._no_keep_alive:
             return False
-        if connection.served > 1:
-            pool.keeps = True
+        if connection.requests_served > 1:
+            pool.keeps_alive = True
         elif not self._has_trial(pool):
             pool.trial = connection
-        return pool.keeps or pool.trial is connection
+        return pool.keeps_alive or pool.trial is connection
 
     def _has_trial(self, pool: EndpointPool) -> bool:
         """Return whether the pool is keeping a connection open to test whether the server supports keep-alive."""
@@ -288,27 +288,29 @@ class Pools:
 
     def outlived(self, connection: SenderConnection) -> None:
         """Allow keep-alive for the endpoint again if this idle connection stayed open long enough."""
-        if connection.answered_at is not None:
-            kept_s = self.loop.time() - connection.answered_at
-            if kept_s >= min(self._idle_s, SOON_S):
+        if connection.responded_at is not None:
+            kept_s = self.loop.time() - connection.responded_at
+            if kept_s >= min(self._idle_s, EARLY_CLOSE_S):
                 self._no_keep_alive.pop(connection.pool.endpoint, None)
 
     def ended(self, connection: SenderConnection) -> None:
         """Handle a close or unsolicited data from the peer. If it closely follows a response, turn off keep-alive."""
-        if connection.answered_at is None:
+        if connection.responded_at is None:
             return
-        if self.loop.time() - connection.answered_at >= SOON_S:
+        if self.loop.time() - connection.responded_at >= EARLY_CLOSE_S:
             self.outlived(connection)
             return
         pool = connection.pool
-        pool.keeps = False
+        pool.keeps_alive = False
         pool.idle, pool.watched = [], pool.watched + pool.idle
         self._no_keep_alive[pool.endpoint] = None
         if len(self._no_keep_alive) > MAX_CLOSERS:
             self._no_keep_alive.popitem(last=False)
 
     def _is_unfair(self, pool: EndpointPool) -> bool:
-        return any(other_pool.taken + 1 < pool.taken for other_pool in self._waiting if other_pool is not pool)
+        return any(
+            other_pool.slots_in_use + 1 < pool.slots_in_use for other_pool in self._waiting if other_pool is not pool
+        )
 
     def discard(self, connection: SenderConnection) -> None:
         """Remove a closed or closing connection and free its slot."""
@@ -318,17 +320,17 @@ class Pools:
         for connections in (pool.idle, pool.watched):
             if connection in connections:
                 connections.remove(connection)
-        self.free(pool)
+        self.free_slot(pool)
 
-    def free(self, pool: EndpointPool) -> None:
+    def free_slot(self, pool: EndpointPool) -> None:
         """Free a slot and grant it to the next waiter."""
-        pool.taken -= 1
-        self.taken -= 1
-        while self._waiting and self.taken < self._max_connections:
+        pool.slots_in_use -= 1
+        self.slots_in_use -= 1
+        while self._waiting and self.slots_in_use < self._max_connections:
             eligible_pools = [waiting_pool for waiting_pool in self._waiting if not self._is_full(waiting_pool)]
             if not eligible_pools:
                 break
-            next_pool = min(eligible_pools, key=lambda waiting_pool: waiting_pool.taken)
+            next_pool = min(eligible_pools, key=lambda waiting_pool: waiting_pool.slots_in_use)
             waiter = next(iter(next_pool.waiters))
             if not waiter.done():
                 self._grant(next_pool)
@@ -343,7 +345,7 @@ class Pools:
             self._forget_pool(pool)
 
     def _forget_pool(self, pool: EndpointPool) -> None:
-        if not (pool.taken or pool.waiters or pool.admitted) and self._pools.get(pool.endpoint) is pool:
+        if not (pool.slots_in_use or pool.waiters or pool.admitted) and self._pools.get(pool.endpoint) is pool:
             del self._pools[pool.endpoint]
 
     # -- connections and the clock ---------------------------------------------------------------
@@ -356,7 +358,7 @@ class Pools:
 
     def _start_timer(self) -> None:
         if self._clock is None:
-            self._clock = self.loop.call_later(TICK_S, self._tick)
+            self._clock = self.loop.call_later(DEADLINE_CHECK_INTERVAL_S, self._tick)
 
     def closed(self, connection: SenderConnection) -> None:
         self._open.discard(connection)
@@ -376,7 +378,9 @@ class Pools:
             connection.expire()
         while len(self._unused) > MAX_IDLE:
             self._close_least_recently_used()
-        self._clock = self.loop.call_later(TICK_S, self._tick) if self._open or self._deadlines else None
+        self._clock = (
+            self.loop.call_later(DEADLINE_CHECK_INTERVAL_S, self._tick) if self._open or self._deadlines else None
+        )
 
     async def close(self, grace_s: float) -> None:
         """Close idle connections gracefully and busy ones immediately. Waiters receive None."""
@@ -388,7 +392,7 @@ class Pools:
             if connection.waiter is None:
                 connection.close()
             else:
-                connection.shut()
+                connection.shut_down()
         if self._open:
             await asyncio.wait([self._closing], timeout=grace_s)
         for connection in list(self._open):

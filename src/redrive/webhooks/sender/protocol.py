@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple, cast
 import httptools
 
 from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
-from redrive.webhooks.sender.lenient_parser import MAX_INTERIM, InvalidHead, read_odd_head
+from redrive.webhooks.sender.lenient_parser import MAX_INTERIM, InvalidHead, parse_lenient_head
 from redrive.webhooks.sender.owner import ConnectionOwner
 from redrive.webhooks.sender.request import PreparedRequest, Request
 from redrive.webhooks.sender.tls import tls_code
@@ -74,15 +74,15 @@ class SenderConnection(asyncio.Protocol):
         "_status",
         "_total_at",
         "_transport",
-        "answered_at",
         "deadline",
         "fault",
         "has_slot",
         "max_age_at",
         "pool",
         "pools",
+        "requests_served",
+        "responded_at",
         "secure",
-        "served",
         "waiter",
     )
 
@@ -95,9 +95,9 @@ class SenderConnection(asyncio.Protocol):
         self.has_slot = False
         self.deadline = NEVER
         self.max_age_at = NEVER
-        self.answered_at: float | None = None
+        self.responded_at: float | None = None
         """Event loop time of the last response after which the connection stayed open."""
-        self.served = 0
+        self.requests_served = 0
         self.fault = Fault.LOST
         self.waiter: asyncio.Future[Observation] | None = None
         self._transport: asyncio.Transport | None = None
@@ -159,7 +159,7 @@ class SenderConnection(asyncio.Protocol):
         self._begun = self._head_done = False
         first_byte_at = now + request.timeouts.first_byte
         self.deadline = first_byte_at if first_byte_at < total_at else total_at
-        self.served += 1
+        self.requests_served += 1
         waiter: asyncio.Future[Observation] = self.pools.loop.create_future()
         self.waiter = waiter
         if request.on_send is not None:
@@ -186,7 +186,7 @@ class SenderConnection(asyncio.Protocol):
         else:
             self._fail(Fault.TIMEOUT, "total" if self.deadline == self._total_at else "first_byte")
 
-    def shut(self) -> None:
+    def shut_down(self) -> None:
         """End the current request on shutdown, keeping the response if its head has arrived."""
         if self._head_done:
             self._finish_response(truncated=True, reuse=False)
@@ -314,7 +314,7 @@ class SenderConnection(asyncio.Protocol):
         """Try the lenient parser on a rejected head, and finish without reading the body once the head is complete."""
         limit = self._request.max_response_head
         try:
-            head = read_odd_head(self._raw)
+            head = parse_lenient_head(self._raw)
         except InvalidHead as exc:
             self._fail(Fault.MALFORMED, exc.code)
             return

@@ -10,7 +10,7 @@ from typing import Final
 from redrive.webhooks.observation import Fault, Phase, TransportFailure
 from redrive.webhooks.sender.request import IPAddress
 
-MAX_ANSWER: Final = 16_384
+MAX_RESPONSE_BYTES: Final = 16_384
 _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9]{2})(?: [^\r\n]*)?")
 
 
@@ -40,7 +40,7 @@ async def open_tunnel(
                 break
             response = response[head_end + 4 :]  # skip a 1xx response
             continue
-        if len(response) > MAX_ANSWER:
+        if len(response) > MAX_RESPONSE_BYTES:
             return _proxy_failure(Fault.MALFORMED, "head_too_large")
         data = await loop.sock_recv(sock, 4096)
         if not data:

@@ -52,7 +52,7 @@ class _LookupThreads:
 
     def __init__(self) -> None:
         self._reset()
-        fork.in_child(self, _LookupThreads._reset)
+        fork.register_after_fork(self, _LookupThreads._reset)
 
     def _reset(self) -> None:
         self._calls: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()

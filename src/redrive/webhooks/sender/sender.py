@@ -46,17 +46,17 @@ class Sender:
         self._dialler = Dialler(resolver or SystemResolver(max_lookups=max(32, max_connections)))
         self._pools: Pools | None = None
         self._closed = False
-        fork.in_child(self, Sender._after_fork)
+        fork.register_after_fork(self, Sender._after_fork)
 
     def _after_fork(self) -> None:
         """Abandon the pools, which belong to the parent's event loop."""
-        fork.leave(self._pools)
+        fork.keep_inherited(self._pools)
         self._pools = None
 
     @property
     def connections(self) -> int:
         """The number of active, idle and opening connections."""
-        return 0 if self._pools is None else self._pools.taken
+        return 0 if self._pools is None else self._pools.slots_in_use
 
     async def send(self, request: Request | PreparedRequest) -> Observation:
         """Send ``request`` and return the response or failure within ``request.timeouts``.
@@ -80,7 +80,7 @@ class Sender:
             # Fast path: write to an idle connection with no pending data, without awaiting first.
             connection = None
             if pool.idle and not request.fresh and not self._closed:
-                connection = pools.take_idle(pool)
+                connection = pools.acquire_idle(pool)
                 if connection.readable():
                     connection = await self._recheck(connection)
             if connection is None:
@@ -115,7 +115,7 @@ class Sender:
         """Return a connection that is ready for a request, or the failure that prevented getting one."""
         while not self._closed:
             pool = pools.pool(request.endpoint)
-            granted = pools.take(pool, fresh=request.fresh)
+            granted = pools.acquire(pool, fresh=request.fresh)
             if granted is None:
                 granted = await pools.wait(pool, fresh=request.fresh, until=total_at)
             if granted is None:
@@ -133,7 +133,7 @@ class Sender:
         On an idle plaintext connection, pending data means a close or a protocol violation. With TLS it may be a
         session ticket, and on a new connection it explains the failure, so the event loop reads it first.
         """
-        if connection.secure or connection.served == 0:
+        if connection.secure or connection.requests_served == 0:
             try:
                 for _ in range(3):
                     await asyncio.sleep(0)
@@ -154,15 +154,15 @@ class Sender:
         try:
             connection = await self._dialler.dial(pools, pool, request.timeouts, total_at)
         except BaseException:
-            pools.free(pool)
+            pools.free_slot(pool)
             raise
         if isinstance(connection, TransportFailure):
-            pools.free(pool)
+            pools.free_slot(pool)
             return connection
         if connection.broken is None:
             connection.has_slot = True
         else:
-            pools.free(pool)
+            pools.free_slot(pool)
         if self._closed:
             connection.close()
             return _CLOSED

@@ -114,7 +114,7 @@ def tls_code(exc: ssl.SSLError) -> tuple[Fault, str]:
     return Fault.REFUSED, reason
 
 
-def unusable(tls: Tls) -> tuple[str, str] | None:
+def find_unusable_file(tls: Tls) -> tuple[str, str] | None:
     """Return (setting name, reason code) for the first unusable TLS file, or None if all are usable."""
     for setting in ("ca_file", "client_cert_file", "client_key_file"):
         path = getattr(tls, setting)
@@ -137,7 +137,7 @@ def key_material_failure(exc: OSError, tls: Tls) -> TransportFailure:
     """Build the failure for a request whose local TLS files are unusable."""
     if isinstance(exc, NoAuthorities):
         return TransportFailure(Phase.TLS, Fault.OURS, sent=False, detail=NO_AUTHORITIES)
-    code = "_".join(unusable(tls) or (_error_code(exc),))
+    code = "_".join(find_unusable_file(tls) or (_error_code(exc),))
     return TransportFailure(Phase.TLS, Fault.OURS, sent=False, detail=f"key_material_{code}"[:60])
 
 

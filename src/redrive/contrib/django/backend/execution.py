@@ -24,7 +24,7 @@ from redrive.domain.signals import NoOp, Snooze
 from redrive.errors import LedgerError, PayloadInvalid, UnknownHandler
 from redrive.worker.context import Context
 from redrive.worker.error_details import InvalidArguments
-from redrive.worker.outcomes import instead_of_result
+from redrive.worker.outcomes import invalid_result_error
 
 _MAX_LOOKUPS: Final = 20
 _LOOKUP_INTERVAL: Final = "30s"
@@ -94,7 +94,7 @@ class QueueHandler:
 
     def _signal_success(self, result: TaskResult, value: object, deadline: float) -> None:
         """Send ``task_finished``, unless the worker will record the attempt as failed."""
-        if time.monotonic() >= deadline or instead_of_result(value) is not None:
+        if time.monotonic() >= deadline or invalid_result_error(value) is not None:
             return
         try:
             value = plain(value)

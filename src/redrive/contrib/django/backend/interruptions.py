@@ -8,7 +8,7 @@ from typing import Final
 from django import db
 
 from redrive.errors import LedgerReadOnly, LedgerUnavailable
-from redrive.ledger.postgres.connect import lost, state_of
+from redrive.ledger.postgres.connect import get_sqlstate, is_connection_lost
 
 _CONNECTION_MESSAGE: Final = re.compile(r"connect|consuming input|host|server|SSL")
 """The driver reports network errors and pool timeouts without a SQLSTATE, but also misuse, such as a closed cursor."""
@@ -21,4 +21,6 @@ def is_database_outage(exc: BaseException) -> bool:
     if isinstance(exc, LedgerUnavailable | LedgerReadOnly):  # the task was enqueuing another
         return True
     is_from_postgres = isinstance(exc, db.Error) and type(exc.__cause__).__module__.startswith("psycopg")
-    return is_from_postgres and lost(exc) and bool(state_of(exc) or _CONNECTION_MESSAGE.search(str(exc)))
+    return (
+        is_from_postgres and is_connection_lost(exc) and bool(get_sqlstate(exc) or _CONNECTION_MESSAGE.search(str(exc)))
+    )

@@ -57,13 +57,13 @@ class TaskHistory:
 
 def read_history(tx: Tx, delivery_id: str) -> TaskHistory:
     """Read a delivery's history, or raise ``NotFound``."""
-    seq = timeline.find(tx, delivery_id)
-    view = timeline.show(tx, seq)
+    seq = timeline.resolve_seq(tx, delivery_id)
+    view = timeline.load_delivery(tx, seq)
     is_first_attempt = view.disposition == "leased" and view.fence == 1
     attempts = (
         []
         if is_first_attempt
-        else [attempt for attempt in timeline.attempts(tx, seq) if "snoozed" not in attempt.flags]
+        else [attempt for attempt in timeline.load_attempts(tx, seq) if "snoozed" not in attempt.flags]
     )
     status, finished_at, value = _STATUS[view.disposition], None, None
     if status == TaskResultStatus.SUCCESSFUL:
@@ -79,7 +79,7 @@ def read_history(tx: Tx, delivery_id: str) -> TaskHistory:
 
 def read_call(tx: Tx, delivery_id: str) -> TaskCall:
     """Read the call that a job stores."""
-    ((_, body),) = tx.rows(sql("payload"), (timeline.find(tx, delivery_id),))
+    ((_, body),) = tx.rows(sql("payload"), (timeline.resolve_seq(tx, delivery_id),))
     return TaskCall.parse(json.loads(bytes(body)))
 
 
