@@ -112,7 +112,7 @@ def test_full_tenant_is_rejected_with_retry_after_until_its_queue_drains(app: Re
     assert report.ok, report.problems
 
 
-def test_a_publish_is_refused_for_one_full_destination(app: Redrive) -> None:
+def test_publish_is_rejected_when_one_destination_is_at_its_queue_depth_limit(app: Redrive) -> None:
     settings = DestinationSettings(url="https://example.com/x", event_types=("*.*",))
     full = app.destinations.add("full", settings).destination_id
     app.destinations.add("other", settings)
@@ -132,7 +132,7 @@ def test_a_publish_is_refused_for_one_full_destination(app: Redrive) -> None:
 
 @pytest.mark.parametrize("connection_kind", CONNECTION_KINDS)
 @pytest.mark.full_except("psycopg")
-def test_a_refusal_leaves_the_caller_s_transaction_usable(url: str, connection_kind: str) -> None:
+def test_queue_full_error_leaves_the_callers_postgres_transaction_usable(url: str, connection_kind: str) -> None:
     async def main(app: Redrive) -> None:
         async with caller_transaction(url, connection_kind) as caller:
             await caller.call(app, "enqueue", "job", 1, key=1)
@@ -156,7 +156,7 @@ def test_a_refusal_leaves_the_caller_s_transaction_usable(url: str, connection_k
         assert rejections(app) == {"too_much_waiting": 3}, "counted although the last one was rolled back"
 
 
-def test_a_refusal_leaves_a_transaction_on_the_ledger_s_file_usable(tmp_path: Path) -> None:
+def test_queue_full_error_leaves_the_callers_sqlite_transaction_usable(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:
         app.handler("job")(noop_handler)
         set_max_waiting(app, tenant("default"), 1)
@@ -185,7 +185,7 @@ def shop(database: str) -> Iterator[Ledger]:
 
 
 @pytest.mark.promise("admission-ceilings")
-def test_sql_enqueue_reports_a_refusal_with_a_retry_delay(shop: Ledger) -> None:
+def test_sql_enqueue_into_a_full_queue_is_rejected_with_a_retry_delay(shop: Ledger) -> None:
     set_max_waiting(shop.app, tenant("acme"), 2)
     call = "SELECT decided, room_in FROM redrive.enqueue('job', key => %s, tenant => 'acme')"
     with shop.conn.transaction():
@@ -199,7 +199,7 @@ def test_sql_enqueue_reports_a_refusal_with_a_retry_delay(shop: Ledger) -> None:
     assert shop.row(call, "3") == ("created", None)
 
 
-def test_each_of_many_jobs_is_refused_on_its_own(shop: Ledger) -> None:
+def test_sql_batch_enqueue_rejects_only_the_jobs_over_the_queue_depth_limit(shop: Ledger) -> None:
     set_max_waiting(shop.app, tenant("acme"), 2)
     items = [
         *({"handler": "job", "key": key, "tenant": "acme", "policy": {"max_attempts": key}} for key in (1, 2, 3, 3, 4)),
@@ -223,7 +223,7 @@ def test_each_of_many_jobs_is_refused_on_its_own(shop: Ledger) -> None:
     assert rejections(shop.app) == {"too_much_waiting": 3}
 
 
-def test_duplicate_keys_in_a_refused_batch_are_refused_in_one_pass(shop: Ledger) -> None:
+def test_sql_batch_with_repeated_keys_is_rejected_in_one_pass_when_the_queue_is_full(shop: Ledger) -> None:
     """Each would be new once the one before it is refused: not one pass over the batch for each of them."""
     set_max_waiting(shop.app, tenant("acme"), 1)
     shop.row("SELECT * FROM redrive.enqueue('job', key => '0', tenant => 'acme')")
@@ -342,7 +342,7 @@ def test_publish_over_the_queue_depth_limit_names_the_destination(cli_ledger_url
     assert sum("limit: destination shop: more than 1" in history for history in histories) == 1
 
 
-def test_per_job_policy_is_stored_only_when_the_job_is_accepted(url: str) -> None:
+def test_custom_retry_policy_is_not_stored_when_the_queue_rejects_its_job(url: str) -> None:
     """A refused call leaves no policy: whoever sent it must send it along again."""
     with application(url) as app:
         set_max_waiting(app, tenant("default"), 1)

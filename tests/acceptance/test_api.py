@@ -138,7 +138,7 @@ def test_replay_runs_after_a_second_user_approves(api_rig: ApiRig) -> None:
 
 
 @pytest.mark.promise("api-recovery")
-def test_empty_selection_is_rejected_for_a_tenant_token(api_rig: ApiRig) -> None:
+def test_bulk_request_without_a_filter_is_rejected_even_for_a_single_tenant_token(api_rig: ApiRig) -> None:
     api_rig.night.publish(2, "default")
     api_rig.night.work({"hooks": BUSY})
     operator, reason = api_rig.person("own", Role.OPERATOR, ["default"]), {"reason": "x"}
@@ -360,7 +360,7 @@ def test_only_a_global_admin_can_reference_server_secrets(api_rig: ApiRig) -> No
     assert tenant_admin.post("/destinations", name="plain", settings={"url": "https://example.com/b"})["enabled"]
 
 
-def test_a_destination_is_tested_with_a_real_request(api_rig: ApiRig, tmp_path: Path) -> None:
+def test_destination_test_endpoint_sends_a_real_http_request(api_rig: ApiRig, tmp_path: Path) -> None:
     ada = api_rig.person()
     with Receiver(tmp_path) as receiver:
         port = urlsplit(receiver.url("/")).port or 0

@@ -330,7 +330,7 @@ def test_only_a_global_admin_can_start_a_sweep(access_rig: ApiRig) -> None:
 
 
 @pytest.mark.promise("api-tenants")
-def test_tenant_defaults_to_the_tokens_and_is_required_if_it_has_several(access_rig: ApiRig) -> None:
+def test_tenant_parameter_is_required_only_if_the_token_has_several_tenants(access_rig: ApiRig) -> None:
     access_rig.night.destination("hooks", "acme")
     ada, multi_tenant = (
         access_rig.person("ada", Role.OPERATOR, ["acme"]),

@@ -37,7 +37,7 @@ def delivery_counts(ledger: str) -> tuple[int, int]:
 
 
 @pytest.mark.promise("backup")
-def test_a_backup_holds_all_of_a_running_ledger_and_can_be_restored(folder: Path) -> None:
+def test_backup_taken_while_a_worker_runs_is_complete_and_restorable(folder: Path) -> None:
     ok("init")
     with Redrive("sqlite:///redrive.db") as app:
         enqueue(app, 300)

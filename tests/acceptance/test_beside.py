@@ -147,7 +147,9 @@ def test_printed_migration_sql_works_in_a_shared_file(shop: Path) -> None:
         assert app.operations.verify().ok
 
 
-def test_only_init_adds_a_ledger(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_the_init_command_creates_ledger_tables_in_an_application_database(
+    shop: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("REDRIVE_LEDGER", f"sqlite:///{shop}")
     monkeypatch.chdir(shop.parent)
     for command in ("status", "migrate"):

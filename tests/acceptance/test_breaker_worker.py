@@ -82,7 +82,7 @@ def attempts_at(app: Redrive, destination: str) -> list[int]:
 
 
 @pytest.mark.promise("breaker-counts-answers")
-def test_close_in_successes_close_the_breaker(tmp_path: Path) -> None:
+def test_jobs_completed_in_the_handlers_transaction_close_the_circuit_breaker(tmp_path: Path) -> None:
     """A handler that closes in its own transaction tells the engine nothing else: its destination works."""
     with make_breaker_app(tmp_path) as app:
         broken = True
@@ -117,7 +117,7 @@ def test_close_in_successes_close_the_breaker(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("breaker-counts-answers")
-def test_handler_that_raises_after_close_in_counts_as_a_success(tmp_path: Path) -> None:
+def test_exception_after_the_handler_commits_its_success_does_not_trip_the_breaker(tmp_path: Path) -> None:
     with make_breaker_app(tmp_path, BreakerRules(volume=5, share=0.1)) as app:
 
         @app.handler("job", policy=POLICY)
@@ -299,7 +299,7 @@ def test_rejected_payloads_do_not_open_the_breaker(tmp_path: Path) -> None:
 # --- blocks
 
 
-def test_429_defers_unsent_requests_in_the_same_credential_scope(
+def test_429_postpones_unsent_requests_to_destinations_that_share_the_credential(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """One destination of the credential answers 429 while requests to another have no connection yet."""
@@ -345,7 +345,7 @@ def test_429_defers_unsent_requests_in_the_same_credential_scope(
 
 
 @pytest.mark.full
-def test_block_duration_is_capped_by_retry_after_cap(tmp_path: Path) -> None:
+def test_destination_backoff_after_a_retry_after_is_capped_by_the_retry_policy(tmp_path: Path) -> None:
     """A target that asks for an hour under a policy that grants 300 ms: soon tried again, by this worker too."""
     calls: list[float] = []
     policy = Policy(max_attempts=5, base="1ms", cap="2ms", retry_after_cap="300ms")

@@ -63,7 +63,7 @@ def submit(browser: TestClient, page: Any, **fields: str) -> Any:
 
 
 @pytest.mark.usefixtures("cli")
-def test_cli_previews_confirms_and_retries(testbed: ConsoleRig) -> None:
+def test_cli_retry_previews_the_deliveries_and_requires_confirmation(testbed: ConsoleRig) -> None:
     ids = testbed.publish(3)
     testbed.work(BUSY)
     hint = ok("replay", "--destination", "crm")
@@ -80,13 +80,13 @@ def test_cli_previews_confirms_and_retries(testbed: ConsoleRig) -> None:
 
 @pytest.mark.usefixtures("cli")
 @pytest.mark.parametrize("command", ["retry", "delivery cancel", "dead discard", "replay", "resend"])
-def test_an_empty_selection_is_an_error(command: str) -> None:
+def test_bulk_command_that_selects_no_deliveries_is_an_error(command: str) -> None:
     for selection in ((), ("-",), ("--destination", ""), ("@missing.txt",)):
         assert run(*command.split(), *selection, *CONFIRM, "-o", "json", stdin="\n").error["code"] == "invalid_input"
 
 
 @pytest.mark.usefixtures("cli")
-def test_ids_come_from_a_file_or_stdin(testbed: ConsoleRig) -> None:
+def test_bulk_commands_read_delivery_ids_from_a_file_or_stdin(testbed: ConsoleRig) -> None:
     dead = testbed.publish(3)
     testbed.work(INVALID)
     waiting = testbed.publish(3)
@@ -109,7 +109,9 @@ def test_resend_reads_ids_from_a_file_and_stdin(testbed: ConsoleRig) -> None:
     assert ok("resend", "@ids.txt", "-", "-o", "json", stdin=ids[2]).json["selected"] == 3
 
 
-def test_an_approval_covers_one_selection_for_other_users_until_it_expires(testbed: ConsoleRig, address: str) -> None:
+def test_discard_approval_expires_and_covers_only_one_selection_and_other_users(
+    testbed: ConsoleRig, address: str
+) -> None:
     testbed.publish(3)
     testbed.work(INVALID)
     selection = Selection(DeadLetterFilter(tenant="acme"))
@@ -149,7 +151,9 @@ def test_console_cancels_only_previewed_deliveries_of_its_tenant(testbed: Consol
     assert states(testbed, ids) == ["cancelled", "cancelled", "waiting", "waiting"]
 
 
-def test_console_previews_a_large_retry_in_the_background(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_console_computes_the_preview_of_a_large_bulk_retry_in_the_background(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(bulk, "MAX_INLINE_DELIVERIES", 2)
     testbed.publish(3)
     testbed.work(BUSY)
@@ -162,7 +166,7 @@ def test_console_previews_a_large_retry_in_the_background(testbed: ConsoleRig, m
     assert submit(browser, browser.get(url)).url.params["retried"] == "3"
 
 
-def test_console_replays_rows_and_discards_the_rest_with_approval(testbed: ConsoleRig) -> None:
+def test_console_replays_selected_dead_letters_and_discards_the_rest_after_approval(testbed: ConsoleRig) -> None:
     ids = testbed.publish(5)
     testbed.work(INVALID)
     ann, bob = testbed.browser("ann", Role.OPERATOR), testbed.browser("bob", Role.APPROVER)
@@ -178,7 +182,7 @@ def test_console_replays_rows_and_discards_the_rest_with_approval(testbed: Conso
     assert [dead_letter.delivery for dead_letter in testbed.app.operations.dead_letters().items] == later
 
 
-def test_all_matching_uses_the_time_that_the_list_filtered_by(testbed: ConsoleRig) -> None:
+def test_discarding_all_matches_applies_the_same_time_filter_as_the_list(testbed: ConsoleRig) -> None:
     old = testbed.publish()
     testbed.desk.pass_time(2 * HOUR)
     testbed.publish()
@@ -226,7 +230,7 @@ def test_console_filters_by_the_literal_value_all(testbed: ConsoleRig, name: str
     assert states(testbed, ids) == ["waiting", "cancelled"]
 
 
-def test_overview_offers_a_retry_only_while_deliveries_wait(testbed: ConsoleRig) -> None:
+def test_overview_offers_a_bulk_retry_only_while_deliveries_are_waiting(testbed: ConsoleRig) -> None:
     testbed.publish(6)
     for offered in (True, True, False):
         testbed.desk.pass_time(HOUR)

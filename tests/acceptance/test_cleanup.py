@@ -14,7 +14,7 @@ from tests.services.needs import required
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("sqlite")
-def test_sweep_deletes_expired_rows_and_keeps_held_ones(shop: Shop) -> None:
+def test_sweep_deletes_expired_rows_except_those_under_legal_hold(shop: Shop) -> None:
     old, young = shop.add("acme", 200, 5), shop.add("acme", 100, 5)
     other_notes, held_notes = shop.add("other", 200, 3), shop.add("held", 300, 4)
     first, second = shop.place("acme", old[0]), shop.place("acme", old[0])
@@ -60,7 +60,7 @@ def test_sweep_deletes_expired_rows_and_keeps_held_ones(shop: Shop) -> None:
     [(4, 100, 20, 1), pytest.param(200, 1000, 250, 8, marks=pytest.mark.full)],
 )
 @pytest.mark.full
-def test_held_rows_survive_while_workers_are_killed(
+def test_rows_under_legal_hold_survive_while_sweep_workers_are_killed(
     shop: Shop, tenants: int, rows_each: int, batch: int, kills: int
 ) -> None:
     shop.settings(f"{POLICY}batch = {batch}\n")
@@ -125,7 +125,7 @@ def test_sweep_start_memory_does_not_grow_with_partition_count(shop: Shop) -> No
     assert after <= 1.1 * before, "KiB"
 
 
-def test_a_schedule_begins_sweeps(shop: Shop) -> None:
+def test_scheduled_run_starts_a_sweep_that_deletes_expired_rows(shop: Shop) -> None:
     schedule = '[schedules.nightly]\ncron = "0 2 * * *"\nhandler = "sweep"\npayload = { policy = "notes" }\n'
     shop.settings(POLICY + schedule)
     shop.add("acme", 200, 3)

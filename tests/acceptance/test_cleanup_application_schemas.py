@@ -63,7 +63,7 @@ def values(db: Swept, table: str, column: str = "id") -> list[object]:
 
 @postgres_only
 @pytest.mark.full
-def test_a_partitioned_table_expires_on_its_own_and_as_a_child(db: Swept) -> None:
+def test_partitioned_table_can_be_swept_directly_and_as_a_child_table(db: Swept) -> None:
     db.do(*BOOKINGS)
     apply_suggested_policy(db, "charge")
     apply_suggested_policy(db, "booking", children='[{ table = "charge", column = "booking_id" }]')
@@ -75,7 +75,7 @@ def test_a_partitioned_table_expires_on_its_own_and_as_a_child(db: Swept) -> Non
 
 @postgres_only
 @pytest.mark.full
-def test_a_partition_that_lacks_the_foreign_key_still_keeps_its_parents(db: Swept) -> None:
+def test_parent_row_is_kept_when_referenced_from_a_partition_without_a_foreign_key(db: Swept) -> None:
     db.do(*BOOKINGS)
     apply_suggested_policy(db, "booking")
     sweep("booking")
@@ -84,7 +84,7 @@ def test_a_partition_that_lacks_the_foreign_key_still_keeps_its_parents(db: Swep
 
 @postgres_only
 @pytest.mark.full
-def test_a_single_partition_can_be_a_child(db: Swept) -> None:
+def test_single_table_partition_can_be_swept_as_a_child_table(db: Swept) -> None:
     db.do(*BOOKINGS, "ALTER TABLE charge_new ADD FOREIGN KEY (booking_id) REFERENCES booking")
     apply_suggested_policy(db, "booking", children='[{ table = "charge_old", column = "booking_id" }]')
     sweep("booking")
@@ -92,7 +92,7 @@ def test_a_single_partition_can_be_a_child(db: Swept) -> None:
 
 
 @pytest.mark.full
-def test_django_style_sessions_and_log(db: Swept) -> None:
+def test_sweep_deletes_expired_rows_from_django_style_session_and_log_tables(db: Swept) -> None:
     db.do(
         f"CREATE TABLE login (token varchar(40) NOT NULL PRIMARY KEY, expire_date {db.time} NOT NULL)",
         f"CREATE TABLE edit (id integer PRIMARY KEY, action_time {db.time} NOT NULL, kind smallint)",
@@ -107,7 +107,7 @@ def test_django_style_sessions_and_log(db: Swept) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_rails_style_polymorphic_children_and_holds(db: Swept) -> None:
+def test_sweep_respects_rails_style_polymorphic_children_and_legal_holds(db: Swept) -> None:
     db.do(
         "CREATE TABLE posts (id bigint PRIMARY KEY, created_at timestamp NOT NULL)",
         "CREATE TABLE uploads (id bigint PRIMARY KEY, record_type varchar, record_id bigint)",
@@ -128,7 +128,7 @@ def test_rails_style_polymorphic_children_and_holds(db: Swept) -> None:
     assert (values(db, "posts"), values(db, "uploads")) == ([2, 3], [11, 20, 30])
 
 
-def test_prisma_style_cascades_reach_a_join_table_but_not_a_live_subfolder(db: Swept) -> None:
+def test_sweep_cascades_to_a_prisma_join_table_but_keeps_folders_with_unexpired_children(db: Swept) -> None:
     folder = 'text REFERENCES "Folder" (id) ON DELETE CASCADE'
     db.do(
         f'CREATE TABLE "Folder" (id text PRIMARY KEY, "createdAt" timestamp NOT NULL, "parentId" {folder})',

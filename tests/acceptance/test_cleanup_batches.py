@@ -19,7 +19,7 @@ NOTES: dict[str, Any] = {"table": "note", "tenant": "tenant_id", "age": "created
 
 
 @pytest.mark.promise("sweep-marker")
-def test_rows_receipt_and_completion_marker_are_one_transaction(shop: Shop) -> None:
+def test_failed_batch_rolls_back_its_deletions_receipt_and_progress_together(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         app.sweeps.run("notes")
@@ -70,7 +70,7 @@ def test_batch_size_adapts_to_the_target_duration(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-gives-way")
-def test_placing_a_hold_waits_for_one_batch_not_the_whole_partition(shop: Shop) -> None:
+def test_placing_a_legal_hold_waits_for_one_batch_not_the_whole_partition(shop: Shop) -> None:
     started, batches, placed = threading.Event(), 0, list[int]()
 
     def delete(db: sa.Connection, keys: Any) -> None:

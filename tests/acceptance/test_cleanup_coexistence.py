@@ -38,7 +38,7 @@ def guard_locks(shop: Shop, *, granted: bool) -> int:
 @pytest.mark.parametrize(
     ("per_call_s", "per_row_s", "settled"), [(0, 0.00001, 5000), (0, 0.02, 50), (0.5, 0, 50), (0, 0.5, 4), (0, 30, 1)]
 )
-def test_batch_size_settles_without_overshooting(per_call_s: float, per_row_s: float, settled: int) -> None:
+def test_adaptive_batch_size_converges_without_overshooting(per_call_s: float, per_row_s: float, settled: int) -> None:
     size = 10
     for _ in range(12):
         size = next_size(size, per_call_s + size * per_row_s, 5000)
@@ -47,7 +47,7 @@ def test_batch_size_settles_without_overshooting(per_call_s: float, per_row_s: f
 
 
 @pytest.mark.promise("sweep-function")
-def test_no_timeout_releases_the_guard_while_a_function_runs(shop: Shop) -> None:
+def test_custom_delete_function_runs_without_an_idle_timeout_that_would_release_its_lock(shop: Shop) -> None:
     calls = []
 
     def remove(db: sa.Connection, keys: Any) -> None:
@@ -68,7 +68,7 @@ def test_no_timeout_releases_the_guard_while_a_function_runs(shop: Shop) -> None
 
 @pytest.mark.promise("sweep-gives-way")
 @pytest.mark.full
-def test_a_batch_loses_a_deadlock_with_a_hold(shop: Shop) -> None:
+def test_sweep_batch_times_out_rather_than_deadlock_with_a_new_legal_hold(shop: Shop) -> None:
     (note,) = shop.add("acme", 200)
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app, ThreadPoolExecutor() as pool:
         with shop.engine.begin() as application:
@@ -88,7 +88,7 @@ def test_a_batch_loses_a_deadlock_with_a_hold(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-gives-way")
 @pytest.mark.full
-def test_a_job_starts_while_slow_partitions_are_running(shop: Shop) -> None:
+def test_other_jobs_still_start_while_a_slow_sweep_is_running(shop: Shop) -> None:
     started, job_ran, release = list[Any](), threading.Event(), threading.Event()
 
     def remove(db: sa.Connection, keys: Any) -> None:

@@ -30,7 +30,7 @@ YEAR = datetime(2026, 1, 1, tzinfo=UTC)
 @pytest.mark.promise("sweep-divided")
 @pytest.mark.parametrize("own_function", [False, True])
 @pytest.mark.full_except("sqlite-True", "postgres-False")
-def test_a_sweep_has_the_partitions_that_a_function_yields(shop: Shop, own_function: bool) -> None:
+def test_sweep_uses_the_partitions_yielded_by_a_custom_divide_function(shop: Shop, own_function: bool) -> None:
     cutoffs: list[datetime] = []
 
     def divide(db: sa.Connection, before: datetime) -> Iterator[dict[str, Any]]:
@@ -78,7 +78,7 @@ def test_a_sweep_has_the_partitions_that_a_function_yields(shop: Shop, own_funct
 
 @pytest.mark.promise("sweep-divided")
 @pytest.mark.full
-def test_invalid_divide_result_is_reported_and_starts_no_sweep(tmp_path: Path, monkeypatch: Any) -> None:
+def test_invalid_output_of_a_custom_divide_function_starts_no_sweep(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")
@@ -112,7 +112,7 @@ def test_invalid_divide_result_is_reported_and_starts_no_sweep(tmp_path: Path, m
 
 @pytest.mark.promise("sweep-divided")
 @pytest.mark.full
-def test_divide_runs_once_even_if_the_sweep_start_is_killed(shop: Shop) -> None:
+def test_custom_divide_function_runs_once_even_if_the_sweep_start_is_killed(shop: Shop) -> None:
     module = f"divided_{shop.engine.name}"  # one is imported once in a process
     (shop.folder / f"{module}.py").write_text(
         "import uuid\nfrom redrive import Redrive\n"
@@ -132,7 +132,7 @@ def test_divide_runs_once_even_if_the_sweep_start_is_killed(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-divided")
-def test_documented_divide_example_works(tmp_path: Path, monkeypatch: Any) -> None:
+def test_documented_custom_partitioning_example_works(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)
     engine = sa.create_engine(f"sqlite:///{tmp_path}/shop.db")
     with engine.begin() as db:

@@ -45,7 +45,7 @@ def test_receipts_store_a_keyed_hmac_of_the_row_ids(shop: Shop, extra_toml: str)
 
 @pytest.mark.promise("sweep-report")
 @pytest.mark.full
-def test_report_includes_policy_and_hold_versions_failures_and_duration(shop: Shop) -> None:
+def test_sweep_report_includes_policy_and_legal_hold_versions_failures_and_duration(shop: Shop) -> None:
     shop.do("CREATE TABLE note_line (id INTEGER PRIMARY KEY, note_id INTEGER)")
     shop.refuse_notes_with_lines()
     shop.do("CREATE INDEX note_line_note ON note_line (note_id)")
@@ -86,7 +86,7 @@ def test_report_includes_policy_and_hold_versions_failures_and_duration(shop: Sh
 
 
 @pytest.mark.promise("sweep-report")
-def test_report_counts_held_rows_for_waiting_and_cancelled_sweeps(shop: Shop) -> None:
+def test_report_counts_rows_under_legal_hold_for_waiting_and_cancelled_sweeps(shop: Shop) -> None:
     notes = shop.add("acme", 200, 5)
     for note in notes[:2]:
         shop.place("acme", note)

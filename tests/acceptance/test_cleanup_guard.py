@@ -61,7 +61,7 @@ def advisory_locks(shop: Shop, *, granted: bool) -> int:
 
 
 @pytest.mark.promise("sweep-gives-way")
-def test_writers_neither_wait_for_nor_deadlock_with_each_other(shop: Shop) -> None:
+def test_legal_hold_writers_neither_wait_for_nor_deadlock_with_each_other(shop: Shop) -> None:
     with no_wait_transaction(shop) as first, no_wait_transaction(shop) as second:
         for one_tenant, other_tenant in (("a", "b"), ("b", "a"), (None, None)):
             place_hold(first, one_tenant)
@@ -71,7 +71,7 @@ def test_writers_neither_wait_for_nor_deadlock_with_each_other(shop: Shop) -> No
 
 @pytest.mark.promise("sweep-gives-way", "sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("tenant", ["acme", None])
-def test_a_batch_that_waits_for_a_long_transaction_delays_no_writer(
+def test_sweep_batch_waiting_for_a_long_transaction_does_not_delay_new_legal_holds(
     shop: Shop, target: SweptDatabase, tenant: str | None
 ) -> None:
     with ThreadPoolExecutor() as pool, shop.engine.begin() as long_transaction:
@@ -85,7 +85,9 @@ def test_a_batch_that_waits_for_a_long_transaction_delays_no_writer(
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_a_writer_waits_for_every_running_batch_and_precedes_later_ones(shop: Shop, target: SweptDatabase) -> None:
+def test_new_legal_hold_waits_for_running_sweep_batches_and_precedes_later_ones(
+    shop: Shop, target: SweptDatabase
+) -> None:
     with ThreadPoolExecutor() as pool, batch(target, "globex"):
         with batch(target, "acme"):
             with batch(target, "acme", lock_ms=200):
@@ -108,7 +110,9 @@ def test_a_batch_that_times_out_leaves_no_lock_behind(shop: Shop, target: SweptD
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_overlapping_writers_and_batches_exclude_each_other_and_all_progress(shop: Shop, target: SweptDatabase) -> None:
+def test_concurrent_legal_hold_writes_and_sweep_batches_are_exclusive_and_all_finish(
+    shop: Shop, target: SweptDatabase
+) -> None:
     writes, batches, stop = [0] * 4, [0] * 3, threading.Event()
 
     def write(number: int) -> None:
@@ -140,7 +144,7 @@ def test_overlapping_writers_and_batches_exclude_each_other_and_all_progress(sho
 
 
 @pytest.mark.parametrize("isolation", ["READ COMMITTED", "SERIALIZABLE"])
-def test_hold_changes_are_counted_in_a_bounded_table(shop: Shop, target: SweptDatabase, isolation: str) -> None:
+def test_table_that_counts_legal_hold_changes_stays_bounded(shop: Shop, target: SweptDatabase, isolation: str) -> None:
     with shop.engine.execution_options(isolation_level=isolation).begin() as db:
         db.execute(sa.text("SELECT setseed(0)"))
         db.execute(sa.insert(shop.hold), [{"tenant_id": "acme"}])

@@ -132,7 +132,9 @@ def sweep_with_racing_holds(shop: Shop, kinds: dict[str, str], table: str, kills
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize(("notes", "kills"), [(800, 1), pytest.param(8000, 4, marks=pytest.mark.full)])
 @pytest.mark.full_except("postgres-800-1")
-def test_holds_at_any_depth_survive_a_race_with_killed_workers(shop: Shop, notes: int, kills: int) -> None:
+def test_legal_holds_on_nested_rows_are_respected_while_sweep_workers_are_killed(
+    shop: Shop, notes: int, kills: int
+) -> None:
     shop.add("acme", 200, notes)
     shop.do(*SCHEMA)
     shop.settings(POLICY)
@@ -177,7 +179,9 @@ TICKET_HOLDS = {
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize(("notes", "kills"), [(800, 1), pytest.param(8000, 4, marks=pytest.mark.full)])
 @pytest.mark.full_except("postgres-800-1")
-def test_holds_on_a_parent_survive_a_race_with_the_childs_own_policy(shop: Shop, notes: int, kills: int) -> None:
+def test_legal_hold_placed_on_a_parent_during_a_sweep_protects_its_child_rows(
+    shop: Shop, notes: int, kills: int
+) -> None:
     shop.add("acme", 200, notes)
     shop.do(*TICKET_SCHEMA)
     shop.settings(TICKETS)

@@ -58,7 +58,7 @@ def uncommitted_change(shop: Shop, change: sa.Executable) -> Iterator[None]:
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_batch_waits_for_an_uncommitted_hold(shop: Shop) -> None:
+def test_sweep_batch_waits_for_an_uncommitted_legal_hold(shop: Shop) -> None:
     first, second = shop.add("acme", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
     with uncommitted_change(shop, sa.insert(shop.hold).values(tenant_id="acme", note_id=first)):
@@ -68,7 +68,7 @@ def test_batch_waits_for_an_uncommitted_hold(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_batch_waits_for_a_hold_whose_tenant_differs_in_case(shop: Shop) -> None:
+def test_sweep_batch_waits_for_a_legal_hold_whose_tenant_differs_in_case(shop: Shop) -> None:
     shop.do(
         "CREATE EXTENSION citext",
         "ALTER TABLE note ALTER tenant_id TYPE citext",
@@ -84,7 +84,7 @@ def test_batch_waits_for_a_hold_whose_tenant_differs_in_case(shop: Shop) -> None
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold", "sweep-divided")
 @pytest.mark.full
-def test_batch_waits_for_a_hold_when_divide_spells_the_uuid_differently(shop: Shop) -> None:
+def test_sweep_batch_waits_for_a_legal_hold_whose_tenant_uuid_is_formatted_differently(shop: Shop) -> None:
     tenant = "7d444840-9dc0-11d1-b245-5ffdce74fad2"
     for table in ("note", "legal_hold"):
         shop.do(f"ALTER TABLE {table} ALTER tenant_id TYPE uuid USING NULL")
@@ -104,7 +104,7 @@ def test_batch_waits_for_a_hold_when_divide_spells_the_uuid_differently(shop: Sh
     [("PARTITION BY LIST (tenant_id)", "PARTITION OF legal_hold DEFAULT"), ("", "() INHERITS (legal_hold)")],
 )
 @pytest.mark.full
-def test_batch_waits_for_a_hold_inserted_into_a_table_partition(
+def test_sweep_batch_waits_for_a_legal_hold_inserted_into_a_table_partition(
     shop: Shop, parent_clause: str, child_clause: str
 ) -> None:
     shop.do(
@@ -124,7 +124,7 @@ def test_batch_waits_for_a_hold_inserted_into_a_table_partition(
     assert shop.notes() == {held}
 
 
-def test_concurrent_holds_on_one_tenant_do_not_block_each_other(shop: Shop) -> None:
+def test_concurrent_legal_holds_on_one_tenant_do_not_block_each_other(shop: Shop) -> None:
     isolated = shop.engine.execution_options(isolation_level="REPEATABLE READ")
     with isolated.begin() as first:
         first.execute(sa.insert(shop.hold).values(tenant_id="acme", note_id=1))
@@ -176,7 +176,7 @@ def test_statement_timeout_shrinks_the_next_batch(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-renewal")
-def test_a_row_that_is_being_renewed_stays(shop: Shop) -> None:
+def test_row_whose_timestamp_is_updated_during_a_sweep_is_not_deleted(shop: Shop) -> None:
     first, second = shop.add("acme", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
     renewal = sa.update(shop.note).where(shop.note.c.id == first).values(created_at=datetime.fromisoformat(AT))
@@ -190,7 +190,7 @@ def test_a_row_that_is_being_renewed_stays(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_a_row_that_is_moved_under_a_hold_stays(shop: Shop) -> None:
+def test_row_that_comes_under_a_legal_hold_by_a_concurrent_update_is_not_deleted(shop: Shop) -> None:
     shop.do("ALTER TABLE note ADD COLUMN customer INTEGER")
     moved, held, free = shop.add("acme", 200, 3)
     shop.do(f"UPDATE note SET customer = id + {7 - held}")
@@ -206,7 +206,7 @@ def test_a_row_that_is_moved_under_a_hold_stays(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.full
-def test_hold_released_behind_the_cursor_frees_its_row(shop: Shop) -> None:
+def test_sweep_deletes_a_row_it_already_passed_once_its_legal_hold_is_released(shop: Shop) -> None:
     notes = shop.add("acme", 200, 5)
     hold_id = shop.place("acme", notes[-1])  # the oldest one comes first
     release_hold = sa.update(shop.hold).where(shop.hold.c.id == hold_id).values(released_at=datetime.fromisoformat(AT))
@@ -226,7 +226,7 @@ def test_hold_released_behind_the_cursor_frees_its_row(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-cancels-at-once")
 @pytest.mark.full
-def test_a_cancellation_waits_for_the_batch_that_runs(shop: Shop) -> None:
+def test_cancelling_a_sweep_waits_for_the_running_batch(shop: Shop) -> None:
     shop.add("acme", 200, 4)
     started, proceed = threading.Event(), threading.Event()
 
@@ -291,7 +291,7 @@ def test_verify_and_report_read_a_consistent_snapshot_during_a_sweep(shop: Shop)
 
 
 @pytest.mark.promise("sweep-marker")
-def test_attempt_with_a_stale_fence_deletes_nothing(shop: Shop) -> None:
+def test_sweep_attempt_that_lost_its_lease_deletes_nothing(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         app.sweeps.run("notes")
@@ -332,7 +332,7 @@ def test_health_checks_read_the_server_state(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-reads-each-row-once")
 @pytest.mark.full
-def test_a_batch_reads_no_dead_rows_however_many_there_are(shop: Shop) -> None:
+def test_sweep_batch_does_not_rescan_index_entries_of_already_deleted_rows(shop: Shop) -> None:
     shop.do("ALTER TABLE note SET (autovacuum_enabled = false)")
     shop.add("acme", 200, 2000)
     read = sa.text("SELECT pg_stat_get_xact_tuples_returned('note_age'::regclass)")

@@ -88,7 +88,7 @@ def test_anonymise_overwrites_columns_and_keeps_the_row(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-narrows")
 @pytest.mark.full
-def test_a_policy_that_changes_after_a_sweep_began_only_narrows_it(shop: Shop) -> None:
+def test_policy_change_during_a_sweep_can_only_reduce_the_rows_deleted(shop: Shop) -> None:
     for tenant in ("a", "b", "c"):
         shop.add(tenant, 400, 2)
         shop.add(tenant, 200, 2)
@@ -231,7 +231,7 @@ def test_retry_after_a_committed_batch_deletes_nothing_more(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-fails-closed")
 @pytest.mark.full_except("sqlite")
-def test_nothing_is_deleted_while_the_hold_table_is_unreadable(shop: Shop) -> None:
+def test_nothing_is_deleted_while_the_legal_hold_table_is_unreadable(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
     ok("sweep", "run", "notes", "--at", AT)
     shop.do("ALTER TABLE legal_hold RENAME TO cases")
@@ -243,7 +243,9 @@ def test_nothing_is_deleted_while_the_hold_table_is_unreadable(shop: Shop) -> No
 
 
 @pytest.mark.promise("sweep-fails-closed")
-def test_nothing_is_deleted_while_the_hold_trigger_is_missing(database: str, tmp_path: Any, monkeypatch: Any) -> None:
+def test_nothing_is_deleted_while_the_legal_hold_trigger_is_missing(
+    database: str, tmp_path: Any, monkeypatch: Any
+) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(database, tmp_path)
     ok("init")
@@ -414,7 +416,7 @@ def test_forecast_estimates_duration_and_warns_of_a_schedule_overrun(shop: Shop)
 
 @pytest.mark.promise("sweep-forecast")
 @pytest.mark.full
-def test_new_sweep_is_forecast_from_the_previous_one(shop: Shop) -> None:
+def test_sweep_duration_is_forecast_from_the_previous_sweep(shop: Shop) -> None:
     shop.add("acme", 200, 1)
     ok("sweep", "run", "notes", "--at", AT)
     run_worker()

@@ -27,7 +27,7 @@ def contents(connection):
 
 
 @pytest.mark.parametrize("application", ["airflow", "mastodon", "supabase"])
-def test_policies_leave_the_same_rows_as_sql(url, application, tmp_path):
+def test_cleanup_policies_for_open_source_app_schemas_match_equivalent_sql_deletes(url, application, tmp_path):
     directory = APPLICATIONS / application
     policies = {
         name: {"table": name, "tenant": False, "holds": False, "database": url, **options}

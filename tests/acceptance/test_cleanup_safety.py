@@ -57,7 +57,7 @@ def browser(app: Redrive) -> TestClient:
     return client
 
 
-def test_plan_and_check_count_every_table_and_hold(shop: Shop) -> None:
+def test_sweep_preview_counts_affected_rows_in_every_table_and_legal_holds(shop: Shop) -> None:
     shop.settings(CHILDREN)
     planned = ok("sweep", "plan", "notes", "--at", AT, "-o", "json").json["impact"]
     assert planned["cutoff_at"].startswith("2026-02-22T02:00")
@@ -71,7 +71,7 @@ def test_plan_and_check_count_every_table_and_hold(shop: Shop) -> None:
 
 @pytest.mark.parametrize("keep", ['"84m"', "3650"])
 @pytest.mark.full_except("3650")
-def test_a_period_under_one_day_warns_in_check_plan_and_run(shop: Shop, keep: str) -> None:
+def test_retention_period_under_one_day_triggers_a_warning_in_every_command(shop: Shop, keep: str) -> None:
     shop.settings(CHILDREN.replace('"180d"', keep))
     for command in (("retention", "check"), ("sweep", "plan"), ("sweep", "run")):
         result = ok(*command, "notes")
@@ -81,7 +81,9 @@ def test_a_period_under_one_day_warns_in_check_plan_and_run(shop: Shop, keep: st
 
 @pytest.mark.parametrize("interface", ["cli", "api", "console"])
 @pytest.mark.full_except("api")
-def test_a_scheduled_sweep_over_max_share_waits_for_an_audited_confirmation(shop: Shop, interface: str) -> None:
+def test_scheduled_sweep_that_would_delete_too_much_of_a_table_waits_for_confirmation(
+    shop: Shop, interface: str
+) -> None:
     shop.settings(LIMITED + SCHEDULE)
     ok("schedule", "run", "yearly", "--at", AT)
     run_worker()
@@ -109,14 +111,14 @@ def test_a_scheduled_sweep_over_max_share_waits_for_an_audited_confirmation(shop
     ok("schedule", "list", "--fail")
 
 
-def test_a_sweep_at_exactly_max_share_runs(shop: Shop) -> None:
+def test_sweep_exactly_at_the_maximum_deletion_ratio_needs_no_confirmation(shop: Shop) -> None:
     shop.settings(CHILDREN + "max_share = 0.75\n")
     ok("sweep", "run", "notes")
     run_worker()
     assert shop.count("note") == 5
 
 
-def test_resuming_or_editing_the_policy_does_not_replace_confirmation(shop: Shop) -> None:
+def test_resuming_or_editing_a_policy_does_not_bypass_sweep_confirmation(shop: Shop) -> None:
     with application(shop, LIMITED) as app:
         app.sweeps.run("notes", DUE)
         with pytest.raises(Conflict):
@@ -139,7 +141,7 @@ def backlog() -> tuple[float, bool]:
 
 
 @pytest.mark.full
-def test_a_blocked_row_shows_the_sweep_as_incomplete_everywhere(shop: Shop) -> None:
+def test_sweep_with_an_undeletable_row_is_shown_as_incomplete_in_every_interface(shop: Shop) -> None:
     shop.settings(POLICY + SCHEDULE)
     assert backlog() == (5, False)
     assert ok("sweep", "plan", "notes", "-o", "json").json["items"][0]["blocked"] == 1
@@ -165,7 +167,7 @@ def test_a_blocked_row_shows_the_sweep_as_incomplete_everywhere(shop: Shop) -> N
     ok("schedule", "list", "--fail")
 
 
-def test_a_dead_partition_fails_the_schedule(shop: Shop) -> None:
+def test_schedule_is_reported_as_failing_when_part_of_its_sweep_is_dead_lettered(shop: Shop) -> None:
     shop.settings(CHILDREN + SCHEDULE)
     shop.do("CREATE TRIGGER refuse BEFORE DELETE ON note BEGIN SELECT RAISE(ABORT, 'frozen'); END")
     ok("schedule", "run", "yearly", "--at", AT)
@@ -174,7 +176,7 @@ def test_a_dead_partition_fails_the_schedule(shop: Shop) -> None:
     assert (listed.code, "frozen" in listed.out) == (5, True)
 
 
-def test_an_unreachable_swept_database_does_not_fail_the_scrape(shop: Shop) -> None:
+def test_metrics_scrape_succeeds_when_the_database_to_clean_up_is_unreachable(shop: Shop) -> None:
     shop.settings(POLICY + 'database = "sqlite:///missing.db"\n')
     page = read(ok("metrics").out)
     assert list(page.metrics["redrive_sweep_metrics_up"].samples.values()) == [0]

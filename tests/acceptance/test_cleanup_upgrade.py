@@ -62,7 +62,7 @@ def install_release(shop: Shop, source: str) -> None:
 
 
 @pytest.mark.parametrize("source", RELEASES, indirect=True)
-def test_an_upgrade_keeps_holds_and_their_version(shop: Shop, source: str) -> None:
+def test_upgrade_preserves_legal_holds_and_their_change_counter(shop: Shop, source: str) -> None:
     install_release(shop, source)
     first, second, _ = shop.add("acme", 200, 3)
     shop.release(shop.place("acme", first))
@@ -87,7 +87,7 @@ def test_an_upgrade_keeps_holds_and_their_version(shop: Shop, source: str) -> No
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
-def test_workers_of_either_release_respect_either_guard(shop: Shop, source: str) -> None:
+def test_old_and_new_workers_respect_legal_holds_across_a_trigger_upgrade(shop: Shop, source: str) -> None:
     install_release(shop, source)
     held, _ = shop.add("acme", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
@@ -118,7 +118,7 @@ def test_workers_of_either_release_respect_either_guard(shop: Shop, source: str)
 
 
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
-def test_a_published_installation_cannot_start_its_first_sweep(shop: Shop, source: str) -> None:
+def test_first_sweep_is_refused_if_cleanup_tables_are_in_a_replication_publication(shop: Shop, source: str) -> None:
     install_release(shop, source)
     shop.do("CREATE PUBLICATION warehouse FOR ALL TABLES")
     shop.add("acme", 200)
@@ -127,7 +127,7 @@ def test_a_published_installation_cannot_start_its_first_sweep(shop: Shop, sourc
     assert shop.count("redrive_sweep") == 0
 
 
-def test_install_removes_an_unused_guard_of_an_earlier_release(shop: Shop, source: str) -> None:
+def test_install_removes_an_unused_legal_hold_trigger_from_an_earlier_release(shop: Shop, source: str) -> None:
     install_release(shop, source)
     shop.settings(POLICY.partition("holds =")[0] + "holds = false\n")
     ok("retention", "install")

@@ -74,7 +74,7 @@ def test_timeline_records_the_cli_as_the_source_of_a_duplicate(folder: Path) -> 
     assert "(cli, cli:ann@desk)" in ok("delivery", "timeline", delivery).out
 
 
-def test_keys_keep_their_types_and_parts(folder: Path) -> None:
+def test_cli_idempotency_keys_distinguish_types_and_multi_part_keys(folder: Path) -> None:
     def enqueue_with(*key: str) -> str:
         return str(ok("enqueue", "work", *key, "--app", "shop:app", "-o", "json").json["delivery"])
 
@@ -203,7 +203,7 @@ def test_policy_options_override_the_handler_policy(folder: Path) -> None:
 
 
 @pytest.mark.promise("ledger-rejected-counted")
-def test_refused_work_is_counted_on_the_ledger(folder: Path) -> None:
+def test_rejected_enqueues_and_publishes_are_counted_in_status(folder: Path) -> None:
     assert run("publish", "Order Paid", "{}", "--event-id", "1").code == 2
     assert ok("status", "-o", "json").json["rejections"] == {"invalid_input": 1}
     assert run("publish", "a.b", "{", "--event-id", "1").code == 2
@@ -419,7 +419,7 @@ def test_terminal_control_characters_are_escaped(folder: Path) -> None:
 
 
 @pytest.mark.promise("cli-commands", "cli-exit-codes", "cli-no-prompt")
-def test_cancel_needs_a_yes_and_a_reason(folder: Path) -> None:
+def test_cancel_requires_confirmation_and_a_reason(folder: Path) -> None:
     delivery = enqueue(1, "k", "--delay", "1h")
     for flags, code in (
         (["--reason", "x"], 3),
@@ -485,14 +485,14 @@ def test_verify_passes_and_then_detects_tampering(folder: Path) -> None:
     assert broken.json["total"] == len(broken.json["problems"]) > 0
 
 
-def test_a_clock_that_is_not_ahead_needs_no_repair(folder: Path) -> None:
+def test_repair_clock_does_nothing_when_ledger_time_is_not_ahead(folder: Path) -> None:
     result = ok("verify", "--repair-clock")
     assert "ledger time was not ahead" in result.err
     assert "is consistent" in result.out
 
 
 @pytest.mark.promise("ledger-clock-repair")
-def test_a_clock_that_ran_ahead_is_repaired_on_request(folder: Path) -> None:
+def test_repair_clock_resets_ledger_time_that_is_in_the_future(folder: Path) -> None:
     import time
 
     from redrive import Redrive

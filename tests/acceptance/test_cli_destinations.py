@@ -119,7 +119,7 @@ def test_change_keeps_unspecified_settings(folder: Path) -> None:
 
 
 @pytest.mark.promise("cli-exit-codes")
-def test_the_same_name_again_is_a_conflict_and_leaves_no_secret_file(folder: Path) -> None:
+def test_adding_a_duplicate_destination_name_fails_and_leaves_no_secret_file(folder: Path) -> None:
     ok("destination", "add", "orders", "https://example.com/", "--generate-secret", "one")
     result = run("destination", "add", "orders", "https://example.com/", "--generate-secret", "two", "-o", "json")
     assert (result.code, result.out, result.error["code"]) == (6, "", "conflict")
@@ -250,7 +250,7 @@ def test_generated_secrets_are_in_a_private_file_and_nowhere_else(folder: Path, 
 
 @pytest.mark.promise("signing-rotation")
 @pytest.mark.full
-def test_rotation_signs_with_both_for_the_overlap(folder: Path, local_receiver: Receiver) -> None:
+def test_requests_are_signed_with_old_and_new_secrets_during_rotation(folder: Path, local_receiver: Receiver) -> None:
     add("orders", local_receiver.url("/ok"), "--generate-secret", "old")
     result = ok("destination", "rotate-secret", "orders", "--generate-secret", "new", "--overlap", "1h")
     assert (folder / "new").read_text().strip() not in result.out + result.err
@@ -285,7 +285,7 @@ def test_destination_test_sends_one_request_and_stores_no_delivery(folder: Path,
 
 @pytest.mark.promise("files-as-people-save-them")
 @pytest.mark.full
-def test_the_secret_that_cannot_be_used_is_named(folder: Path, local_receiver: Receiver) -> None:
+def test_destination_test_names_the_invalid_secret_without_printing_it(folder: Path, local_receiver: Receiver) -> None:
     (folder / "new").write_text(f" {SECRET}\n")  # with a space before it, as receivers take it too
     add("a", local_receiver.url("/a"), "--secret", f"file:{folder}/new")
     assert ok("destination", "test", "a").code == 0
@@ -325,7 +325,7 @@ def test_destination_test_reports_why_it_failed(folder: Path, local_receiver: Re
 
 @pytest.mark.promise("disabled-held", "cli-commands")
 @pytest.mark.full
-def test_disable_holds_and_enable_releases(local_receiver: Receiver) -> None:
+def test_disabling_a_destination_holds_its_deliveries_until_it_is_enabled(local_receiver: Receiver) -> None:
     add("orders", local_receiver.url("/ok"))
     ok("publish", "order.paid", "{}", "--event-id", "1")
     held = ok("destination", "disable", "orders", "--reason", "maintenance", "-y", "-o", "json").json
@@ -358,7 +358,7 @@ def test_receiver_reported_duplicates_are_shown(local_receiver: Receiver) -> Non
 
 
 @pytest.mark.promise("cli-no-prompt")
-def test_a_destructive_command_needs_a_yes(local_receiver: Receiver) -> None:
+def test_disabling_a_destination_requires_confirmation_and_a_reason(local_receiver: Receiver) -> None:
     add("orders", local_receiver.url("/ok"))
     for extra in ([], ["--no-input"], ["-o", "json"], ["-o", "jsonl"]):
         result = run("destination", "disable", "orders", "--reason", "x", *extra, stdin="y\n")

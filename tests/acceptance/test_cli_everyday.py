@@ -83,7 +83,7 @@ def test_file_errors_report_their_location(folder: Path, arguments: list[str], e
 
 @pytest.mark.parametrize("arguments", [["publish", "a", "-", "--unique"], ["doctor", "--from", "-"]])
 @pytest.mark.full_except("arguments1")
-def test_a_closed_stdin_is_named(folder: Path, arguments: list[str]) -> None:
+def test_reading_from_a_closed_stdin_gives_a_clear_error(folder: Path, arguments: list[str]) -> None:
     ok("init")
     closed = ["sh", "-c", 'exec "$@" <&-', "sh", *command(*arguments)]
     result = subprocess.run(closed, cwd=folder, env=environment(), capture_output=True, text=True, timeout=60)
@@ -155,7 +155,7 @@ def test_a_payload_that_breaks_its_schema_is_refused_when_it_is_published(folder
 
 
 @pytest.mark.promise("why-names-the-dead")
-def test_why_and_status_report_dead_letters(folder: Path) -> None:
+def test_why_and_status_commands_report_open_dead_letters(folder: Path) -> None:
     app = Redrive()
 
     @app.handler("bill")
@@ -182,7 +182,7 @@ def test_why_and_status_report_dead_letters(folder: Path) -> None:
 
 
 @pytest.mark.promise("breaker-closed-by-hand")
-def test_an_open_breaker_is_closed_by_hand() -> None:
+def test_operator_can_close_an_open_circuit_breaker() -> None:
     app = Redrive()
     app.init()
     app.ledger.transact_sync(lambda tx, now: tx.rows(sql("breaker_set"), ("mail", 1, now, now + 10**9, 1)))

@@ -49,7 +49,7 @@ def enqueue(key: str, *flags: str, handler: str = "work", payload: str = "1") ->
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_a_burst_ends_with_0_and_prints_when_the_next_is_due(ledger: str, tmp_path: Path) -> None:
+def test_burst_worker_exits_0_and_prints_when_the_next_job_is_due(ledger: str, tmp_path: Path) -> None:
     result = call("worker", *JOBS, "--burst", cwd=tmp_path)
     assert (result.code, result.out) == (0, "no pending deliveries\n")
     assert result.err.splitlines()[-1] == "nothing is due"
@@ -94,7 +94,7 @@ def test_exiting_worker_reports_work_due_for_other_handlers(ledger: str, tmp_pat
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full
-def test_multi_process_burst_prints_one_summary(ledger: str, tmp_path: Path) -> None:
+def test_burst_worker_with_several_processes_prints_one_summary(ledger: str, tmp_path: Path) -> None:
     for number in range(4):
         enqueue(str(number), handler="hang", payload="0.3")
     result = call("worker", *JOBS, "--burst", "--processes", "2", "--slots", "1", cwd=tmp_path)
@@ -141,7 +141,7 @@ def test_stopped_worker_does_not_report_an_empty_queue(ledger: str, tmp_path: Pa
 
 @pytest.mark.parametrize("processes", ["1", "2"])
 @pytest.mark.full
-def test_stopped_burst_reports_no_next_due_time(tmp_path: Path, processes: str) -> None:
+def test_burst_worker_stopped_by_a_signal_reports_no_next_due_time(tmp_path: Path, processes: str) -> None:
     (tmp_path / "shop.py").write_text(APP)
     (tmp_path / "redrive.toml").write_text('app = "shop:app"\n')
     assert call("init", "-q", cwd=tmp_path).code == 0
@@ -246,7 +246,7 @@ def test_worker_list_shows_running_silent_and_stale_workers(ledger: str, tmp_pat
 
 @pytest.mark.promise("envelope-list")
 @pytest.mark.full_except("sqlite")
-def test_envelope_list_shows_the_versions_that_pending_work_needs(ledger: str) -> None:
+def test_cli_lists_the_payload_versions_that_pending_jobs_need(ledger: str) -> None:
     empty = ok("envelope", "list")
     assert (empty.out, "no worker" in empty.err) == ("", True)
     enqueue("a")
@@ -289,7 +289,7 @@ def test_worker_exits_after_a_breaking_migration(ledger: str, tmp_path: Path) ->
 
 
 @pytest.mark.full
-def test_the_ledger_may_be_named_by_a_flag_too(ledger: str, tmp_path: Path) -> None:
+def test_worker_accepts_the_ledger_url_as_a_command_line_flag(ledger: str, tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").unlink()
     enqueue("a", "--ledger", ledger)
     flags = ("--ledger", ledger, *JOBS)

@@ -97,7 +97,7 @@ def test_unknown_name_fails_a_pause_but_only_warns_for_a_limit(kind: str) -> Non
 
 
 @pytest.mark.promise("gates-by-name")
-def test_job_destination_can_be_paused_once_used_or_with_as_is() -> None:
+def test_pausing_a_job_destination_that_was_never_used_requires_the_as_is_flag() -> None:
     ok("enqueue", "mail", "1", "--key", "a", "--destination", "smtp", *JOB)
     ok("pause", "--destination", "smtp", *REASON)
     ok("pause", "--destination", "sms", "--as-is", *REASON)

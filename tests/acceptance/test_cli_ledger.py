@@ -144,7 +144,7 @@ def test_migrate_runs_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch
     assert assert_no_password(run("migrate", "--finish", "--force")).out == f"applied 1 migration: {CONTRACT.label}\n"
 
 
-def test_environment_mismatch_exits_4(ledger: str) -> None:
+def test_commands_exit_4_when_the_ledger_belongs_to_another_environment(ledger: str) -> None:
     ok("init", "--environment", "prod")
     for arguments in (["init"], ["migrate"], ["migrate", "--sql"], ["check"]):
         result = assert_no_password(run(*arguments, "--environment", "staging", "-o", "json"), 4)
@@ -163,7 +163,7 @@ def test_config_leaves_the_password_out(ledger: str, folder: Path) -> None:
 
 
 @pytest.mark.promise("postgres-url")
-def test_two_ledgers_that_differ_are_named_without_their_passwords(ledger: str, folder: Path) -> None:
+def test_error_about_conflicting_ledger_urls_omits_their_passwords(ledger: str, folder: Path) -> None:
     text = f'from redrive import Redrive\napp = Redrive("{ledger}x")\n'
     write(folder, [("two_servers.py", text)])
     result = assert_no_password(run("check", "--app", "two_servers:app", "-o", "json"), 2)
@@ -354,7 +354,9 @@ def test_check_detects_a_transaction_pooler(ledger: str, postgres: PostgresServe
 @pytest.mark.promise("postgres-settings-hold")
 @pytest.mark.parametrize("settings", [{}, {"ignore_startup_parameters": "options"}], ids=["refuses", "drops"])
 @pytest.mark.full_except("refuses")
-def test_pooled_mode_is_selected_automatically(ledger: str, postgres: PostgresServer, settings: dict[str, str]) -> None:
+def test_connection_pooler_is_detected_and_pooled_mode_is_enabled_automatically(
+    ledger: str, postgres: PostgresServer, settings: dict[str, str]
+) -> None:
     """As RDS Proxy and Neon do. Without its settings a session would wait for a lock for ever."""
     ok("init")
     with PgBouncer.start(postgres, settings=settings) as pooler:

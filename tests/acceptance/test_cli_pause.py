@@ -74,7 +74,7 @@ def test_pause_and_resume_around_a_worker(folder: Path) -> None:
 
 @pytest.mark.promise("pause-in-force-at-once")
 @pytest.mark.full
-def test_every_command_shows_a_pause(folder: Path) -> None:
+def test_active_pause_is_shown_in_status_and_list_commands(folder: Path) -> None:
     delivery, unpaused = enqueue("a"), enqueue("b", "--tenant", "other")
     created = ok(
         *("pause", "--tenant", "default", "--reason", "why not", "--age", "stop", "--actor", "ada", "-o", "json")
@@ -202,7 +202,7 @@ def test_resume_warns_about_possible_duplicates(folder: Path) -> None:
 
 @pytest.mark.promise("console-doubts")
 @pytest.mark.full
-def test_resume_checks_unknown_outcomes_on_the_scope_that_is_paused(folder: Path) -> None:
+def test_resume_warns_about_unknown_outcomes_when_a_webhook_reuses_the_paused_name(folder: Path) -> None:
     """What handlers call so was paused before a destination was registered by that name."""
     orders = ("--destination", "orders")
     ok("pause", *orders, "--as-is", "--reason", "moving")
@@ -233,7 +233,9 @@ def test_resume_checks_unknown_outcomes_on_the_scope_that_is_paused(folder: Path
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
 @pytest.mark.full_except("pause --all --reason  --")
-def test_wrong_command_lines_change_nothing(folder: Path, arguments: list[str], code: int, expected: str) -> None:
+def test_invalid_pause_and_resume_arguments_change_nothing(
+    folder: Path, arguments: list[str], code: int, expected: str
+) -> None:
     result = run(*arguments, "-o", "json")
     assert (result.code, result.out) == (code, "")
     assert expected in json.dumps(result.error)
@@ -253,7 +255,7 @@ def test_second_pause_conflicts_unless_replace_is_passed(folder: Path) -> None:
 
 @pytest.mark.promise("one-delivery-held")
 @pytest.mark.full
-def test_one_delivery_is_held_and_released(folder: Path) -> None:
+def test_held_delivery_is_not_run_until_it_is_released(folder: Path) -> None:
     suspect, valid = enqueue("a"), enqueue("b")
     held = ok("delivery", "hold", suspect, "--reason", "suspect", "--actor", "ada")
     assert "still expires" in held.out

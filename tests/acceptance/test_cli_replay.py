@@ -130,7 +130,7 @@ def test_replay_by_id_and_errors_for_invalid_selections(shop: Path) -> None:
 
 
 @pytest.mark.promise("redrive-second-person")
-def test_plan_is_approved_by_a_second_user_and_reports_its_failure(shop: Path) -> None:
+def test_replay_plan_is_approved_by_a_second_user_and_reports_failed_deliveries(shop: Path) -> None:
     assert run("plan", "rules", "--approve-over", "10").code == 2  # why?
     assert "more than 10 deliveries" in ok("plan", "rules", "--approve-over", "10", "--reason", "two people").out
     assert "approve_over 1,000 → 10" in ok("audit", "list").out
@@ -166,7 +166,7 @@ def test_plan_is_approved_by_a_second_user_and_reports_its_failure(shop: Path) -
 
 
 @pytest.mark.full
-def test_a_release_is_halted_slowed_and_ended(shop: Path) -> None:
+def test_running_replay_can_be_halted_slowed_and_ended(shop: Path) -> None:
     redrive = ok("plan", "create", *ACCOUNTING, "--reason", "new secret", "--canary", "0", "-o", "json").json["id"]
     ok("release", "start", redrive)
     with Redrive() as app:
@@ -235,7 +235,7 @@ def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
 
 @pytest.mark.promise("redrive-by-people")
 @pytest.mark.full
-def test_unattended_replay_is_refused_until_something_has_changed(shop: Path) -> None:
+def test_repeat_replay_without_a_prompt_is_refused_until_the_app_version_changes(shop: Path) -> None:
     replay_args = (
         "replay",
         *ACCOUNTING,
@@ -274,7 +274,7 @@ def test_unattended_replay_is_refused_until_something_has_changed(shop: Path) ->
 
 
 @pytest.mark.promise("redrive-second-person")
-def test_report_suggests_resume_only_while_the_approval_is_valid(shop: Path) -> None:
+def test_replay_report_suggests_resuming_only_while_the_approval_is_valid(shop: Path) -> None:
     with console_rig(shop / "night.db", approve_over=0) as rig:
         rig.destination("portal")
         rig.publish()

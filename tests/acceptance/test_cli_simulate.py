@@ -17,7 +17,7 @@ def _empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-def test_a_printed_scenario_gives_the_same_results() -> None:
+def test_exported_built_in_scenario_simulates_to_the_same_results() -> None:
     assert {"outage", "sweep"} <= {row["scenario"] for row in ok("simulate", "--list", "-o", "json").json["items"]}
     Path("mine.toml").write_text(ok("simulate", "sweep", "--print").out)
     results = ok("simulate", "mine.toml", "-o", "json").json["results"]
@@ -50,13 +50,13 @@ def test_the_report_is_self_contained_and_escapes_text() -> None:
         assert f">{result['policy']}</text>" in page
 
 
-def test_a_report_is_drawn_when_everything_expires_before_a_worker_starts() -> None:
+def test_html_report_renders_when_every_job_expires_before_a_worker_starts() -> None:
     Path("late.toml").write_text("arrivals.count = 1\npolicies.p.max_age = 1")
     ok("simulate", "late.toml", "--fleet", "from-zero", "--html", "report.html")
     assert Path("report.html").read_text().count("<svg") == 1
 
 
-def test_only_the_report_needs_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_the_html_report_requires_matplotlib(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "matplotlib", None)
     ok("simulate", "sweep")
     monkeypatch.delattr("redrive.simulation.engine.simulate")  # the error must precede the run
@@ -78,7 +78,7 @@ def test_only_the_report_needs_the_extra(monkeypatch: pytest.MonkeyPatch) -> Non
         ("mine.toml --html mine.toml", "html"),
     ],
 )
-def test_invalid_arguments_are_named(arguments: str, param: str) -> None:
+def test_error_names_the_invalid_argument(arguments: str, param: str) -> None:
     Path("mine.toml").write_text("arrivals.count = 1")
     result = run("simulate", *arguments.split(), "-o", "json")
     assert (result.code, result.error["param"], result.out) == (2, param, "")

@@ -65,7 +65,7 @@ def test_migrate_prints_the_pending_sql_and_changes_nothing(folder: Path) -> Non
     assert ok("status").code == 0
 
 
-def test_migrate_makes_no_file(folder: Path) -> None:
+def test_migrate_does_not_create_a_missing_database_file(folder: Path) -> None:
     result = run("migrate")
     assert (result.code, result.out) == (1, "")
     assert "does not exist" in result.err
@@ -73,7 +73,7 @@ def test_migrate_makes_no_file(folder: Path) -> None:
     assert not list(folder.iterdir())
 
 
-def test_version() -> None:
+def test_version_command_prints_package_python_and_database_versions() -> None:
     assert ok("--version").out == f"redrive {__version__}\n"
     assert ok("version", "-o", "json").json["redrive"] == __version__
     assert re.match(rf"redrive {re.escape(__version__)} \(Python \S+, SQLite \S+\)$", ok("version").out)
@@ -254,7 +254,7 @@ def test_foreign_or_newer_files_are_rejected_unchanged(folder: Path, kind: str) 
     ],
 )
 @pytest.mark.full_except("arguments4")
-def test_wrong_usage_is_exit_2_on_stderr(arguments: list[str]) -> None:
+def test_usage_error_exits_2_and_prints_to_stderr(arguments: list[str]) -> None:
     ok("init")
     result = run(*arguments)
     assert (result.code, result.out) == (2, "")
@@ -268,7 +268,7 @@ def test_wrong_usage_is_exit_2_on_stderr(arguments: list[str]) -> None:
 
 @pytest.mark.promise("cli-output")
 @pytest.mark.parametrize("spelling", [["-o", "json"], ["-ojson"], ["--output=json"], ["--output", "jsonl"]])
-def test_errors_are_one_document_in_the_json_modes(spelling: list[str]) -> None:
+def test_errors_are_printed_as_one_json_document_in_json_output_modes(spelling: list[str]) -> None:
     assert run("status", *spelling).error["code"] == "not_found"
     assert run("status", "--nonsense", *spelling).error["code"] == "usage"
 
@@ -301,7 +301,7 @@ def test_empty_result_exits_0_with_only_json_on_stdout(arguments: list[str]) -> 
 
 
 @pytest.mark.promise("cli-exit-codes")
-def test_interrupt_is_130(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_keyboard_interrupt_exits_130(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from redrive.cli import session
 
     def interrupted(self: object, *, handlers: bool = False) -> None:
@@ -328,7 +328,7 @@ def test_internal_error_is_one_line_without_its_message(folder: Path, monkeypatc
 
 @pytest.mark.promise("cli-terminal-safe")
 @pytest.mark.full
-def test_no_colour_unless_it_is_a_terminal(folder: Path) -> None:
+def test_output_has_no_colour_when_not_writing_to_a_terminal(folder: Path) -> None:
     ok("init")
     for arguments in (["status"], ["config"], ["nonsense"]):
         result = call(*arguments, cwd=folder, FORCE_COLOR="")
@@ -407,7 +407,7 @@ def test_progress_is_printed_to_stderr_except_in_json_and_quiet_modes(
 # The application.
 
 
-def test_the_applications_own_ledger_is_used(folder: Path) -> None:
+def test_cli_uses_the_ledger_url_set_in_the_application_object(folder: Path) -> None:
     text = 'from redrive import Redrive\napp = Redrive("sqlite:///own.db", environment="prod")\n'
     write(folder, [("own_ledger.py", text), ("redrive.toml", 'app = "own_ledger:app"\n')])
     assert ok("init", "-o", "json").json["path"] == "own.db"
@@ -477,7 +477,7 @@ def test_unusable_application_is_reported_without_leaking_secrets(
     assert "whsec_inside" not in result.err
 
 
-def test_operators_can_work_while_the_application_is_broken(folder: Path) -> None:
+def test_status_works_with_explicit_settings_when_the_application_fails_to_import(folder: Path) -> None:
     ok("init")
     write(folder, [("broken_app.py", "raise RuntimeError\n"), ("redrive.toml", 'app = "broken_app:app"\n')])
     refused = run("status", "-o", "json")

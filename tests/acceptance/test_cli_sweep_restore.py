@@ -33,7 +33,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     shop.engine.dispose()
 
 
-def test_plans_and_reports_state_the_erasure_date_and_the_archive_is_exported(shop: Shop, tmp_path: Path) -> None:
+def test_sweep_reports_show_when_archived_rows_are_erased_and_export_lists_them(shop: Shop, tmp_path: Path) -> None:
     day = ok("sweep", "show", SWEEP, "-o", "json").json["archive"]["expires_at"][:7]
     ok("sweep", "report", SWEEP, "--html", "report.html")
     outputs = [ok("sweep", *command).out for command in (("plan", "notes"), ("show", SWEEP), ("report", SWEEP))]

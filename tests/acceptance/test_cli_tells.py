@@ -49,7 +49,9 @@ def publish(number: int) -> str:
 
 @pytest.mark.promise("gone-told")
 @pytest.mark.full
-def test_410_is_reported_in_the_log_status_and_timeline(folder: Path, local_receiver: Receiver) -> None:
+def test_destination_disabled_by_http_410_is_shown_in_the_log_status_and_timeline(
+    folder: Path, local_receiver: Receiver
+) -> None:
     ok("destination", "add", "orders", local_receiver.url("/gone"), "--allow-http")
     local_receiver.answers["/gone"] = 410
     delivery = publish(1)
@@ -151,7 +153,7 @@ def test_a_dead_delivery_says_which_attempts_may_have_taken_effect(
 
 
 @pytest.mark.promise("cli-dead-verdict")
-def test_late_success_advises_against_resending(ledger_driver: LedgerHarness) -> None:
+def test_timeline_advises_against_resending_after_a_success_reported_late(ledger_driver: LedgerHarness) -> None:
     (seq,) = ledger_driver.publish("e1", ["dst_1"])
     ledger_driver.attempt(EARLY)
     ledger_driver.attempt(EARLY)
@@ -189,7 +191,7 @@ def test_dead_job_explanation_points_to_its_handler(ledger_driver: LedgerHarness
 
 @pytest.mark.promise("cli-up-tells")
 @pytest.mark.full
-def test_up_logs_unsuccessful_attempts(folder: Path) -> None:
+def test_up_command_logs_failed_attempts(folder: Path) -> None:
     (folder / "shop.py").write_text(APP)
     (folder / "redrive.toml").write_text('app = "shop:app"\n')
     for key in ("a", "b"):

@@ -64,7 +64,7 @@ def slots_of_workers(url: str) -> list[int]:
 
 @pytest.mark.promise("why")
 @pytest.mark.full_except("sqlite")
-def test_why_gives_the_same_explanation_in_text_and_json(ledger: str, tmp_path: Path) -> None:
+def test_why_command_gives_the_same_explanation_in_text_and_json(ledger: str, tmp_path: Path) -> None:
     delivery = enqueue("a", "--tenant", "acme", "--delay", "45m")
     result = ok("why", delivery)
     assert mentions(result.out.splitlines()[0], "no worker", "redrive up")
@@ -85,7 +85,7 @@ def test_why_gives_the_same_explanation_in_text_and_json(ledger: str, tmp_path: 
 
 
 @pytest.mark.full
-def test_why_reports_an_exhausted_rate_limit(ledger: str, tmp_path: Path) -> None:
+def test_why_command_reports_an_exhausted_rate_limit(ledger: str, tmp_path: Path) -> None:
     ok("limit", "set", "--tenant", "acme", "--rate", "1/h")
     enqueue("a", "--tenant", "acme")
     assert call("worker", "--app", "shop:app", "--burst", "-q", "--slots", "3", cwd=tmp_path).code == 0
@@ -110,7 +110,7 @@ def test_why_reports_an_exhausted_rate_limit(ledger: str, tmp_path: Path) -> Non
 
 @pytest.mark.promise("overload-is-said")
 @pytest.mark.full_except("sqlite")
-def test_drain_time_is_shown_only_while_work_can_start(ledger: str) -> None:
+def test_backlog_completion_estimate_is_shown_only_while_work_can_start(ledger: str) -> None:
     enqueue("a", "--tenant", "acme")
 
     def summary() -> tuple[str, bool, bool]:
@@ -168,7 +168,7 @@ def test_status_reports_a_pause_even_without_a_worker(ledger: str) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_why_rejects_ambiguous_and_unknown_targets(ledger: str) -> None:
+def test_why_command_rejects_ambiguous_and_unknown_targets(ledger: str) -> None:
     enqueue("a", "--tenant", "x", "--destination", "x")
     failed = run("why", "x", "-o", "json")
     assert (failed.code, failed.error["param"], "both" in failed.error["message"]) == (2, "target", True)
@@ -182,7 +182,7 @@ def test_why_rejects_ambiguous_and_unknown_targets(ledger: str) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_figures_show_queue_wait_fairness_contention_and_limits(ledger: str) -> None:
+def test_statistics_command_shows_queue_wait_fairness_contention_and_limits(ledger: str) -> None:
     ok("limit", "set", "--tenant", "acme", "--rate", "10/s", "--burst", "2")
     tenants = [TenantTally("acme", 10, 10_000_000, 5_000_000), TenantTally("zeta", 30, 15_000_000, 2_000_000)]
     report = WorkerReport(tenants, [], claims=50, empty=5, lock_wait_us=100_000, attempts=40, busy_us=20_000_000)
@@ -206,7 +206,7 @@ def test_figures_show_queue_wait_fairness_contention_and_limits(ledger: str) -> 
 
 @pytest.mark.promise("overload-is-said")
 @pytest.mark.full_except("sqlite")
-def test_status_and_why_report_an_overload_with_remedies(ledger: str) -> None:
+def test_status_and_why_commands_report_an_overload_and_suggest_fixes(ledger: str) -> None:
     ok("limit", "set", "--handler", "work", "--concurrency", "1")
     for number in range(12):
         enqueue(str(number), "--tenant", "acme")

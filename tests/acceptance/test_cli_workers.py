@@ -70,7 +70,7 @@ def ledger_verifies(folder: Path) -> bool:
 
 
 @pytest.mark.promise("cli-commands", "cli-up-tells")
-def test_up_prints_a_one_line_startup_summary(folder: Path) -> None:
+def test_up_command_prints_a_one_line_startup_summary(folder: Path) -> None:
     enqueue(folder, "work", "1", "a")
     result = call("up", "--until-idle", "--slots", "7", cwd=folder)
     assert (result.code, result.out) == (0, "")
@@ -87,7 +87,9 @@ def test_up_prints_a_one_line_startup_summary(folder: Path) -> None:
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 @pytest.mark.full_except("15")
-def test_the_first_signal_drains(folder: Path, running: list[subprocess.Popen[str]], number: signal.Signals) -> None:
+def test_first_signal_lets_running_jobs_finish_before_the_worker_exits(
+    folder: Path, running: list[subprocess.Popen[str]], number: signal.Signals
+) -> None:
     enqueue(folder, "hang", "1", "a")
     process = spawn("worker", cwd=folder)
     running.append(process)
@@ -100,7 +102,9 @@ def test_the_first_signal_drains(folder: Path, running: list[subprocess.Popen[st
 
 
 @pytest.mark.promise("worker-second-signal", "cli-exit-codes")
-def test_the_second_signal_stops_at_once(folder: Path, running: list[subprocess.Popen[str]]) -> None:
+def test_second_signal_stops_the_worker_without_waiting_for_running_jobs(
+    folder: Path, running: list[subprocess.Popen[str]]
+) -> None:
     enqueue(folder, "hang", "30", "a")
     process = spawn("worker", "-v", cwd=folder)
     running.append(process)
@@ -124,7 +128,7 @@ def pids_of(folder: Path) -> set[int]:
 
 
 @pytest.mark.promise("worker-processes", "cli-commands")
-def test_processes_share_the_work_and_end_when_idle(folder: Path) -> None:
+def test_worker_processes_split_the_jobs_and_exit_when_idle(folder: Path) -> None:
     for number in range(4):
         enqueue(folder, "hang", "1.5", str(number))
     # Long enough for the second process to have begun before the first could do it all.
@@ -137,7 +141,9 @@ def test_processes_share_the_work_and_end_when_idle(folder: Path) -> None:
 
 @pytest.mark.promise("worker-processes")
 @pytest.mark.full
-def test_a_signal_drains_every_child(folder: Path, running: list[subprocess.Popen[str]]) -> None:
+def test_signal_to_the_supervisor_shuts_down_every_child_gracefully(
+    folder: Path, running: list[subprocess.Popen[str]]
+) -> None:
     for number in range(2):
         enqueue(folder, "hang", "1.5", str(number))
     process = spawn("worker", "--processes", "2", "--slots", "1", cwd=folder)
@@ -157,7 +163,9 @@ def test_a_signal_drains_every_child(folder: Path, running: list[subprocess.Pope
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("first", ["supervisor", "children"])
 @pytest.mark.full
-def test_a_signal_to_every_process_drains(folder: Path, running: list[subprocess.Popen[str]], first: str) -> None:
+def test_sigterm_to_all_worker_processes_at_once_still_shuts_down_gracefully(
+    folder: Path, running: list[subprocess.Popen[str]], first: str
+) -> None:
     """As from ``systemctl stop``: the children get it from there and from their supervisor."""
     for number in range(2):
         enqueue(folder, "hang", "3", str(number))
@@ -230,7 +238,7 @@ def test_a_poison_job_kills_its_worker_exactly_as_often_as_its_budget(folder: Pa
 @pytest.mark.promise("worker-no-orphans")
 @pytest.mark.parametrize("signum", [signal.SIGKILL, signal.SIGSTOP])
 @pytest.mark.full_except("9")
-def test_no_orphans_when_the_supervisor_is_killed(
+def test_child_processes_exit_when_the_supervisor_is_killed(
     folder: Path, running: list[subprocess.Popen[str]], signum: signal.Signals
 ) -> None:
     process = spawn("worker", "--processes", "2", cwd=folder)
@@ -246,7 +254,7 @@ def test_no_orphans_when_the_supervisor_is_killed(
 
 
 @pytest.mark.full
-def test_a_child_that_can_never_start_stops_all(folder: Path) -> None:
+def test_supervisor_stops_all_children_when_one_fails_at_startup(folder: Path) -> None:
     """The application works for the supervisor and not for its children: said once, and no restart loop."""
     (folder / "shop.py").write_text(
         "import sys\nif '--parent-pipe' in sys.argv:\n    raise RuntimeError\n"
@@ -269,7 +277,7 @@ def test_invalid_settings_are_reported_once_before_starting_children(folder: Pat
 
 
 @pytest.mark.promise("worker-processes")
-def test_children_get_the_same_settings(folder: Path) -> None:
+def test_supervisor_passes_its_settings_to_child_processes(folder: Path) -> None:
     from redrive.cli.commands.worker import child_arguments
     from redrive.cli.session import CliSession
 
@@ -304,7 +312,9 @@ def supervised(folder: Path, *child: str) -> subprocess.Popen[str]:
     )
 
 
-def test_a_child_that_does_not_drain_is_killed_in_the_end(folder: Path, running: list[subprocess.Popen[str]]) -> None:
+def test_child_that_ignores_sigterm_is_killed_after_the_shutdown_timeout(
+    folder: Path, running: list[subprocess.Popen[str]]
+) -> None:
     stubborn = "import signal, time; signal.signal(15, signal.SIG_IGN); open('up', 'a').write('x'); time.sleep(60)"
     process = supervised(folder, sys.executable, "-c", stubborn)
     running.append(process)
@@ -424,7 +434,7 @@ def test_destructive_command_prompts_on_a_terminal(folder: Path, typed: str, cod
 
 
 @pytest.mark.full
-def test_ctrl_c_at_a_terminal_drains_the_children_once(folder: Path) -> None:
+def test_ctrl_c_at_a_terminal_shuts_down_child_processes_gracefully(folder: Path) -> None:
     code, output = at_terminal(
         folder,
         *("worker", "--processes", "2"),

@@ -125,7 +125,9 @@ def test_replay_is_planned_and_approved_through_the_client(testbed: ConsoleRig, 
 
 
 @pytest.mark.promise("redrive-by-people", "api-recovery")
-def test_unattended_second_replay_needs_evidence_of_a_fix(testbed: ConsoleRig, address: str) -> None:
+def test_second_replay_of_the_same_failure_is_refused_without_a_fix_or_an_operator_present(
+    testbed: ConsoleRig, address: str
+) -> None:
     testbed.publish(1, "default")
     testbed.work(BUSY)
     selection = Selection(DeadLetterFilter(destination=testbed.ids["hooks"]))

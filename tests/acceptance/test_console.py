@@ -100,7 +100,7 @@ def press(client: TestClient, page: str, button: str, **fields: str) -> str:
 
 
 @pytest.mark.promise("console-recovery", "console-says-why")
-def test_recovery_from_overview_to_report(testbed: ConsoleRig) -> None:
+def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
     testbed.destination("accounting")
     testbed.publish(3)
     testbed.work()
@@ -178,7 +178,7 @@ def test_failing_jobs_show_their_handler_and_error(testbed: ConsoleRig) -> None:
 
 @pytest.mark.promise("console-says-why")
 @pytest.mark.full
-def test_overview_explains_overdue_deliveries(testbed: ConsoleRig) -> None:
+def test_overview_explains_why_due_deliveries_have_not_started(testbed: ConsoleRig) -> None:
     testbed.destination("portal")
     testbed.publish()
     testbed.work()
@@ -232,7 +232,7 @@ def test_overview_includes_older_dead_letters(testbed: ConsoleRig) -> None:
     assert mentions(page_text(ops, link(home, "Plan a replay")), "11 dead letters can", "bank")
 
 
-def test_viewer_is_referred_to_an_operator(testbed: ConsoleRig) -> None:
+def test_overview_tells_a_read_only_user_to_contact_an_operator(testbed: ConsoleRig) -> None:
     testbed.destination("portal")
     testbed.publish(6)
     testbed.work(UNAUTHORISED)
@@ -270,7 +270,7 @@ def test_truncated_backlog_is_not_shown_as_empty(testbed: ConsoleRig, monkeypatc
     assert "portal acme healthy · 6+ not counted" in page_text(ops, "/destinations")
 
 
-def test_overview_separates_dead_letters_by_effect(testbed: ConsoleRig) -> None:
+def test_overview_groups_dead_letters_by_whether_they_may_have_taken_effect(testbed: ConsoleRig) -> None:
     testbed.destination("bank")
     testbed.publish(5)
     testbed.work(UNAUTHORISED)
@@ -283,7 +283,7 @@ def test_overview_separates_dead_letters_by_effect(testbed: ConsoleRig) -> None:
     assert mentions(page_text(ops, "/"), "Yes for 3", "no effect", "bank", "1", "unknown", "No for 2", "took effect")
 
 
-def test_unsent_deliveries_link_to_a_new_plan(testbed: ConsoleRig) -> None:
+def test_expired_replay_page_links_to_a_new_plan_for_its_unsent_deliveries(testbed: ConsoleRig) -> None:
     bank = testbed.destination("bank")
     testbed.publish(4)
     testbed.work(INVALID)
@@ -298,7 +298,7 @@ def test_unsent_deliveries_link_to_a_new_plan(testbed: ConsoleRig) -> None:
     assert "--since 1970" in new_plan, "by the same choice"
 
 
-def test_new_plan_is_linked_only_if_a_url_can_express_the_selection(testbed: ConsoleRig) -> None:
+def test_replay_page_links_to_a_new_plan_only_if_its_filter_fits_in_a_url(testbed: ConsoleRig) -> None:
     testbed.destination("bank")
     first, second, third, *_ = testbed.publish(5)
     testbed.work(INVALID)
@@ -321,7 +321,7 @@ def test_new_plan_is_linked_only_if_a_url_can_express_the_selection(testbed: Con
     assert link(page, "Download as CSV") == f"/redrives/{by_ids.id}.csv"
 
 
-def test_discarded_dead_letters_do_not_count_as_remaining(testbed: ConsoleRig) -> None:
+def test_replay_page_does_not_count_discarded_dead_letters_as_remaining(testbed: ConsoleRig) -> None:
     testbed.destination("bank")
     delivery_id, _ = testbed.publish(2)
     testbed.work(INVALID)
@@ -349,7 +349,7 @@ def test_requester_cannot_approve_and_confirmation_accepts_commas(testbed: Conso
     assert testbed.app.plans.show(plan.id).approver == "boss"
 
 
-def test_discarded_dead_letter_is_not_offered_after_late_reports(testbed: ConsoleRig) -> None:
+def test_discarded_dead_letter_is_not_offered_for_replay_after_a_late_outcome_arrives(testbed: ConsoleRig) -> None:
     testbed.destination("bank")
     (delivery_id,) = testbed.publish()
     testbed.work(INVALID)
@@ -435,7 +435,7 @@ def test_replay_report_links_to_only_its_own_failures(testbed: ConsoleRig) -> No
 
 
 @pytest.mark.full
-def test_successful_test_removes_the_advice_to_pause(testbed: ConsoleRig) -> None:
+def test_successful_destination_test_removes_the_advice_to_pause(testbed: ConsoleRig) -> None:
     bank = testbed.destination("bank")
     testbed.publish(3)
     testbed.work(UNAUTHORISED)
@@ -614,7 +614,7 @@ def test_double_submission_creates_one_plan(testbed: ConsoleRig) -> None:
     assert len(testbed.app.plans.list()) == 1
 
 
-def test_forbidden_plan_is_not_offered(testbed: ConsoleRig) -> None:
+def test_console_does_not_offer_a_replay_that_the_user_may_not_create(testbed: ConsoleRig) -> None:
     testbed.destination("portal")
     testbed.destination("bank", "zoe")
     testbed.publish(2)
@@ -704,7 +704,9 @@ def test_plan_excludes_dead_letters_newer_than_the_preview(
 
 
 @pytest.mark.promise("console-late")
-def test_plan_changes_are_computed_on_request(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replay_plan_page_counts_newly_matching_dead_letters_on_request(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     testbed.destination("portal")
     testbed.publish(12)
     testbed.work(INVALID)
@@ -1201,7 +1203,7 @@ def test_approval_link_uses_the_public_url(testbed: ConsoleRig) -> None:
 
 
 @pytest.mark.full
-def test_headlines_summarize_recent_activity(testbed: ConsoleRig) -> None:
+def test_page_headlines_summarize_recent_activity(testbed: ConsoleRig) -> None:
     testbed.desk.pass_time(16 * HOUR - SECOND)
     ops = testbed.browser()
     testbed.desk.pass_time(2 * SECOND)
@@ -1405,7 +1407,7 @@ def test_empty_result_counts_matches_without_each_filter(testbed: ConsoleRig) ->
     assert "in any state not counted" in page_text(tenant_viewer, "/deliveries?state=held&category=http_4xx")
 
 
-def test_custom_time_range(testbed: ConsoleRig) -> None:
+def test_delivery_and_audit_lists_filter_by_a_custom_time_range(testbed: ConsoleRig) -> None:
     testbed.destination("portal")
     testbed.publish(2)
     testbed.work(INVALID)

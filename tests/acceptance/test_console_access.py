@@ -294,7 +294,7 @@ def seed_hidden_work(rig: ConsoleRig, tenant: str, name: str) -> dict[str, str]:
 @pytest.mark.promise("console-tenants", "api-event-types")
 @pytest.mark.parametrize("restriction", ["tenant", "event type"])
 @pytest.mark.full
-def test_hidden_work_does_not_affect_any_page(
+def test_pages_do_not_change_with_work_that_the_user_may_not_see(
     tmp_path: Path, restriction: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two ledgers that differ only in another tenant's or event type's work render identical pages.
@@ -469,7 +469,7 @@ def test_host_application_can_authenticate_users(testbed: ConsoleRig) -> None:
     assert (entry.entry.actor, entry.entry.role, entry.entry.source) == ("ada", "operator", "console")
 
 
-def test_theme_cycles(testbed: ConsoleRig) -> None:
+def test_theme_button_cycles_through_light_dark_and_system(testbed: ConsoleRig) -> None:
     ops = testbed.browser()
     themes = []
     for _ in range(3):

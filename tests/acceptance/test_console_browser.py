@@ -63,7 +63,7 @@ def testbed(tmp_path: Path) -> Iterator[ConsoleRig]:
 @pytest.mark.promise("console-recovery", "console-text")
 @pytest.mark.parametrize("input_mode", ["by clicks", "by keyboard", "without JavaScript"])
 @pytest.mark.full_except("by clicks")
-def test_full_recovery_in_the_browser(
+def test_operator_replays_dead_letters_end_to_end_in_a_browser(
     chromium: Browser, testbed: ConsoleRig, input_mode: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     scripts = input_mode != "without JavaScript"
@@ -231,7 +231,7 @@ def test_sweep_pages_are_accessible(chromium: Browser, tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_automatic_refresh_and_shortcuts(chromium: Browser, testbed: ConsoleRig) -> None:
+def test_page_refreshes_automatically_and_keyboard_shortcuts_work(chromium: Browser, testbed: ConsoleRig) -> None:
     with serve_console(testbed) as address, signed_in_page(chromium, testbed, address, "ada", Role.ADMIN) as page:
         page.keyboard.press("/")
         assert page.evaluate("document.activeElement.id") == "find"

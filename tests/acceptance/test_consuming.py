@@ -243,7 +243,7 @@ def test_a_poison_message_stays_if_the_dead_letter_queue_is_missing(source: Sour
 
 
 @only("redis-stream")
-def test_consuming_resumes_after_a_broker_restart_with_tickets(source: Source) -> None:
+def test_consumer_resumes_after_a_restart_of_the_broker_that_also_wakes_workers(source: Source) -> None:
     with RedisServer() as server, redis.Redis.from_url(server.url) as source.client:
         queues = source.create(url=server.url)
         with Redrive(queues=queues, mechanism=source.url) as app:
@@ -294,7 +294,7 @@ def test_operators_see_each_state_of_a_queue(source: Source, app: Redrive) -> No
 
 
 @only("redis-stream")
-def test_the_console_shows_queues_to_users_of_all_tenants(source: Source, tmp_path: Path) -> None:
+def test_queues_page_is_shown_only_to_users_with_access_to_all_tenants(source: Source, tmp_path: Path) -> None:
     with console_rig(tmp_path / "console.db") as rig:
         viewer = rig.browser("ops", Role.VIEWER)
         assert 'href="/queues"' not in viewer.get("/").text
@@ -366,7 +366,7 @@ def test_the_iam_policy_allows_every_request_of_a_worker(source: Source, app: Re
 
 
 @only("redis-stream")
-def test_mistakes_in_names_and_options_are_reported(source: Source) -> None:
+def test_invalid_queue_names_options_and_handlers_are_reported(source: Source) -> None:
     source.create(consume="shipp")
     assert "orders" in run("queue", "setup", "order").err
     assert run("queue", "setup", "orders", "--iam").code == 2

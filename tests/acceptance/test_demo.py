@@ -135,7 +135,7 @@ def test_output_shows_a_timeline_of_a_killed_attempt(demo: Demo) -> None:
 
 
 @pytest.mark.promise("demo-shows")
-def test_the_receiver_saw_each_kind_of_trouble(demo: Demo) -> None:
+def test_demo_receiver_produces_errors_rate_limits_and_timeouts(demo: Demo) -> None:
     received = requests(demo.folder)
     assert {200, 400, 429, 503, "hang"} <= {request["answer"] for request in received}
     assert len(received) == sum(row(demo.output, name)[-1] for name in ("orders", "flaky", "broken"))
@@ -176,7 +176,7 @@ def on_a_terminal(command: list[str], environ: dict[str, str]) -> str:
     return output.decode()
 
 
-def test_keep_refuses_a_non_empty_directory(demo: Demo) -> None:
+def test_demo_refuses_to_write_to_a_non_empty_directory(demo: Demo) -> None:
     before = sorted(path.name for path in demo.folder.iterdir())
     result = run("--keep", demo.folder)
     assert result.returncode == 2
@@ -184,7 +184,7 @@ def test_keep_refuses_a_non_empty_directory(demo: Demo) -> None:
     assert sorted(path.name for path in demo.folder.iterdir()) == before
 
 
-def test_a_folder_without_a_ledger_is_not_checked(tmp_path: Path) -> None:
+def test_demo_check_fails_on_a_folder_without_a_ledger(tmp_path: Path) -> None:
     result = run("--check", tmp_path)
     assert result.returncode == 2
     assert not list(tmp_path.iterdir())
@@ -274,7 +274,7 @@ def test_acknowledged_but_missing_delivery_fails_the_check(demo_copy: Path) -> N
 
 
 @pytest.mark.promise("demo")
-def test_the_untouched_copy_passes_the_check(demo_copy: Path) -> None:
+def test_demo_check_passes_on_unmodified_output(demo_copy: Path) -> None:
     result = run("--check", demo_copy)
     assert result.returncode == 0, result.stdout + result.stderr
 

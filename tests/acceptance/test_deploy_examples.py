@@ -43,7 +43,7 @@ def commands() -> dict[str, list[str]]:
 
 @pytest.mark.promise("deploy-examples")
 @pytest.mark.parametrize("platform", ["systemd", "docker", "kubernetes"])
-def test_example_command_runs_a_job_and_drains_on_sigterm(platform: str, tmp_path: Path) -> None:
+def test_example_command_runs_a_job_and_shuts_down_gracefully_on_sigterm(platform: str, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(SHOP)
     with Redrive(f"sqlite:///{tmp_path}/redrive.db") as app:
         app.init()
@@ -65,7 +65,7 @@ def test_example_command_runs_a_job_and_drains_on_sigterm(platform: str, tmp_pat
 
 
 @pytest.mark.promise("deploy-examples")
-def test_every_file_leaves_time_for_the_drain() -> None:
+def test_example_stop_timeouts_exceed_the_graceful_shutdown_timeout() -> None:
     text = {name: (DEPLOY / name).read_text() for name in ("redrive-worker.service", "Dockerfile", "kubernetes.yaml")}
     timeout_patterns = {
         "redrive-worker.service": r"TimeoutStopSec=(\d+)",

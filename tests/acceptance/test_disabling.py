@@ -87,7 +87,7 @@ def run_disabling(app: Redrive, after_us: int | None = None) -> None:
 @pytest.mark.promise("block-on-retry-after")
 @pytest.mark.parametrize("status", [429, 503])
 @pytest.mark.full_except("sqlite-429", "postgres-429")
-def test_retry_after_blocks_the_destination_without_using_attempts(url: str, status: int) -> None:
+def test_retry_after_suspends_the_whole_destination_without_using_attempts(url: str, status: int) -> None:
     """The first request is told to wait a second: no other delivery is sent before, and none is charged for it."""
 
     def respond(request: ReceivedRequest, number: int) -> Reply:
@@ -110,7 +110,7 @@ def test_retry_after_blocks_the_destination_without_using_attempts(url: str, sta
 
 @pytest.mark.promise("block-on-retry-after")
 @pytest.mark.full
-def test_block_requeues_unstarted_jobs_without_using_an_attempt(tmp_path: Path) -> None:
+def test_throttled_destination_requeues_unstarted_jobs_without_using_an_attempt(tmp_path: Path) -> None:
     """Twenty at once, one of which is answered with 429 before the others have a connection or a thread."""
     app = Redrive(f"sqlite:///{tmp_path / 'l.db'}", worker=WorkerSettings(slots=10, threads=1, reap_s=0.05, poll_s=0.1))
     app.init()
@@ -134,7 +134,7 @@ def test_block_requeues_unstarted_jobs_without_using_an_attempt(tmp_path: Path) 
     app.close()
 
 
-def test_non_blocking_retry_delays_only_its_own_job(tmp_path: Path) -> None:
+def test_ordinary_retry_delays_only_its_own_job(tmp_path: Path) -> None:
     app = Redrive(f"sqlite:///{tmp_path / 'l.db'}", worker=QUICK)
     app.init()
     calls: list[tuple[float, int]] = []
@@ -155,7 +155,7 @@ def test_non_blocking_retry_delays_only_its_own_job(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("block-on-retry-after")
-def test_429_blocks_every_destination_in_the_credential_scope(tmp_path: Path) -> None:
+def test_429_suspends_every_destination_that_shares_the_credential(tmp_path: Path) -> None:
     throttled: list[ReceivedRequest] = []
 
     def respond(request: ReceivedRequest, number: int) -> Reply:
@@ -292,7 +292,7 @@ def test_successful_probe_reenables_a_disabled_destination(url: str) -> None:
 
 
 @pytest.mark.promise("disabled-by-itself")
-def test_manually_disabled_destination_is_not_announced_or_probed(tmp_path: Path) -> None:
+def test_manually_disabled_destination_gets_no_health_probe_and_emits_no_event(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'l.db'}"
     with app_with_receiver(url, lambda request, number: 200) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, event_types=("order.**",)))
@@ -306,7 +306,7 @@ def test_manually_disabled_destination_is_not_announced_or_probed(tmp_path: Path
 
 @pytest.mark.promise("disabled-by-itself")
 @pytest.mark.full
-def test_a_breaker_that_does_not_close_for_the_configured_time_disables(url: str) -> None:
+def test_destination_is_disabled_when_its_circuit_breaker_stays_open_too_long(url: str) -> None:
     rules = BreakerRules(volume=3, open_us=1_000_000, open_most_us=HOUR)
     policy = Policy(max_attempts=100, base="200ms", cap="400ms")
     worker = WorkerSettings(slots=5, reap_s=0.05, poll_s=0.1, breaker=rules)
@@ -410,7 +410,7 @@ def test_disabled_event_is_sent_once_despite_a_crash(url: str) -> None:
 
 @pytest.mark.promise("disabled-however-full")
 @pytest.mark.full_except("sqlite")
-def test_full_queue_does_not_prevent_the_announcement_or_probe(url: str) -> None:
+def test_full_queue_does_not_prevent_the_destination_disabled_event_or_health_probe(url: str) -> None:
     """Its tenant's ceiling is full, and of nothing but what waits for it."""
     with app_with_receiver(url, lambda request, number: 410 if number == 1 else 200) as (app, receiver):
         destination = app.destinations.add("gone", unsigned_settings(receiver, "/gone", event_types=("order.**",)))
@@ -430,7 +430,7 @@ def test_full_queue_does_not_prevent_the_announcement_or_probe(url: str) -> None
 
 
 @pytest.mark.promise("disabled-however-full")
-def test_destination_is_probed_even_if_the_announcement_fails(url: str) -> None:
+def test_disabled_destination_is_probed_even_if_publishing_the_disabled_event_fails(url: str) -> None:
     with app_with_receiver(url, lambda request, number: 410) as (app, receiver):
         destination = app.destinations.add("a", unsigned_settings(receiver, event_types=("order.**",)))
         for n in range(2):
@@ -447,7 +447,7 @@ def test_destination_is_probed_even_if_the_announcement_fails(url: str) -> None:
 
 @pytest.mark.promise("disabled-told-once")
 @pytest.mark.full_except("sqlite")
-def test_each_disabling_is_announced_but_not_to_the_destination_itself(url: str) -> None:
+def test_disabled_event_is_published_each_time_but_not_to_the_disabled_destination(url: str) -> None:
     with app_with_receiver(url, lambda request, number: 410 if request.path == "/gone" else 200) as (app, receiver):
         app.destinations.add("gone", unsigned_settings(receiver, "/gone"))  # subscribes to everything
         app.destinations.add("ops", unsigned_settings(receiver, "/ops", event_types=("redrive.**",)))
@@ -577,7 +577,9 @@ def test_probe_interval_backs_off_only_when_a_probe_is_sent(url: str) -> None:
 
 @pytest.mark.promise("disabled-tried-as-configured")
 @pytest.mark.full
-def test_worker_announces_probes_and_reenables_automatically(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_worker_reports_a_disabled_destination_and_reenables_it_once_it_recovers(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The receiver says 410, later works again: an event tells of it, a try brings it back, nothing is lost."""
     monkeypatch.setattr(periodic, "AUTO_DISABLE_INTERVAL_S", 0.1)
     recovered = asyncio.Event()

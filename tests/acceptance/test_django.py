@@ -79,19 +79,19 @@ def project(on_sqlite: Project, url: str) -> Project:
 
 @pytest.mark.promise("django-transactions", "django-console")
 @pytest.mark.full_except("postgres")
-def test_transactions_and_the_console(project: Project) -> None:
+def test_django_transaction_and_console_test_suites_pass(project: Project) -> None:
     project.test("suites.ledger", "suites.console")
 
 
 @pytest.mark.promise("django-tasks")
 @pytest.mark.full_except("sqlite")
-def test_the_tasks_backend(project: Project, django6: str) -> None:
+def test_django_tasks_backend_test_suite_passes(project: Project, django6: str) -> None:
     project.python = django6
     project.test("suites.backend")
 
 
 @pytest.mark.full
-def test_transactions_and_the_console_on_django_6(project: Project, django6: str) -> None:
+def test_django_transaction_and_console_test_suites_pass_on_django_6(project: Project, django6: str) -> None:
     project.python = django6
     project.test("suites.ledger", "suites.console")
 

@@ -261,7 +261,7 @@ def test_tasks_survive_a_database_that_is_unavailable_when_they_start(
 
 
 @pytest.mark.full
-def test_a_lasting_outage_exhausts_the_budget_and_is_reported_once(site: Site) -> None:
+def test_long_database_outage_exhausts_task_retries_and_reports_one_failure(site: Site) -> None:
     site.project.test("suites.outages")
     assert site.count("FAILED") == {"disconnects": 1}
 

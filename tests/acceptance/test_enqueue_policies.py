@@ -40,7 +40,7 @@ def budgets(app: Redrive) -> list[tuple[Any, ...]]:
     return query(app, "SELECT max_attempts, deadline_at - available_at FROM delivery_state ORDER BY seq")
 
 
-def test_a_jobs_own_policy_replaces_its_handlers(tmp_path: Path) -> None:
+def test_per_job_retry_policy_overrides_the_handlers_policy(tmp_path: Path) -> None:
     job_policy = Policy(max_attempts=2, max_age=3_600_000_000, on_unknown=OnUnknown.HOLD)
     runs: list[tuple[int, int]] = []
     with make_app(tmp_path) as app:
@@ -101,7 +101,7 @@ def test_non_policy_value_is_rejected(tmp_path: Path, policy: Any) -> None:
     assert caught.value.param == "policy"
 
 
-def test_confirm_policy_requires_a_confirm_function(tmp_path: Path) -> None:
+def test_policy_that_verifies_unknown_outcomes_requires_a_confirm_callback(tmp_path: Path) -> None:
     with make_job_app(tmp_path) as app:
         confirm = Policy(on_unknown=OnUnknown.CONFIRM)
         with pytest.raises(InvalidInput) as caught:

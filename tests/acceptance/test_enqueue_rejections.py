@@ -48,7 +48,7 @@ def test_refused_enqueues_are_counted_on_the_ledger_by_reason(tmp_path: Path) ->
 
 
 @pytest.mark.promise("ledger-rejected-counted")
-def test_refused_publishes_are_counted_with_the_next_write_of_either_kind(tmp_path: Path) -> None:
+def test_rejected_publishes_are_counted_at_the_next_successful_enqueue_or_publish(tmp_path: Path) -> None:
     with make_job_app(tmp_path) as app:
         for _ in range(3):
             with pytest.raises(InvalidInput):
@@ -76,7 +76,7 @@ def test_refused_publishes_are_counted_with_the_next_write_of_either_kind(tmp_pa
 
 @pytest.mark.promise("ledger-rejected-counted")
 @pytest.mark.parametrize("call", ["enqueue", "publish"])
-def test_a_count_whose_transaction_failed_is_written_by_a_later_one(
+def test_rejection_count_is_saved_by_a_later_write_if_its_transaction_fails(
     tmp_path: Path, call: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with make_job_app(tmp_path) as app:
@@ -104,7 +104,7 @@ def test_a_count_whose_transaction_failed_is_written_by_a_later_one(
         assert app.operations.status().rejections == {"invalid_input": 1}
 
 
-def test_conflicting_write_still_records_earlier_rejections(tmp_path: Path) -> None:
+def test_enqueue_that_conflicts_still_saves_earlier_rejection_counts(tmp_path: Path) -> None:
     with make_job_app(tmp_path) as app:
         app.enqueue("job", 1, key=1)
         app.publish("a.b", {"n": 1}, event_id=1)

@@ -120,7 +120,7 @@ def test_duplicates_are_listed_up_to_a_limit_and_all_are_counted(tmp_path: Path)
 
 
 @pytest.mark.promise("ledger-duplicates-listed")
-def test_conflicts_are_listed_with_path_and_producer(tmp_path: Path) -> None:
+def test_key_conflicts_are_recorded_with_their_interface_and_producer(tmp_path: Path) -> None:
     with make_job_app(tmp_path, producer="shop-2") as app:
         app.enqueue("job", {"n": 1}, key=1)
         with pytest.raises(Conflict):
@@ -161,14 +161,14 @@ def test_missing_and_bad_keys_are_refused(tmp_path: Path, key: Any) -> None:
 
 
 @pytest.mark.promise("identity-key-required")
-def test_a_key_left_out_of_the_async_call_is_refused_too(tmp_path: Path) -> None:
+def test_async_enqueue_without_an_idempotency_key_is_rejected(tmp_path: Path) -> None:
     with make_job_app(tmp_path) as app, pytest.raises(InvalidInput) as caught:
         asyncio.run(app.enqueue_async("job", {"n": 1}))
     assert caught.value.param == "key"
 
 
 @pytest.mark.promise("identity-key-required")
-def test_unique_creates_a_new_job_each_time(tmp_path: Path) -> None:
+def test_enqueue_with_the_unique_key_sentinel_always_creates_a_new_job(tmp_path: Path) -> None:
     with make_job_app(tmp_path) as app:
         jobs = [app.enqueue("job", {"n": 1}, key=UNIQUE) for _ in range(3)]
         assert len({job.delivery_id for job in jobs}) == 3
@@ -205,7 +205,7 @@ def test_bad_priorities_are_refused(tmp_path: Path, priority: Any) -> None:
 
 @pytest.mark.promise("job-delay-priority")
 @pytest.mark.parametrize("seconds", [0, 1, 86_400, 10**10])
-def test_a_time_more_than_ten_years_ahead_is_refused_as_a_delay_is(tmp_path: Path, seconds: int) -> None:
+def test_run_time_or_delay_more_than_ten_years_ahead_is_rejected(tmp_path: Path, seconds: int) -> None:
     clock = ManualClock()
     bound = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=clock.now, days=3660)
     with make_job_app(tmp_path, clock=clock) as app:
@@ -219,7 +219,7 @@ def test_a_time_more_than_ten_years_ahead_is_refused_as_a_delay_is(tmp_path: Pat
         assert delivery_count(app) == 0
 
 
-def test_at_is_limited_to_ten_years_by_the_host_clock(tmp_path: Path) -> None:
+def test_ten_year_limit_on_the_run_time_uses_the_host_clock_by_default(tmp_path: Path) -> None:
     with make_job_app(tmp_path) as app:
         assert app.enqueue("job", key=1, at=datetime.now(UTC) + timedelta(days=3659)).created
         for at in (datetime.now(UTC) + timedelta(days=3661), datetime(9999, 1, 1, tzinfo=UTC)):
@@ -228,13 +228,13 @@ def test_at_is_limited_to_ten_years_by_the_host_clock(tmp_path: Path) -> None:
         assert app.enqueue("job", key=3, at=datetime(1, 1, 1, tzinfo=UTC)).created  # due since long ago
 
 
-def test_delay_and_at_together_are_refused(tmp_path: Path) -> None:
+def test_enqueue_rejects_a_delay_combined_with_a_run_time(tmp_path: Path) -> None:
     with make_job_app(tmp_path) as app, pytest.raises(InvalidInput):
         app.enqueue("job", key=1, delay=1, at=datetime.now(UTC))
 
 
 @pytest.mark.promise("job-delay-priority")
-def test_delay_and_at_set_when_the_work_is_due(tmp_path: Path) -> None:
+def test_delay_or_run_time_sets_when_the_job_is_due(tmp_path: Path) -> None:
     clock = ManualClock()
     with make_job_app(tmp_path, clock=clock) as app:
         at = datetime(2032, 6, 1, 12, 30, 15, 250_001, tzinfo=timezone(timedelta(hours=5, minutes=30)))
@@ -305,7 +305,7 @@ def test_priority_decides_what_runs_first(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("job-delay-priority")
-def test_priority_holds_within_one_handler_and_handlers_take_turns(tmp_path: Path) -> None:
+def test_priority_orders_jobs_within_a_handler_but_not_across_handlers(tmp_path: Path) -> None:
     from redrive.worker.settings import WorkerSettings
 
     run_order: list[str] = []
@@ -359,7 +359,7 @@ def test_a_payload_that_contains_itself_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("payload-limit")
-def test_the_limit_of_a_payload_is_exact(tmp_path: Path) -> None:
+def test_payload_one_byte_over_the_size_limit_is_rejected(tmp_path: Path) -> None:
     with make_job_app(tmp_path, max_payload_bytes=20) as app:
         assert app.enqueue("job", "x" * 18, key=1).created  # and two quotes
         with pytest.raises(PayloadTooLarge) as caught:
@@ -371,7 +371,7 @@ def test_the_limit_of_a_payload_is_exact(tmp_path: Path) -> None:
 @pytest.mark.promise("bad-names")
 @pytest.mark.parametrize("field", ["tenant", "scope", "destination"])
 @pytest.mark.parametrize("value", ["a\x00", " a", "a\n", "\ud800", "x" * 300, 7])
-def test_bad_names_are_refused(tmp_path: Path, field: str, value: Any) -> None:
+def test_enqueue_rejects_invalid_names_and_reports_the_field(tmp_path: Path, field: str, value: Any) -> None:
     with make_job_app(tmp_path) as app, pytest.raises(InvalidInput) as caught:
         app.enqueue("job", key=1, **{field: value})
     assert caught.value.param == field

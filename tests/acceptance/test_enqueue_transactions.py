@@ -139,7 +139,7 @@ def test_a_conflict_leaves_the_callers_transaction_usable(tmp_path: Path, kind: 
 @pytest.mark.parametrize("kind", ASYNC)
 @pytest.mark.parametrize("end", ["commit", "rollback"])
 @pytest.mark.full_except("commit-AsyncSession")
-def test_async_connections_and_sessions(tmp_path: Path, kind: str, end: str) -> None:
+def test_enqueue_joins_the_transaction_of_an_async_connection_or_session(tmp_path: Path, kind: str, end: str) -> None:
     async def main(app: Redrive) -> None:
         engine = create_async_engine(f"sqlite+aiosqlite:///{app.ledger.path}")
         try:
@@ -163,7 +163,7 @@ def test_async_connections_and_sessions(tmp_path: Path, kind: str, end: str) -> 
 
 
 @pytest.mark.promise("publish-atomic")
-def test_publish_inside_the_callers_transaction(tmp_path: Path) -> None:
+def test_event_is_sent_only_if_the_callers_transaction_commits(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), secrets=()))
         with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
@@ -210,7 +210,7 @@ def test_refused_enqueues_stay_counted_when_the_callers_transaction_is_rolled_ba
 
 
 @pytest.mark.promise("ledger-refuses-foreign")
-def test_another_database_is_refused(tmp_path: Path) -> None:
+def test_connection_to_a_database_other_than_the_ledger_is_rejected(tmp_path: Path) -> None:
     with prepared_app(tmp_path) as app:
         for target in (":memory:", str(tmp_path / "other.db")):
             with contextlib.closing(sqlite3.connect(target)) as conn:
@@ -222,7 +222,7 @@ def test_another_database_is_refused(tmp_path: Path) -> None:
         assert query(app, "SELECT count(*) FROM identity") == [(0,)]
 
 
-def test_the_same_file_by_another_name_is_the_ledger(tmp_path: Path) -> None:
+def test_connection_to_the_ledger_file_through_a_symlink_is_accepted(tmp_path: Path) -> None:
     with prepared_app(tmp_path) as app:
         link = tmp_path / "link.db"
         link.symlink_to(app.ledger.path)
@@ -305,7 +305,7 @@ def test_non_connection_objects_are_rejected(tmp_path: Path, kind: str) -> None:
 
 
 @pytest.mark.promise("job-enqueue-sqlalchemy")
-def test_a_subclass_of_a_session_is_a_session(tmp_path: Path) -> None:
+def test_enqueue_accepts_a_sqlalchemy_session_subclass(tmp_path: Path) -> None:
     class Ours(Session):
         pass
 
@@ -332,7 +332,7 @@ def test_a_row_factory_of_the_callers_own_does_not_matter(tmp_path: Path, factor
 
 @pytest.mark.promise("ledger-locked")
 @pytest.mark.parametrize("kind", ["sqlite3", "Connection"])
-def test_a_locked_ledger_is_busy_and_not_a_drivers_error(tmp_path: Path, kind: str) -> None:
+def test_locked_database_raises_ledger_busy_instead_of_a_driver_error(tmp_path: Path, kind: str) -> None:
     with prepared_app(tmp_path) as app, contextlib.closing(sqlite3.connect(app.ledger.path)) as holder:
         with contextlib.closing(sqlite3.connect(app.ledger.path, timeout=0)) as conn:
             engine = sa.create_engine(f"sqlite:///{app.ledger.path}", connect_args={"timeout": 0})
@@ -346,7 +346,7 @@ def test_a_locked_ledger_is_busy_and_not_a_drivers_error(tmp_path: Path, kind: s
 # --- many at once ---------------------------------------------------------------------------------------
 
 
-def test_fifty_tasks_enqueue_the_same_and_different_work(tmp_path: Path) -> None:
+def test_concurrent_async_enqueues_create_one_job_per_key(tmp_path: Path) -> None:
     async def main(app: Redrive) -> list[Any]:
         return await asyncio.gather(
             *(app.enqueue_async("job", {"n": n % 10}, key=n % 10) for n in range(50)),

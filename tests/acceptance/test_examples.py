@@ -27,7 +27,7 @@ def test_an_example_applications_tests_pass(name: str, passed: str) -> None:
 
 @pytest.mark.promise("example-applications")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
-def test_the_small_saas_database_is_swept(kind: str, tmp_path: Path) -> None:
+def test_saas_cleanup_example_deletes_its_expired_rows(kind: str, tmp_path: Path) -> None:
     if kind == "postgres":
         required("PostgreSQL")  # the example starts its own server
     command = [sys.executable, "cleanup/run.py", "--only", kind, "--to", str(tmp_path)]

@@ -51,7 +51,7 @@ from redrive.worker.settings import WorkerSettings
 
 @pytest.mark.promise("worker-registry")
 @pytest.mark.full_except("postgres")
-def test_workers_are_listed_with_what_they_handle_and_hold(url: str) -> None:
+def test_worker_list_shows_each_workers_handlers_and_leases(url: str) -> None:
     with make_fleet_app(url) as app:
         register_handler(app)
         app.enqueue_many([JobSpec("job", n, n) for n in range(3)])
@@ -127,7 +127,7 @@ def fill_backlog(url: str, app: Redrive) -> None:
 
 
 @pytest.mark.promise("status-due")
-def test_due_query_cost_does_not_grow_with_the_backlog(url: str) -> None:
+def test_cost_of_counting_due_deliveries_does_not_grow_with_the_backlog(url: str) -> None:
     """By the work the database does, not by a clock: it must not grow with what waits."""
     with make_fleet_app(url) as app:
         fill_backlog(url, app)
@@ -183,7 +183,7 @@ def envelope_counts(app: Redrive) -> dict[tuple[str, int, str | None], tuple[int
 
 @pytest.mark.promise("envelope-list")
 @pytest.mark.full_except("sqlite")
-def test_envelope_list_shows_when_an_old_decoder_can_be_removed(url: str) -> None:
+def test_payload_version_list_shows_when_an_old_decoder_can_be_removed(url: str) -> None:
     short_policy, long_policy = str(POLICY.version), str(HOUR_BACKOFF.version)
     with make_fleet_app(url) as app, make_fleet_app(url, init=False) as newer:
         register_handler(app)
@@ -281,7 +281,7 @@ def test_unknown_handlers_and_versions_are_left_for_other_workers(url: str) -> N
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
-def test_running_worker_drains_and_exits_after_a_breaking_migration(url: str) -> None:
+def test_running_worker_shuts_down_gracefully_after_a_breaking_migration(url: str) -> None:
     """It drains, what runs is recorded, nothing more is claimed, and the error says what to do."""
     with make_fleet_app(url, worker=WorkerSettings(slots=1, lease_s=0.6, reap_s=0.05, poll_s=0.1, drain_s=10)) as app:
         started, release = asyncio.Event(), asyncio.Event()
@@ -352,7 +352,7 @@ def test_heartbeat_checks_the_schema_and_keeps_extending_leases() -> None:
 
 @pytest.mark.alone
 @pytest.mark.promise("postgres-notify-hint")
-def test_without_notify_new_work_is_found_within_one_check_interval(database: str) -> None:
+def test_without_notify_a_worker_finds_new_jobs_within_one_poll_interval(database: str) -> None:
     latencies_s: list[float] = []
     with (
         make_fleet_app(f"{database}?notify=off", worker=WorkerSettings(poll_s=60, reap_s=60)) as app,
@@ -381,7 +381,7 @@ def test_without_notify_new_work_is_found_within_one_check_interval(database: st
 
 
 @pytest.mark.promise("postgres-notify-hint")
-def test_idle_workers_stagger_their_checks(database: str) -> None:
+def test_idle_workers_stagger_their_polls(database: str) -> None:
     make_fleet_app(database).close()
     ledgers = [PostgresLedger(database, "development") for _ in range(6)]
     try:
@@ -405,7 +405,7 @@ def test_idle_workers_stagger_their_checks(database: str) -> None:
 
 @pytest.mark.promise("worker-short-lives")
 @pytest.mark.full_except("sqlite")
-def test_short_lived_workers_still_reap_expired_leases(url: str) -> None:
+def test_short_lived_workers_still_recover_expired_leases(url: str) -> None:
     """Each ends long before every live worker has had time for a heartbeat, and the next one starts a minute later."""
     ahead_us = 0
     quick = WorkerSettings(reap_s=0.02, poll_s=0.05, solo_children=0)

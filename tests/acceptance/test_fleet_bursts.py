@@ -34,7 +34,7 @@ from redrive.runtime.runner import BurstResult
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_burst_runs_due_jobs_and_reports_the_next_due_time(url: str) -> None:
+def test_burst_worker_runs_due_jobs_and_reports_the_next_due_time(url: str) -> None:
     payloads: list[Any] = []
     with make_fleet_app(url) as app:
         register_handler(app, payloads)
@@ -54,7 +54,7 @@ def test_burst_runs_due_jobs_and_reports_the_next_due_time(url: str) -> None:
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_burst_waits_for_running_jobs_but_not_for_retries(url: str) -> None:
+def test_burst_worker_waits_for_running_jobs_but_not_for_retries(url: str) -> None:
     with make_fleet_app(url, random=lambda: 0.5) as app:
         release = asyncio.Event()
 
@@ -87,7 +87,7 @@ def test_burst_waits_for_running_jobs_but_not_for_retries(url: str) -> None:
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_linger_restarts_after_each_job(url: str) -> None:
+def test_burst_worker_idle_timeout_restarts_after_each_job(url: str) -> None:
     payloads: list[Any] = []
     with make_fleet_app(url) as app:
         register_handler(app, payloads)
@@ -110,7 +110,7 @@ def test_linger_restarts_after_each_job(url: str) -> None:
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_burst_recovers_a_lost_workers_job(url: str) -> None:
+def test_burst_worker_retries_the_job_of_a_crashed_worker(url: str) -> None:
     payloads: list[Any] = []
     with make_fleet_app(url) as app:
         register_handler(app, payloads)
@@ -123,7 +123,7 @@ def test_burst_recovers_a_lost_workers_job(url: str) -> None:
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_burst_waiting_for_an_expired_lease_claims_rarely(url: str) -> None:
+def test_burst_worker_does_not_busy_poll_while_waiting_to_recover_an_expired_lease(url: str) -> None:
     """It waits for as long as a live worker may need to extend that. Each claim is a write."""
     with make_fleet_app(url) as app:
         register_handler(app, policy=ONCE)
@@ -136,7 +136,7 @@ def test_burst_waiting_for_an_expired_lease_claims_rarely(url: str) -> None:
 
 
 @pytest.mark.promise("worker-burst")
-def test_stopped_burst_returns_none(url: str) -> None:
+def test_burst_worker_returns_none_when_it_is_stopped_early(url: str) -> None:
     with make_fleet_app(url) as app:
         register_handler(app)
 

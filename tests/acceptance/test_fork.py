@@ -65,12 +65,12 @@ def test_forking_loses_no_job_and_does_not_hang(url: str, scenario: str) -> None
 @pytest.mark.full
 @pytest.mark.promise("fork-loses-nothing")
 @pytest.mark.parametrize("scenario", ["moments", "signalled"])
-def test_a_thousand_forks_at_random_moments(url: str, scenario: str) -> None:
+def test_forking_a_thousand_times_at_random_moments_loses_no_job(url: str, scenario: str) -> None:
     run_fork_scenario(scenario, url, 1000, timeout_s=1200)
 
 
 @pytest.mark.full_except("sqlite")
-def test_rejections_before_a_fork_are_counted_once(url: str) -> None:
+def test_rejected_enqueues_before_a_fork_are_counted_once(url: str) -> None:
     run_fork_scenario("refused", url, 3)
     with Redrive(url) as app:
         assert app.operations.status().rejections == {"invalid_input": 4}
@@ -166,7 +166,7 @@ def test_late_starting_child_can_write_after_its_parent_closes_the_file(tmp_path
 
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
-def test_a_transaction_that_was_open_at_the_fork_is_the_parents(
+def test_forked_child_cannot_use_a_transaction_opened_by_its_parent(
     app: Redrive, app_connection: sqlite3.Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.ledger.sqlite.connect.BUSY_TIMEOUT_S", 1.0)

@@ -48,7 +48,9 @@ def test_jobs_are_deduplicated_by_typed_key(load: Load, capsys: pytest.CaptureFi
 
 
 @pytest.mark.parametrize(("lookups", "charges"), [([True], 1), ([False], 2), ([None, True], 1)])
-def test_confirm_decides_whether_to_charge_again(load: Load, lookups: list[bool | None], charges: int) -> None:
+def test_payment_example_checks_for_an_existing_charge_before_retrying(
+    load: Load, lookups: list[bool | None], charges: int
+) -> None:
     page = load("retries")
     page.payments = Mock(exists=Mock(side_effect=lookups), charge=Mock(side_effect=[Unknown(), None]))
     with Sandbox(page.app) as sandbox:

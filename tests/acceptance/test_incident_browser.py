@@ -25,7 +25,7 @@ def chromium() -> Iterator[Browser]:
 
 
 @pytest.mark.full
-def test_drain_a_backlog_behind_nginx_with_default_settings(
+def test_operator_retries_a_backlog_through_the_console_behind_nginx(
     chromium: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -70,7 +70,7 @@ def test_drain_a_backlog_behind_nginx_with_default_settings(
         assert app.operations.verify().problems == ()
 
 
-def test_select_rows_and_approve_a_replay_on_a_phone(chromium: Browser, tmp_path: Path) -> None:
+def test_operator_selects_rows_and_approves_a_replay_on_a_phone_screen(chromium: Browser, tmp_path: Path) -> None:
     with console_rig(tmp_path / "ledger.db") as rig, serve_console(rig) as address:
         rig.destination("crm")
         rig.publish(14)

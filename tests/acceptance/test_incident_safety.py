@@ -32,7 +32,7 @@ def testbed(tmp_path: Path) -> Iterator[ConsoleRig]:
         yield rig
 
 
-def test_consent_does_not_survive_a_wider_filter(testbed: ConsoleRig) -> None:
+def test_consent_to_replay_unknown_outcomes_does_not_carry_over_to_a_wider_filter(testbed: ConsoleRig) -> None:
     bank, shop = (testbed.destination(name, policy=HOLD) for name in ("bank", "shop"))
     testbed.publish(3)
     testbed.work(UNSURE)
@@ -49,7 +49,9 @@ def test_consent_does_not_survive_a_wider_filter(testbed: ConsoleRig) -> None:
 
 
 @pytest.mark.parametrize("status", [520, 522, 524, 527, 598, 599, 521])
-def test_gateway_errors_stored_as_retryable_are_judged_by_status(testbed: ConsoleRig, status: int) -> None:
+def test_stored_gateway_errors_count_as_unknown_outcomes_depending_on_http_status(
+    testbed: ConsoleRig, status: int
+) -> None:
     testbed.destination("bank", policy=HOLD)
     testbed.publish()
     testbed.work(replace(BUSY, status=status))
@@ -82,7 +84,7 @@ def test_every_interface_refuses_an_empty_filter(testbed: ConsoleRig, name: str)
     assert name in response.text
 
 
-def test_a_dash_selects_only_jobs_without_a_destination(testbed: ConsoleRig) -> None:
+def test_dash_as_destination_filter_selects_only_jobs_without_a_destination(testbed: ConsoleRig) -> None:
     testbed.destination("bank")
     testbed.publish()
     testbed.work(INVALID)
@@ -129,7 +131,9 @@ def test_every_page_renders_at_every_stage_of_an_incident(testbed: ConsoleRig) -
     assert health() == [HealthLevel.WORKS]
 
 
-def test_a_large_pending_plan_does_not_hide_a_recovery(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_destination_shows_as_healthy_after_a_replay_despite_a_large_pending_plan(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("redrive.insight.overview._HISTORY", 50)
     testbed.destination("bank")
     oldest = testbed.publish(51)[0]

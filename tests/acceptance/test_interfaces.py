@@ -76,7 +76,7 @@ def test_every_interface_selects_the_same_deliveries(testbed: ConsoleRig, client
 
 
 @pytest.mark.parametrize(("group", "time"), [("delivery", "accepted"), ("dead", "dead-lettered")])
-def test_help_names_the_time_that_since_compares(group: str, time: str) -> None:
+def test_help_says_which_timestamp_the_since_option_filters_on(group: str, time: str) -> None:
     assert time in ok(group, "list", "--help").out.rpartition("--since")[2].partition("--until")[0]
 
 

@@ -105,7 +105,7 @@ def enqueue(app: Redrive, handler: str, action: str) -> str:
 @pytest.mark.promise("isolated-job")
 @pytest.mark.full_except("sqlite-cli")
 @pytest.mark.parametrize("kind", WORKERS)
-def test_timeouts_and_crashes_end_only_the_child(app: Redrive, kind: str) -> None:
+def test_job_timeout_or_crash_kills_only_its_child_process(app: Redrive, kind: str) -> None:
     large = "x" * 900_000
     first, second, cancelled = (enqueue(app, "job", action) for action in (large, large, "cancel"))
     with worker(kind) as process:
@@ -168,7 +168,9 @@ def test_a_child_that_fails_to_start_uses_no_attempt(tmp_path: Path) -> None:
     assert (view.disposition, view.attempt, view.last_category) == ("waiting", 0, "own_fault")
 
 
-def test_the_sandbox_isolates_local_handlers_and_keeps_mocks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_test_sandbox_runs_isolated_handlers_in_a_child_process_and_keeps_mocks(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     app = Redrive()
     app.handler("hang", isolate=True, timeout=0.1, policy=Policy(max_attempts=2))(lambda ctx, payload: time.sleep(100))
     app.handler("next", store_result=True)(lambda ctx, payload: payload)

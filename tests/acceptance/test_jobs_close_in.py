@@ -135,7 +135,7 @@ def test_effect_and_outcome_are_rolled_back_together(tmp_path: Path, kind: str) 
         assert_verified(app)
 
 
-def test_close_in_can_record_a_no_op(tmp_path: Path) -> None:
+def test_handler_can_record_a_no_op_outcome_in_its_own_transaction(tmp_path: Path) -> None:
     with with_effects(tmp_path) as app:
         app.handler("job", policy=ONCE)(close_in_handler(app, "sqlite3", no_op=True))
         job = app.enqueue("job", key=1)
@@ -167,7 +167,7 @@ def test_exception_after_the_commit_does_not_change_the_outcome(tmp_path: Path, 
 
 
 @pytest.mark.promise("close-in-transaction")
-def test_a_close_in_that_is_never_committed_is_not_delivered(tmp_path: Path) -> None:
+def test_job_is_retried_if_the_handler_never_commits_its_completion(tmp_path: Path) -> None:
     with with_effects(tmp_path) as app:
 
         @app.handler("job", policy=FAST)
@@ -187,7 +187,7 @@ def test_a_close_in_that_is_never_committed_is_not_delivered(tmp_path: Path) -> 
 
 @pytest.mark.promise("close-in-fenced")
 @pytest.mark.parametrize("kind", ["sqlite3", "Session", "AsyncConnection"])
-def test_close_in_under_a_lease_that_was_taken_over_raises_and_keeps_nothing(tmp_path: Path, kind: str) -> None:
+def test_completing_in_the_handlers_transaction_raises_after_the_lease_was_lost(tmp_path: Path, kind: str) -> None:
     """The first holder comes back after its lease was reaped and the work was done by somebody else."""
     single_slot = WorkerSettings(slots=1)  # busy with the first attempt, so that it cannot take the second
     # What has run out is lost for it long before the first worker's next heartbeat, which comes after ten seconds.
@@ -229,7 +229,7 @@ def test_close_in_under_a_lease_that_was_taken_over_raises_and_keeps_nothing(tmp
 
 
 @pytest.mark.promise("close-in-fenced")
-def test_close_in_on_another_database_is_refused_and_nothing_is_recorded(tmp_path: Path) -> None:
+def test_completing_a_job_on_another_database_is_rejected(tmp_path: Path) -> None:
     with with_effects(tmp_path) as app:
         errors: list[InvalidInput] = []
 
@@ -250,7 +250,7 @@ def test_close_in_on_another_database_is_refused_and_nothing_is_recorded(tmp_pat
 
 
 @pytest.mark.promise("close-in-fenced")
-def test_closing_twice_in_one_transaction_is_lease_lost(tmp_path: Path) -> None:
+def test_completing_a_job_twice_in_one_transaction_raises_lease_lost(tmp_path: Path) -> None:
     with with_effects(tmp_path) as app:
 
         @app.handler("job", policy=ONCE)

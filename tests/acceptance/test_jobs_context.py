@@ -77,7 +77,7 @@ def test_context_describes_the_attempt_and_is_stable_while_it_runs(tmp_path: Pat
 
 
 @pytest.mark.promise("job-scope")
-def test_defaults_of_tenant_scope_and_destination(tmp_path: Path) -> None:
+def test_job_context_has_default_tenant_scope_and_destination(tmp_path: Path) -> None:
     calls: list[Any] = []
     with make_app(tmp_path) as app:
 
@@ -94,7 +94,7 @@ def test_defaults_of_tenant_scope_and_destination(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("job-async-and-sync")
-def test_a_decorator_returns_the_function_and_registers_on_its_own_application_only(tmp_path: Path) -> None:
+def test_handler_decorator_returns_the_function_and_registers_it_on_one_app_only(tmp_path: Path) -> None:
     first_app = Redrive(f"sqlite:///{tmp_path / 'a.db'}")
     second_app = Redrive(f"sqlite:///{tmp_path / 'b.db'}")
     assert first_app.handler("job")(noop_handler) is noop_handler
@@ -113,7 +113,7 @@ def test_a_handler_cannot_be_registered_twice_or_take_a_built_in_name(tmp_path: 
         assert app.handlers == ("job", "webhook")
 
 
-def test_a_confirm_function_is_async_and_named_once(tmp_path: Path) -> None:
+def test_webhook_confirmation_callback_must_be_async_and_uniquely_named(tmp_path: Path) -> None:
     async def confirm(sent: Any) -> bool | None:
         return True
 
@@ -143,20 +143,20 @@ def test_bad_timeouts_are_refused(tmp_path: Path, timeout: Any) -> None:
 
 
 @pytest.mark.parametrize("versions", [{0: json.loads}, {True: json.loads}, {"1": json.loads}, {40_000: json.loads}])
-def test_bad_envelope_versions_are_refused(tmp_path: Path, versions: Any) -> None:
+def test_invalid_payload_versions_are_rejected(tmp_path: Path, versions: Any) -> None:
     with make_app(tmp_path, init=False) as app, pytest.raises(ConfigError):
         app.handler("job", decoders=versions)(noop_handler)
 
 
 @pytest.mark.promise("envelope-versioned")
-def test_envelope_version_without_a_decoder_is_rejected(tmp_path: Path) -> None:
+def test_payload_version_without_a_decoder_is_rejected(tmp_path: Path) -> None:
     with make_app(tmp_path, init=False) as app, pytest.raises(ConfigError) as caught:
         app.handler("job", envelope_version=2)(noop_handler)
     assert caught.value.param == "envelope_version"
 
 
 @pytest.mark.promise("job-unknown")
-def test_invalid_value_for_the_unknown_option_is_rejected(tmp_path: Path) -> None:
+def test_invalid_setting_for_unknown_outcomes_is_rejected(tmp_path: Path) -> None:
     with make_app(tmp_path, init=False) as app, pytest.raises(ConfigError) as caught:
         app.handler("job", unknown="ignore")(noop_handler)
     assert caught.value.param == "unknown"
@@ -227,7 +227,7 @@ def decode_v2(body: bytes) -> Any:
 
 
 @pytest.mark.promise("envelope-unknown-version-left", "envelope-side-by-side")
-def test_old_worker_leaves_a_newer_envelope_for_a_new_worker(tmp_path: Path) -> None:
+def test_old_worker_leaves_a_newer_payload_version_for_a_new_worker(tmp_path: Path) -> None:
     calls: list[Any] = []
 
     async def record_call(context: Context, payload: Any) -> None:
@@ -251,7 +251,7 @@ def test_old_worker_leaves_a_newer_envelope_for_a_new_worker(tmp_path: Path) -> 
 
 
 @pytest.mark.promise("identity-one-delivery")
-def test_the_same_work_in_two_envelopes_is_one_delivery(tmp_path: Path) -> None:
+def test_same_key_with_two_payload_versions_creates_one_delivery(tmp_path: Path) -> None:
     with make_app(tmp_path) as old, make_app(tmp_path, init=False) as new:
         old.handler("job")(noop_handler)
         new.handler("job", decoders={1: json.loads, 2: decode_v2}, envelope_version=2)(noop_handler)
@@ -260,7 +260,7 @@ def test_the_same_work_in_two_envelopes_is_one_delivery(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("envelope-unknown-version-ages")
-def test_envelope_without_a_decoder_is_dead_lettered_at_max_age(tmp_path: Path) -> None:
+def test_payload_version_without_a_decoder_is_dead_lettered_at_max_age(tmp_path: Path) -> None:
     clock = ManualClock()
     with make_app(tmp_path, clock=clock) as old, make_app(tmp_path, init=False, clock=clock) as new:
         old.handler("job")(noop_handler)
@@ -303,7 +303,7 @@ def test_corrupt_payload_is_dead_lettered_immediately(tmp_path: Path, damage: by
 
 
 @pytest.mark.promise("envelope-corrupt")
-def test_a_decoder_that_raises_is_a_corrupt_envelope(tmp_path: Path) -> None:
+def test_job_fails_permanently_when_its_payload_decoder_raises(tmp_path: Path) -> None:
     def failing_decoder(body: bytes) -> Any:
         raise KeyError(body.decode())
 

@@ -113,7 +113,7 @@ def test_cli_views_show_the_exception_class_and_possible_side_effects(
 
 
 @pytest.mark.promise("unknown-confirm", "effect-judged")
-def test_confirm_function_is_also_called_after_an_exception(tmp_path: Path) -> None:
+def test_side_effect_check_runs_before_retrying_a_handler_that_raised(tmp_path: Path) -> None:
     """The card was charged, and then the handler raised: running it again would charge it twice."""
     charged: list[int] = []
     with make_app(tmp_path) as app:

@@ -97,7 +97,7 @@ def test_async_and_sync_handlers_receive_the_payload(tmp_path: Path) -> None:
     ),
 )
 @pytest.mark.full_except("Permanent--0-async")
-def test_each_signal_has_its_outcome(
+def test_each_control_exception_raised_by_a_handler_maps_to_its_outcome(
     tmp_path: Path, kind: str, error: Any, final_state: str, attempt: tuple[str, str]
 ) -> None:
     assert outcome_of(tmp_path, raising_handler(kind, error)) == (final_state, [attempt])
@@ -129,12 +129,12 @@ def test_base_exception_fails_the_attempt_without_stopping_the_worker(
     "value", [0, False, "no", {"status": "failed"}, object()], ids=lambda value: type(value).__name__
 )
 @pytest.mark.full_except("int")
-def test_which_result_a_handler_returns_does_not_matter(tmp_path: Path, value: object) -> None:
+def test_job_succeeds_whatever_value_its_handler_returns(tmp_path: Path, value: object) -> None:
     assert outcome_of(tmp_path, lambda context, payload: value) == ("delivered", [("delivered", "ok")])
 
 
 @pytest.mark.promise("job-async-and-sync")
-def test_a_function_that_hands_back_a_coroutine_is_awaited(tmp_path: Path) -> None:
+def test_coroutine_returned_by_a_sync_handler_is_awaited(tmp_path: Path) -> None:
     calls: list[Any] = []
 
     async def real(extra: str, context: Context, payload: Any) -> None:
@@ -158,7 +158,7 @@ def test_a_function_that_hands_back_a_coroutine_is_awaited(tmp_path: Path) -> No
     assert sorted(map(str, calls)) == ["('partial', 7)", "('wrapped', 7)", "object"]
 
 
-def test_a_coroutine_that_a_function_hands_back_can_fail(tmp_path: Path) -> None:
+def test_exception_in_a_coroutine_returned_by_a_handler_fails_the_job(tmp_path: Path) -> None:
     def wrapped(context: Context, payload: Any) -> Any:
         return raising_handler("async", Permanent("gone"))(context, payload)
 
@@ -166,7 +166,7 @@ def test_a_coroutine_that_a_function_hands_back_can_fail(tmp_path: Path) -> None
 
 
 @pytest.mark.promise("job-async-and-sync")
-def test_generators_are_no_handlers(tmp_path: Path) -> None:
+def test_generator_function_is_rejected_as_a_handler(tmp_path: Path) -> None:
     def generator(context: Context, payload: Any) -> Any:
         yield
 
@@ -184,7 +184,7 @@ def test_generators_are_no_handlers(tmp_path: Path) -> None:
 @pytest.mark.promise("retry-not-early", "job-signals")
 @async_and_sync
 @pytest.mark.full_except("sync")
-def test_retry_after_is_a_floor(tmp_path: Path, kind: str) -> None:
+def test_job_is_not_retried_before_its_retry_after_delay(tmp_path: Path, kind: str) -> None:
     with make_app(tmp_path, random=lambda: 0.0) as app:
         calls: list[float] = []
 
@@ -238,7 +238,7 @@ def test_outcomes_map_exceptions_by_most_derived_class(tmp_path: Path) -> None:
     [{"ValueError": Permanent()}, {ValueError: "permanent"}, {ValueError: Permanent}, {int: NoOp()}],
     ids=str,
 )
-def test_outcomes_that_cannot_work_are_refused(tmp_path: Path, outcomes: Any) -> None:
+def test_invalid_exception_to_outcome_mapping_is_rejected(tmp_path: Path, outcomes: Any) -> None:
     with make_app(tmp_path, init=False) as app, pytest.raises(ConfigError) as caught:
         app.handler("job", outcomes=outcomes)
     assert caught.value.param == "outcomes"
@@ -260,7 +260,7 @@ def test_an_exception_message_is_never_on_the_ledger(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("worker-handler-timeout")
-def test_an_async_handler_past_its_timeout_is_cancelled_and_unknown(tmp_path: Path) -> None:
+def test_async_handler_is_cancelled_at_its_timeout_with_an_unknown_outcome(tmp_path: Path) -> None:
     cancelled: list[int] = []
 
     async def slow(context: Context, payload: Any) -> None:
@@ -381,7 +381,7 @@ def test_a_handler_may_enqueue_more_work(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("unknown-retry", "job-unknown")
-def test_unknown_retry_runs_again_under_the_same_id(tmp_path: Path) -> None:
+def test_unknown_outcome_is_retried_under_the_same_id_with_the_retry_policy(tmp_path: Path) -> None:
     ids: list[str] = []
 
     async def job(context: Context, payload: Any) -> None:
@@ -394,7 +394,7 @@ def test_unknown_retry_runs_again_under_the_same_id(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("unknown-hold", "job-unknown")
-def test_unknown_hold_dead_letters_after_one_attempt(tmp_path: Path) -> None:
+def test_unknown_outcome_is_dead_lettered_at_once_under_the_hold_policy(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:
         app.handler("job", policy=FAST, unknown="hold")(raising_handler("async", Unknown))
         app.enqueue("job", key=1)
@@ -417,7 +417,7 @@ def test_unknown_hold_dead_letters_after_one_attempt(tmp_path: Path) -> None:
     ids=["there", "not there", "exists in SQLite", "cannot tell", "raises"],
 )
 @pytest.mark.full_except("there-sync")
-def test_unknown_confirm_calls_the_confirm_function_before_retrying(
+def test_side_effect_check_runs_before_an_unknown_outcome_is_retried(
     tmp_path: Path, confirm_kind: str, confirm_result: Any, final_state: str, later_attempts: list[tuple[str, str]]
 ) -> None:
     confirm_calls: list[tuple[str, Any, int]] = []
@@ -457,7 +457,7 @@ def test_unknown_confirm_calls_the_confirm_function_before_retrying(
 
 
 @pytest.mark.promise("job-unknown")
-def test_confirm_without_a_function_is_refused(tmp_path: Path) -> None:
+def test_handler_that_must_verify_unknown_outcomes_requires_a_confirm_callback(tmp_path: Path) -> None:
     with make_app(tmp_path, init=False) as app, pytest.raises(ConfigError) as caught:
         app.handler("job", unknown="confirm")
     assert caught.value.param == "confirm"

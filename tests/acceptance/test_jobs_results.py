@@ -124,7 +124,9 @@ INVALID_CONFIRM_RESULTS = [-1, 2, "no", "", {"found": False}, [], NoOp, Retry()]
 @pytest.mark.promise("confirm-answers", "unknown-confirm")
 @pytest.mark.parametrize("confirm_result", INVALID_CONFIRM_RESULTS, ids=repr)
 @pytest.mark.full_except("-1")
-def test_invalid_confirm_result_counts_as_confirm_failed(tmp_path: Path, confirm_result: Any) -> None:
+def test_invalid_return_value_of_a_confirm_callback_counts_as_a_failed_check(
+    tmp_path: Path, confirm_result: Any
+) -> None:
     async def job(context: Any, payload: Any) -> None:
         raise Unknown
 
@@ -135,7 +137,7 @@ def test_invalid_confirm_result_counts_as_confirm_failed(tmp_path: Path, confirm
 
 
 @pytest.mark.promise("confirm-answers", "unknown-confirm")
-def test_invalid_webhook_confirm_result_counts_as_confirm_failed(tmp_path: Path) -> None:
+def test_invalid_return_value_of_a_webhook_confirm_callback_counts_as_a_failed_check(tmp_path: Path) -> None:
     with rig(tmp_path, lambda request, number: 502) as (app, receiver):
         confirm_results = iter(INVALID_CONFIRM_RESULTS)
 
@@ -155,7 +157,7 @@ def test_invalid_webhook_confirm_result_counts_as_confirm_failed(tmp_path: Path)
         ]
 
 
-def test_non_callable_confirm_is_rejected_at_registration(tmp_path: Path) -> None:
+def test_non_callable_confirm_callback_is_rejected_at_registration(tmp_path: Path) -> None:
     with make_app(tmp_path, init=False) as app, pytest.raises(ConfigError) as caught:
         app.handler("job", unknown="confirm", confirm=True)  # type: ignore[arg-type]
     assert caught.value.param == "confirm"

@@ -56,7 +56,7 @@ def test_random_keys_return_the_ids_that_were_stored(app):
     ("last", "error"),
     [(JobSpec("job", "changed", key=0, tenant="t0"), Conflict), (JobSpec("job", key="k", priority=9), InvalidInput)],
 )
-def test_an_error_in_the_last_part_enqueues_nothing(app, last, error):
+def test_error_in_the_last_chunk_of_a_batch_enqueues_nothing(app, last, error):
     with pytest.raises(error):
         app.enqueue_many([*batch(), last])
     assert delivery_count(app) == 0
@@ -73,7 +73,7 @@ def test_a_queue_depth_limit_applies_to_the_whole_batch(app):
     assert delivery_count(app) == 0
 
 
-def test_a_merging_job_in_the_last_part_is_merged(app):
+def test_job_in_the_last_chunk_of_a_batch_is_merged_with_a_pending_duplicate(app):
     pending = app.enqueue("job", key="k", if_pending="keep")
     jobs = app.enqueue_many([*batch(), JobSpec("job", key="k", if_pending="keep")])
     assert (jobs[-1].delivery_id, jobs[-1].created) == (pending.delivery_id, False)
@@ -97,7 +97,7 @@ def test_concurrent_batches_in_opposite_orders_create_each_job_once(app):
     assert sum(job.created for jobs in results for job in jobs) == delivery_count(app) == LARGE_BATCH
 
 
-def test_the_commit_may_wait_longer_than_a_part(app, database):
+def test_batch_commit_may_wait_longer_than_the_lock_timeout_of_one_chunk(app, database):
     """A deferred trigger stands in for the lock that serializes commits with NOTIFY."""
     with psycopg.connect(database, autocommit=True) as conn, ThreadPoolExecutor(1) as thread:
         conn.execute(

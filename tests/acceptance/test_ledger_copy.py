@@ -186,7 +186,9 @@ def test_a_running_worker_prevents_the_copy(source_app: Redrive, database: str) 
     assert execute(database, "SELECT to_regnamespace('redrive')") == [(None,)]
 
 
-def test_a_second_copy_needs_a_reopened_source_and_an_empty_target(source_app: Redrive, database: str) -> None:
+def test_copying_a_ledger_again_requires_a_reopened_source_and_an_empty_target(
+    source_app: Redrive, database: str
+) -> None:
     other_target = f"{database.partition('?')[0]}?schema=other"
     with application(database) as new:
         new.init()
@@ -234,7 +236,7 @@ def test_data_that_cannot_be_copied_is_an_error(
     ],
 )
 @pytest.mark.full_except("table")
-def test_schema_that_only_postgresql_has_is_an_error(
+def test_copy_fails_if_the_postgres_target_has_extra_tables_or_columns(
     source_app: Redrive, database: str, change: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -245,7 +247,7 @@ def test_schema_that_only_postgresql_has_is_an_error(
     assert_writable(source_app)
 
 
-def test_a_dropped_copy_is_not_mistaken_for_an_interrupted_one(source_app: Redrive, database: str) -> None:
+def test_copy_is_not_resumed_after_its_target_schema_was_dropped(source_app: Redrive, database: str) -> None:
     assert copy(source_app, database).code == 0
     execute(database, "DROP SCHEMA redrive CASCADE")
     assert copy(source_app, database).code == 6

@@ -73,7 +73,7 @@ def test_documented_numbers_match_the_code() -> None:
     assert f"up to {MAX_WINDOW_US / (3600 * SECOND):g} hours" in FLAT
 
 
-def test_the_worked_example_adds_up() -> None:
+def test_capacity_example_in_the_docs_matches_the_computed_values() -> None:
     ceiling = fairness.capacity(50, 0.4 * SECOND, 10.0, None)
     assert (ceiling.per_second, ceiling.bound) == (10.0, fairness.Bottleneck.RATE)
     assert "W / S = 125/s" in FLAT

@@ -39,13 +39,13 @@ def scenario(tmp_path: Path) -> Iterator[ConsoleRig]:
         yield scenario
 
 
-def test_the_api_requires_approval(scenario: ConsoleRig) -> None:
+def test_mounted_api_enforces_the_replay_approval_threshold_from_the_config_file(scenario: ConsoleRig) -> None:
     admin = ApiRig(scenario).person()
     assert admin.get("/redrives/rules")["approve_over"] == ok("plan", "rules", "-o", "json").json["approve_over"] == 5
     assert admin.post("/redrives", destination=scenario.ids["crm"], reason="fixed")["awaits_approval"]
 
 
-def test_the_console_requires_approval(scenario: ConsoleRig) -> None:
+def test_mounted_console_enforces_the_replay_approval_threshold_from_the_config_file(scenario: ConsoleRig) -> None:
     browser = scenario.browser()
     action, values = form(
         browser.get("/redrives/new", params={"destination": scenario.ids["crm"]}).text, "Request approval"
@@ -55,7 +55,7 @@ def test_the_console_requires_approval(scenario: ConsoleRig) -> None:
     assert not scenario.app.releases.list_running()
 
 
-def test_the_command_explains_how_to_enforce_the_threshold_everywhere(scenario: ConsoleRig) -> None:
+def test_cli_suggests_a_command_that_stores_the_approval_threshold_in_the_ledger(scenario: ConsoleRig) -> None:
     suggestion = ok("plan", "rules").err.rpartition(": redrive ")[2]
     ok(*suggestion.split())
     assert scenario.app.plans.rules().approve_over == 5
@@ -73,7 +73,7 @@ def test_the_command_explains_how_to_enforce_the_threshold_everywhere(scenario: 
         ({"approve_over": "never"}, "", None, False),
     ],
 )
-def test_the_file_never_weakens_rules_set_in_code_or_for_another_ledger(
+def test_config_file_never_weakens_replay_rules_set_in_code_or_for_another_ledger(
     code: dict[str, Any], file: str, enforced: int | None, warns: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     FILE.write_text(file)
@@ -82,7 +82,7 @@ def test_the_file_never_weakens_rules_set_in_code_or_for_another_ledger(
     assert (app.recovery.approve_over, bool(caplog.records)) == (enforced, warns)
 
 
-def test_every_rule_can_be_tightened() -> None:
+def test_stricter_value_wins_when_replay_rules_are_merged() -> None:
     limit = {"deliveries": 1, "rate": "1/s"}
     table = {"approve_over": 0, "proof_for": ["permanent"], "good_for": "1m", "operator": limit, "approver": limit}
     table["approve_discard_over"] = 0
@@ -91,7 +91,7 @@ def test_every_rule_can_be_tightened() -> None:
     assert strict.tightened_by(RecoveryRules()) == RecoveryRules().tightened_by(strict) == strict
 
 
-def test_variables_select_the_file_and_profile(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_environment_variables_select_the_config_file_and_profile(monkeypatch: pytest.MonkeyPatch) -> None:
     Path("ops.toml").write_text("profile.prod.recovery.approve_over = 7")
     for name, value in {"CONFIG": "ops.toml", "PROFILE": "prod", "HOST_APPLICATION_OPTION": "1"}.items():
         monkeypatch.setenv(f"REDRIVE_{name}", value)
@@ -100,7 +100,7 @@ def test_variables_select_the_file_and_profile(monkeypatch: pytest.MonkeyPatch) 
     assert app.recovery.approve_over == 7
 
 
-def test_an_invalid_file_is_an_error_unless_it_is_ignored() -> None:
+def test_invalid_config_file_is_an_error_unless_config_reading_is_disabled() -> None:
     FILE.write_text("recovery.approve_ower = 5")
     with pytest.raises(ConfigError):
         Console(Redrive())

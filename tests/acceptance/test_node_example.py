@@ -64,7 +64,7 @@ def decisions(process: subprocess.CompletedProcess[str]) -> tuple[bool, list[str
 
 
 @pytest.mark.promise("sql-node-example")
-def test_the_node_example(example: Path, database: str) -> None:
+def test_node_example_enqueues_jobs_idempotently_through_sql(example: Path, database: str) -> None:
     with Redrive(database) as app:
         app.init()
         committed, decided, first = decisions(run(example, database, "1001", "129.5"))

@@ -45,7 +45,7 @@ async def wait_for_deferral(app: Redrive) -> None:
 
 
 @pytest.mark.promise("deferred-own-fault")
-def test_a_webhook_whose_destination_cannot_be_read_was_not_attempted(tmp_path: Path) -> None:
+def test_webhook_uses_no_attempt_when_its_destination_cannot_be_loaded(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=FAST))
         ledger = inject_faulty_ledger(app)
@@ -90,7 +90,7 @@ def test_failing_ledger_is_queried_once_for_all_starting_webhooks(tmp_path: Path
 
 
 @pytest.mark.promise("deferred-own-fault")
-def test_a_job_for_which_no_thread_can_be_started_was_not_attempted(tmp_path: Path) -> None:
+def test_job_uses_no_attempt_when_no_thread_can_be_started_for_it(tmp_path: Path) -> None:
     calls: list[int] = []
 
     def decode(body: bytes) -> Any:
@@ -150,7 +150,7 @@ def test_job_waits_for_an_existing_thread_when_none_can_be_started(tmp_path: Pat
 
 
 @pytest.mark.promise("deferred-own-fault", "unknown-confirm")
-def test_confirm_is_deferred_when_no_thread_can_be_started(tmp_path: Path) -> None:
+def test_side_effect_check_is_postponed_when_no_thread_can_be_started(tmp_path: Path) -> None:
     confirm_calls: list[int] = []
 
     def decode(body: bytes) -> Any:
@@ -183,7 +183,7 @@ def test_confirm_is_deferred_when_no_thread_can_be_started(tmp_path: Path) -> No
 
 
 @pytest.mark.promise("unknown-ruled-out", "pause-in-force-at-once")
-def test_pause_after_a_negative_confirm_does_not_count_as_an_attempt(
+def test_pause_between_the_side_effect_check_and_the_retry_uses_no_attempt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(jobs, "RECHECK_AFTER_S", 0.0)  # every job looks, as one does that has waited long for a thread
@@ -233,7 +233,7 @@ def test_pause_after_a_negative_confirm_does_not_count_as_an_attempt(
 
 
 @pytest.mark.promise("unknown-ruled-out")
-def test_negative_confirm_is_recorded_even_after_the_lease_expires(tmp_path: Path) -> None:
+def test_check_that_found_no_side_effect_is_recorded_even_after_the_lease_expires(tmp_path: Path) -> None:
     """No heartbeat reaches the ledger while the confirm function is asked, and nobody else reaps."""
     with make_app(tmp_path, worker=WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5)) as app:
         ledger = inject_faulty_ledger(app)

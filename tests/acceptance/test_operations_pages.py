@@ -22,7 +22,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("name", ["retention.md", "monitoring.md", "audit.md"])
-def test_commands_succeed(name: str) -> None:
+def test_commands_in_the_operations_docs_run_successfully(name: str) -> None:
     commands = re.findall(r"^\$ redrive ([^#>\n]+)", (DOCS / name).read_text("utf-8"), re.MULTILINE)
     finite = [command for command in commands if "--listen" not in command]
     assert finite

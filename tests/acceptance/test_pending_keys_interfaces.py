@@ -41,7 +41,7 @@ def pending_payloads(app: Redrive) -> list[bytes]:
 
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("asyncpg", "Django")
-def test_changes_follow_a_postgres_transaction(url: str, driver: str) -> None:
+def test_update_to_a_pending_job_commits_or_rolls_back_with_the_postgres_transaction(url: str, driver: str) -> None:
     async def change(commit: bool) -> None:
         async with caller_transaction(url, driver) as caller:
             await caller.call(app, "enqueue_many", CHANGES)
@@ -58,7 +58,7 @@ def test_changes_follow_a_postgres_transaction(url: str, driver: str) -> None:
 
 @pytest.mark.parametrize("driver", [*SYNC, *ASYNC])
 @pytest.mark.full_except("sqlite3", "AsyncSession")
-def test_changes_follow_a_sqlite_transaction(tmp_path: Path, driver: str) -> None:
+def test_update_to_a_pending_job_commits_or_rolls_back_with_the_sqlite_transaction(tmp_path: Path, driver: str) -> None:
     def change(commit: bool) -> None:
         with connection(app.ledger.path, driver) as (conn, accept, reject):
             app.enqueue_many(CHANGES, connection=conn)
@@ -97,7 +97,7 @@ def test_a_job_does_not_start_before_a_merged_enqueue_commits(url: str) -> None:
 
 
 @pytest.mark.parametrize("meanwhile", ["created", "finished"])
-def test_an_outdated_snapshot_neither_duplicates_nor_loses_work(url: str, meanwhile: str) -> None:
+def test_enqueue_from_an_outdated_transaction_snapshot_raises_ledger_busy(url: str, meanwhile: str) -> None:
     with application(url) as app, psycopg.connect(url) as conn:
         if meanwhile == "finished":
             app.enqueue("job", key=1, if_pending="keep")
@@ -112,7 +112,7 @@ def test_an_outdated_snapshot_neither_duplicates_nor_loses_work(url: str, meanwh
 
 
 @pytest.mark.full
-def test_a_job_runs_while_transactions_queue_for_its_key(url: str) -> None:
+def test_debounced_job_still_runs_while_transactions_keep_enqueuing_its_key(url: str) -> None:
     def produce(_: int) -> None:
         with psycopg.connect(url) as conn:
             while not finished:

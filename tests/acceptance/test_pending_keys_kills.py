@@ -51,7 +51,9 @@ KEYS = 1000
 
 @pytest.mark.full
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
-def test_every_change_is_indexed(request: pytest.FixtureRequest, tmp_path: Path, kind: str) -> None:
+def test_deduplicated_indexing_jobs_miss_no_update_when_workers_are_killed(
+    request: pytest.FixtureRequest, tmp_path: Path, kind: str
+) -> None:
     url = f"sqlite:///{tmp_path}/l.db" if kind == "sqlite" else request.getfixturevalue("database")
     engine_url = url.replace("postgresql://", "postgresql+psycopg://")
     engine, schema = sa.create_engine(engine_url), "" if kind == "sqlite" else "redrive."

@@ -45,7 +45,7 @@ def url(postgres: PostgresServer) -> Iterator[str]:
 @pytest.mark.promise("postgres-caller-round-trip")
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("Session")
-def test_a_batch_is_one_statement(url: str, driver: str) -> None:
+def test_batch_enqueue_in_the_callers_transaction_is_one_sql_statement(url: str, driver: str) -> None:
     async def main(app: Any, proxy_url: str) -> None:
         async with caller_transaction(proxy_url, driver) as caller:
             executions_before = proxy.executions()
@@ -301,7 +301,7 @@ def test_effect_and_outcome_commit_together_or_not_at_all(url: str, driver: str)
 @pytest.mark.promise("postgres-close-in")
 @pytest.mark.parametrize("driver", [SYNC[0], "Session", "asyncpg", "AsyncConnection asyncpg"])
 @pytest.mark.full_except("psycopg")
-def test_close_in_with_a_lost_lease_commits_nothing(url: str, driver: str) -> None:
+def test_completing_in_the_handlers_transaction_commits_nothing_after_losing_the_lease(url: str, driver: str) -> None:
     lost: list[LeaseLost] = []
 
     def expire(context: Context, payload: Any) -> None:

@@ -137,7 +137,7 @@ def test_only_the_first_of_two_outcomes_for_one_lease_in_a_batch_is_applied(data
 
 
 @pytest.mark.promise("claims-not-forgotten")
-def test_an_adopted_lease_lasts_as_long_as_the_worker_believes(database: str) -> None:
+def test_lease_recovered_after_a_lost_claim_reply_is_extended_to_its_full_duration(database: str) -> None:
     """The claim was committed, its answer lost, and the server away for most of the lease."""
     with application(database) as direct, Proxy.start(database) as proxy:
         direct.enqueue("job", key=1)
@@ -180,7 +180,7 @@ def test_dead_idle_connection_is_replaced_transparently(database: str, monkeypat
 
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
-def test_claim_is_released_when_all_tasks_are_cancelled(
+def test_claimed_jobs_are_released_when_all_asyncio_tasks_are_cancelled(
     kind: str, request: pytest.FixtureRequest, tmp_path: Any
 ) -> None:
     url = f"sqlite:///{tmp_path / 'ledger.db'}" if kind == "sqlite" else request.getfixturevalue("database")

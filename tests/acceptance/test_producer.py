@@ -115,7 +115,7 @@ def engine_url(url: str, *, waits: bool) -> str:
 
 
 @pytest.mark.promise("enqueue-scoped-session")
-def test_a_scoped_session_is_a_session(app: Redrive, url: str) -> None:
+def test_enqueue_accepts_a_sqlalchemy_scoped_session(app: Redrive, url: str) -> None:
     engine = sa.create_engine(engine_url(url, waits=False))
     session = scoped_session(sessionmaker(engine))
     for end, created in ((session.rollback, True), (session.commit, True), (session.commit, False)):
@@ -134,7 +134,7 @@ def test_a_scoped_session_is_a_session(app: Redrive, url: str) -> None:
 
 
 @pytest.mark.promise("enqueue-scoped-session")
-def test_an_async_scoped_session_is_an_async_session(app: Redrive, url: str) -> None:
+def test_async_enqueue_accepts_a_sqlalchemy_async_scoped_session(app: Redrive, url: str) -> None:
     async def main() -> None:
         engine = create_async_engine(engine_url(url, waits=True))
         session = async_scoped_session(async_sessionmaker(engine), scopefunc=asyncio.current_task)
@@ -275,7 +275,9 @@ def test_missing_ledger_in_the_current_directory_does_not_fall_back_to_another(
 
 
 @pytest.mark.promise("ledger-relative-path")
-def test_each_folder_has_its_own_new_ledger(shop: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_init_with_a_relative_path_creates_a_separate_ledger_in_each_directory(
+    shop: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """As in tests that each begin with ``monkeypatch.chdir(tmp_path)`` and ``app.init()``."""
     for folder in ("made", "data", "other"):
         monkeypatch.chdir(tmp_path / folder)

@@ -161,7 +161,9 @@ def test_a_rejected_webhook_is_replayed(tmp_path: Path, environ: dict[str, str])
     assert (first.id, first.body) == (second.id, second.body)
 
 
-def test_the_sweep_keeps_held_and_recent_rows(tmp_path: Path, environ: dict[str, str]) -> None:
+def test_readme_sweep_example_keeps_recent_rows_and_rows_under_legal_hold(
+    tmp_path: Path, environ: dict[str, str]
+) -> None:
     (config,), (commands,) = (blocks("Delete expired rows", language) for language in ("toml", "sh"))
     (tmp_path / "redrive.toml").write_text(config)
     with closing(sqlite3.connect(tmp_path / "shop.db", isolation_level=None)) as database:

@@ -124,7 +124,7 @@ def test_signatures_are_verified(tmp_path: Path) -> None:
         assert [request["signature"] for request in receiver.requests()] == ["unchecked"]
 
 
-def test_scripted_shares_are_assigned_per_delivery_and_are_stable() -> None:
+def test_mock_receiver_assigns_weighted_responses_deterministically_per_delivery() -> None:
     script = {"/": {"share": {"0.3": [{"status": 500}, {"status": 200}], "0.2": [{"close": True}]}}}
     plan = ResponseScript(script)
     first = [json.dumps(plan.answer("/", f"dlv_{i}", 1)) for i in range(4000)]
@@ -151,7 +151,7 @@ def test_scripted_shares_are_assigned_per_delivery_and_are_stable() -> None:
         {"share": {"1.5": [{"status": 200}]}},
     ],
 )
-def test_a_script_that_cannot_work_is_refused(entry: dict[str, Any]) -> None:
+def test_mock_receiver_rejects_an_invalid_response_script(entry: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match="/hook"):
         ResponseScript({"/hook": entry})
 
@@ -190,7 +190,7 @@ def test_receiver_stops_when_its_parent_is_killed(tmp_path: Path) -> None:
     assert not alive(pid)
 
 
-def test_requests_that_could_be_read_in_two_ways_are_refused_and_not_recorded(tmp_path: Path) -> None:
+def test_mock_receiver_rejects_requests_with_ambiguous_http_framing(tmp_path: Path) -> None:
     bad = {
         b"POST / HTTP/1.1\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\n{}": 400,
         b"POST / HTTP/1.1\r\nContent-Length: +2\r\n\r\n{}": 400,

@@ -141,7 +141,7 @@ def test_heartbeat_does_not_extend_a_lost_lease(reissued: Reissued) -> None:
 
 
 @pytest.mark.promise("unknown-lease")
-def test_close_in_refuses_a_lost_lease(reissued: Reissued) -> None:
+def test_completing_in_the_handlers_transaction_is_refused_for_a_pre_restore_lease(reissued: Reissued) -> None:
     app, before = reissued.app, contents(reissued.app)
     effects = JobLedger(lambda: app.ledger, lambda: 0.5)
     for lease in reissued.stale:
@@ -162,7 +162,7 @@ def test_progress_of_a_lost_lease_is_not_stored(reissued: Reissued) -> None:
 
 
 @pytest.mark.promise("unknown-lease")
-def test_cancelling_a_job_does_not_cancel_the_earlier_holder_of_its_number(reissued: Reissued) -> None:
+def test_cancelling_a_job_does_not_affect_a_pre_restore_attempt_with_the_same_row_id(reissued: Reissued) -> None:
     assert not any(map(LedgerJobControl(reissued.app, {}).cancel_requested, reissued.stale))
 
 
@@ -175,7 +175,7 @@ def test_isolated_job_knows_that_its_lease_is_lost(reissued: Reissued) -> None:
 
 
 @pytest.mark.promise("worker-registers-again")
-def test_worker_cannot_act_as_the_new_holder_of_its_number(ledger: Rewindable) -> None:
+def test_pre_restore_worker_cannot_act_as_a_new_worker_with_the_same_id(ledger: Rewindable) -> None:
     with Redrive(ledger.url) as app:
         ledger.mark()
         lost = asyncio.run(app.ledger.register_worker("wrk_lost", ROUTES))
@@ -195,7 +195,9 @@ def test_worker_cannot_act_as_the_new_holder_of_its_number(ledger: Rewindable) -
 @pytest.mark.promise("worker-registers-again")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres_restore"])
 @pytest.mark.full_except("sqlite")
-def test_busy_worker_registers_again_and_restores_its_limits(kind: str, request: pytest.FixtureRequest) -> None:
+def test_busy_worker_reregisters_and_reapplies_its_limits_after_a_database_restore(
+    kind: str, request: pytest.FixtureRequest
+) -> None:
     worker = WorkerSettings(slots=1, lease_s=0.6, poll_s=0.1)
     limits = {"handler": {"job": {"concurrency": 7}}}
     with rewindable(kind, request) as database, Redrive(database.url, worker=worker, limits=limits) as app:
@@ -226,7 +228,7 @@ def test_busy_worker_registers_again_and_restores_its_limits(kind: str, request:
 
 
 @pytest.mark.promise("failover-runs-new-work")
-def test_producer_stores_lost_policies_again(ledger: Rewindable) -> None:
+def test_producer_stores_retry_policies_again_after_a_database_restore(ledger: Rewindable) -> None:
     with Redrive(ledger.url) as app:
 
         def enqueue_all() -> None:
@@ -250,7 +252,9 @@ def test_producer_stores_lost_policies_again(ledger: Rewindable) -> None:
 @pytest.mark.promise("failover-runs-new-work")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres_restore"])
 @pytest.mark.full_except("sqlite")
-def test_event_goes_to_the_destination_that_the_restored_ledger_has(kind: str, request: pytest.FixtureRequest) -> None:
+def test_worker_drops_its_cached_destination_after_a_database_restore(
+    kind: str, request: pytest.FixtureRequest
+) -> None:
     with (
         Receiver() as receiver,
         rewindable(kind, request) as database,

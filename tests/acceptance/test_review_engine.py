@@ -49,7 +49,7 @@ SHORT = WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5
 # --- a known outcome --------------------------------------------------------------------------------------
 
 
-def test_a_known_outcome_keeps_its_lease_until_it_is_durable(tmp_path: Path) -> None:
+def test_lease_is_kept_until_the_attempts_outcome_is_committed(tmp_path: Path) -> None:
     """Another worker's reaper finds nothing to reap, though the outcome waits for four leases."""
     with make_app(tmp_path, worker=SHORT) as app, make_app(tmp_path, init=False, worker=SHORT) as other_app:
         ledger = inject_faulty_ledger(app)
@@ -79,7 +79,7 @@ def test_a_known_outcome_keeps_its_lease_until_it_is_durable(tmp_path: Path) -> 
         assert_verified(app)
 
 
-def test_a_worker_that_cannot_store_outcomes_reaps_nothing(tmp_path: Path) -> None:
+def test_worker_that_cannot_store_outcomes_does_not_expire_its_own_leases(tmp_path: Path) -> None:
     with make_app(tmp_path, worker=SHORT) as app:
         ledger = inject_faulty_ledger(app)
 
@@ -104,7 +104,7 @@ def test_a_worker_that_cannot_store_outcomes_reaps_nothing(tmp_path: Path) -> No
         assert attempt_outcomes(app, delivery_id) == [("permanent", "rejected")]
 
 
-def test_closer_reports_unstored_outcomes_until_they_commit() -> None:
+def test_outcome_writer_lists_outcomes_as_pending_until_they_commit() -> None:
     class Ledger:
         def __init__(self) -> None:
             self.commit = asyncio.Event()
@@ -133,7 +133,9 @@ def test_closer_reports_unstored_outcomes_until_they_commit() -> None:
     asyncio.run(main())
 
 
-def test_a_closer_that_dies_stops_the_worker_with_its_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_crash_of_the_outcome_writer_stops_the_worker_with_its_error(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def broken(self: OutcomeWriter, batch: list[AttemptCompletion]) -> None:
         raise ZeroDivisionError
 
@@ -227,7 +229,7 @@ def test_cancelled_worker_finishes_and_records_running_attempts(tmp_path: Path) 
 @pytest.mark.parametrize("outcome", [OWN_FAULT, INTERRUPTED], ids=lambda outcome: str(outcome.kind))
 @pytest.mark.parametrize("starts", [True, False])
 @pytest.mark.full_except("True-deferred")
-def test_deferral_or_interruption_counts_as_an_attempt_once_started(
+def test_requeued_job_uses_an_attempt_only_if_its_handler_had_started(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, outcome: Outcome, starts: bool
 ) -> None:
     async def execute(self: JobHandler, lease: Lease, guard: LeaseGuard) -> Outcome | None:
@@ -253,7 +255,9 @@ def test_deferral_or_interruption_counts_as_an_attempt_once_started(
 CONFIRM = Policy(max_attempts=3, base="1ms", cap="5ms", on_unknown=OnUnknown.CONFIRM)
 
 
-def test_missing_secret_is_detected_before_confirm_is_called(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_secret_is_detected_before_the_confirm_callback_is_called(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     confirm_calls: list[int] = []
     ready = CompiledDestination.ready
 
@@ -282,7 +286,9 @@ def test_missing_secret_is_detected_before_confirm_is_called(tmp_path: Path, mon
         assert attempt_outcomes(app, delivery_id) == [("unknown", "http_gateway")]
 
 
-def test_secret_missing_after_confirm_counts_as_an_attempt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_secret_that_disappears_after_the_confirm_callback_counts_as_an_attempt(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     confirm_calls: list[int] = []
     ready = CompiledDestination.ready
 
@@ -312,7 +318,7 @@ def test_secret_missing_after_confirm_counts_as_an_attempt(tmp_path: Path, monke
         assert_verified(app)
 
 
-def test_a_webhook_that_is_still_connecting_has_not_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_webhook_still_connecting_at_shutdown_uses_no_attempt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     connecting = asyncio.Event()
 
     async def hanging_send(self: Any, request: Any) -> Any:
@@ -390,7 +396,7 @@ def test_webhook_confirm_function_is_subject_to_the_total_timeout(tmp_path: Path
         ]
 
 
-def test_confirm_policy_from_enqueue_time_survives_handler_changes(tmp_path: Path) -> None:
+def test_job_keeps_its_side_effect_check_requirement_after_the_handler_drops_it(tmp_path: Path) -> None:
     """A release that dropped ``unknown="confirm"`` does not run again what was promised to be asked about."""
     policy = Policy(max_attempts=3, base="1ms", cap="1ms")
     calls: list[str] = []
@@ -435,7 +441,7 @@ def test_confirm_policy_from_enqueue_time_survives_handler_changes(tmp_path: Pat
         assert_verified(last)
 
 
-def test_negative_confirm_clears_the_ambiguous_flag(tmp_path: Path) -> None:
+def test_dead_letter_is_not_ambiguous_once_a_check_finds_no_side_effect(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:
 
         @app.handler(
@@ -457,7 +463,7 @@ def test_negative_confirm_clears_the_ambiguous_flag(tmp_path: Path) -> None:
 # --- waiting, threads, clocks ---------------------------------------------------------------------------------
 
 
-def test_expired_unreaped_delivery_does_not_cause_a_busy_loop(tmp_path: Path) -> None:
+def test_delivery_past_its_max_age_does_not_cause_a_busy_claim_loop(tmp_path: Path) -> None:
     reserves: list[str] = []
     with make_app(tmp_path, worker=WorkerSettings(reap_s=60)) as app:
 
@@ -477,7 +483,9 @@ def test_expired_unreaped_delivery_does_not_cause_a_busy_loop(tmp_path: Path) ->
         assert 1 <= len(reserves) <= 25
 
 
-def test_closing_threads_does_not_wait_for_an_item_that_a_thread_took(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_closing_the_thread_pool_does_not_hang_when_its_queue_empties_concurrently(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     threads = Threads(1, "test")
 
     class Emptied(queue.SimpleQueue[Any]):

@@ -225,7 +225,7 @@ def new(folder: Path) -> Iterator[Release]:
 
 @pytest.mark.promise("identity-across-versions", "deploy-earlier-ledger")
 @pytest.mark.full_except(LATEST)
-def test_an_earlier_release_and_this_one_work_on_one_ledger(
+def test_old_and_new_versions_can_share_one_ledger(
     earlier_release: tuple[str, Path], old: Release, new: Release, folder: Path
 ) -> None:
     old.ok("init", "-q")
@@ -274,7 +274,7 @@ def test_an_earlier_release_and_this_one_work_on_one_ledger(
 
 @pytest.mark.promise("deploy-old-worker-leaves")
 @pytest.mark.full_except(LATEST)
-def test_an_earlier_release_refuses_a_schema_that_a_later_one_broke(old: Release, new: Release, folder: Path) -> None:
+def test_worker_refuses_to_start_after_a_newer_breaking_migration(old: Release, new: Release, folder: Path) -> None:
     from tests.acceptance.fleet_support import insert_unknown_migration
 
     old.ok("init", "-q")
@@ -315,7 +315,7 @@ def successor(tmp_path: Path, folder: Path) -> Iterator[Release]:
 
 @pytest.mark.promise("deploy-two-phases")
 @pytest.mark.full
-def test_a_fleet_on_postgresql_is_deployed_in_two_phases(folder: Path, successor: Release, database: str) -> None:
+def test_rolling_deploy_on_postgresql_migrates_in_two_phases(folder: Path, successor: Release, database: str) -> None:
     secret = "hunter2-of-the-fleet"
     url = database.replace("postgres@", f"postgres:{secret}@")
     (folder / "shop.py").write_text(APP.format(url=url))

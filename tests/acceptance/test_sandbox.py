@@ -34,7 +34,7 @@ def application() -> tuple[Redrive, list[tuple[int, object]]]:
 
 
 @pytest.mark.promise("sandbox-runs-the-engine")
-def test_drain_runs_jobs_and_advances_the_clock_to_each_retry() -> None:
+def test_test_sandbox_runs_jobs_and_advances_the_clock_to_each_retry() -> None:
     app, calls = application()
     with Sandbox(app) as sandbox:
         app.enqueue("welcome", {"name": "Ada", "at": (1, 2)}, key="user-7")
@@ -51,7 +51,7 @@ def test_drain_runs_jobs_and_advances_the_clock_to_each_retry() -> None:
 
 
 @pytest.mark.promise("sandbox-runs-the-engine")
-def test_an_async_test_drains_in_its_own_loop() -> None:
+def test_async_test_can_run_sandbox_jobs_in_its_own_event_loop() -> None:
     app, calls = application()
 
     async def test() -> None:

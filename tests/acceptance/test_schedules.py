@@ -84,7 +84,7 @@ def test_a_worker_killed_while_it_starts_a_run_neither_loses_nor_repeats_it(
 
 
 @pytest.mark.promise("schedule-commands")
-def test_schedule_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cli_lists_runs_and_shows_the_history_of_schedules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "cron_shop.py").write_text(APP)
     (tmp_path / "redrive.toml").write_text(
@@ -113,7 +113,7 @@ def test_schedule_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     assert (typo_result.code, "there is no schedule 'reprot'" in typo_result.err) == (1, True)
 
 
-def test_a_sandbox_runs_a_schedule_when_the_test_asks(tmp_path: Path) -> None:
+def test_test_sandbox_runs_a_schedule_only_when_triggered_explicitly(tmp_path: Path) -> None:
     due_times: list[str] = []
     app = Redrive(f"sqlite:///{tmp_path}/r.db")
     app.schedule("report", every="1m")(lambda context, job: due_times.append(job["due"]))

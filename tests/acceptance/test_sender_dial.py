@@ -56,7 +56,7 @@ SERVE = [ReadRequest(), Send(OK)]
         (None, Fault.TIMEOUT, "dns"),
     ],
 )
-def test_o07_a_name_that_does_not_resolve_is_unsent(run, dns_result, fault, detail):
+def test_dns_failure_is_reported_as_request_not_sent(run, dns_result, fault, detail):
     resolver = FakeResolver(a_example=dns_result)
     result = run(send_once(request(endpoint(80, "a.example"), timeouts=SHORT), resolver=resolver))
     assert result == TransportFailure(Phase.DNS, fault, False, detail)
@@ -95,7 +95,7 @@ def test_hanging_dns_lookup_does_not_block_another(run):
 
 
 @both_loops
-def test_a_real_look_up_of_localhost(run):
+def test_request_to_localhost_works_with_the_system_resolver(run):
     with ScriptedServer(SERVE) as server:
         result = run(send_once(request(endpoint(server.port, "localhost", guard=only_loopback))))
     assert isinstance(result, Response)
@@ -109,7 +109,7 @@ def test_a_real_look_up_of_localhost(run):
 @pytest.mark.parametrize(
     "host", ["127.0.0.1", "127.1", "2130706433", "0x7f000001", "0177.0.0.1", "::1", "::ffff:127.0.0.1"]
 )
-def test_o67_guard_checks_the_parsed_form_of_an_ip_literal(host):
+def test_ssrf_check_uses_the_parsed_form_of_an_ip_literal(host):
     checked_addresses: list[IPAddress] = []
 
     def guard(address: IPAddress) -> str | None:
@@ -127,7 +127,7 @@ def test_o67_guard_checks_the_parsed_form_of_an_ip_literal(host):
 @pytest.mark.parametrize(
     "addresses", [["192.0.2.1", "127.0.0.1"], ["127.0.0.1", "192.0.2.1"], ["192.0.2.1", "::1"], ["::1"]]
 )
-def test_o68_any_forbidden_address_rejects_the_host(addresses):
+def test_host_is_rejected_if_any_of_its_addresses_is_forbidden(addresses):
     with ScriptedServer(SERVE) as server:
         outgoing = request(endpoint(server.port, "a.example", guard=no_loopback))
         result = asyncio.run(send_once(outgoing, resolver=FakeResolver(a_example=addresses)))
@@ -136,7 +136,7 @@ def test_o68_any_forbidden_address_rejects_the_host(addresses):
 
 
 @pytest.mark.promise("guard-any-bad-rejects")
-def test_guard_checks_every_address_of_a_long_dns_response():
+def test_ssrf_check_covers_every_address_of_a_long_dns_response():
     addresses = [f"192.0.2.{n}" for n in range(1, 100)] + ["127.0.0.1"]
     outgoing = request(endpoint(80, "a.example", guard=no_loopback))
     result = asyncio.run(send_once(outgoing, resolver=FakeResolver(a_example=addresses)))
@@ -144,14 +144,14 @@ def test_guard_checks_every_address_of_a_long_dns_response():
 
 
 @pytest.mark.promise("guard-any-bad-rejects")
-def test_an_address_with_a_zone_is_forbidden():
+def test_ipv6_address_with_a_zone_id_is_forbidden():
     outgoing = request(endpoint(80, "a.example"))
     result = asyncio.run(send_once(outgoing, resolver=FakeResolver(a_example=["fe80::1%1"])))
     assert result == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "zone")
 
 
 @pytest.mark.promise("guard-create-and-dial")
-def test_sender_connects_to_the_address_that_the_guard_checked():
+def test_sender_connects_to_the_address_that_passed_the_ssrf_check():
     # A second answer would be a forbidden one: nobody asks twice.
     answers = [["127.0.0.1"], ["192.0.2.1"]]
 
@@ -171,7 +171,7 @@ def test_sender_connects_to_the_address_that_the_guard_checked():
 
 @pytest.mark.promise("unsent-exact")
 @both_loops
-def test_a_refused_connection_is_unsent(run):
+def test_refused_connection_is_reported_as_request_not_sent(run):
     result = run(send_once(request(endpoint(closed_port()))))
     assert result == TransportFailure(Phase.CONNECT, Fault.REFUSED, False, "ECONNREFUSED")
 
@@ -209,7 +209,7 @@ class FullBacklog:
 
 @pytest.mark.promise("unsent-exact", "deadlines-each")
 @both_loops
-def test_a_silent_address_times_out_in_connect(run):
+def test_unresponsive_address_causes_a_connect_timeout(run):
     with FullBacklog() as blackhole:
         started = time.monotonic()
         result = run(send_once(request(endpoint(blackhole.port, "127.0.0.2"), timeouts=SHORT)))
@@ -219,7 +219,7 @@ def test_a_silent_address_times_out_in_connect(run):
 
 
 @both_loops
-def test_a_silent_address_leaves_time_for_the_next(run):
+def test_unresponsive_address_leaves_time_to_try_the_next_address(run):
     names = FakeResolver(a_example=["127.0.0.2", "127.0.0.1"])
     with FullBacklog() as blackhole, socket.socket() as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -282,7 +282,7 @@ def test_failures_leave_no_descriptor_open(run):
 
 @pytest.mark.promise("proxy-connect")
 @both_loops
-def test_proxy_connect_uses_the_address_that_the_guard_checked(run):
+def test_proxy_connect_uses_the_address_that_passed_the_ssrf_check(run):
     with ScriptedServer(SERVE * 2) as server, ScriptedServer([ReadRequest(), Tunnel()]) as proxy:
         target = endpoint(
             server.port, "a.example", guard=only_loopback, proxy=Proxy("127.0.0.1", proxy.port, b"Basic eDp5")
@@ -307,7 +307,7 @@ def test_proxy_connect_uses_the_address_that_the_guard_checked(run):
 
 
 @pytest.mark.promise("proxy-connect")
-def test_guard_checks_the_target_and_not_the_proxy():
+def test_ssrf_check_applies_to_the_target_and_not_the_proxy():
     with ScriptedServer(SERVE) as proxy:
         target = endpoint(80, "a.example", guard=no_loopback, proxy=Proxy("127.0.0.1", proxy.port))
         result = asyncio.run(send_once(request(target), resolver=FakeResolver(a_example=["127.0.0.1"])))
@@ -342,7 +342,7 @@ def test_proxy_failures_are_reported_as_unsent(run, steps, fault, detail):
 
 @both_loops
 @pytest.mark.parametrize(("host", "detail"), [("127.0.0.1", "ECONNREFUSED"), ("missing.example", "EAI_NONAME")])
-def test_an_unreachable_proxy_is_our_own_fault(run, host, detail):
+def test_unreachable_proxy_is_reported_as_a_local_fault(run, host, detail):
     names = FakeResolver(missing_example=socket.gaierror(socket.EAI_NONAME, "x"))
     target = endpoint(80, "192.0.2.1", proxy=Proxy(host, closed_port()))
     result = run(send_once(request(target, timeouts=SHORT), resolver=names))

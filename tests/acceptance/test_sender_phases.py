@@ -121,7 +121,7 @@ COMPLETE_HEAD_CASES = [
     [case[1:] for case in COMPLETE_HEAD_CASES],
     ids=[case[0] for case in COMPLETE_HEAD_CASES],
 )
-def test_complete_response_head_decides_the_result_despite_body_errors(run, steps, status, body, truncated):
+def test_response_status_decides_the_result_despite_errors_in_the_body(run, steps, status, body, truncated):
     with ScriptedServer([ReadRequest(), *steps]) as server:
         started = time.monotonic()
         result = run(send_once(request(endpoint(server.port), timeouts=SHORT, max_response_body=50)))
@@ -217,7 +217,9 @@ MISSING_HEAD_CASES = [
     [case[1:] for case in MISSING_HEAD_CASES],
     ids=[case[0] for case in MISSING_HEAD_CASES],
 )
-def test_sent_request_without_a_response_head_is_unknown(run, steps, phase, fault, details, count):
+def test_failure_before_response_headers_arrive_is_reported_as_possibly_delivered(
+    run, steps, phase, fault, details, count
+):
     with ScriptedServer(steps) as server:
         started = time.monotonic()
         result = run(send_once(request(endpoint(server.port), timeouts=SHORT)))
@@ -268,7 +270,7 @@ def test_disconnect_is_reported_as_sent_only_if_the_write_began(run, steps):
     assert server.connections == 1
 
 
-def test_a_peer_that_speaks_before_the_request_is_never_written_to():
+def test_no_request_is_sent_to_a_server_that_sends_data_first():
     banner = b"220 mail.example ESMTP\r\n"
 
     async def main(server: ScriptedServer) -> object:
@@ -297,7 +299,7 @@ def test_a_peer_that_speaks_before_the_request_is_never_written_to():
 
 
 @both_loops
-def test_a_hook_that_refuses_at_the_last_moment_sends_nothing_and_frees_the_slot(run):
+def test_exception_in_the_on_send_hook_sends_nothing_and_frees_the_connection(run):
     class Refused(Exception):
         pass
 
@@ -324,7 +326,7 @@ def test_a_hook_that_refuses_at_the_last_moment_sends_nothing_and_frees_the_slot
 
 @pytest.mark.promise("one-attempt-one-request")
 @both_loops
-def test_the_hooks_come_in_order_and_once(run):
+def test_send_and_response_hooks_are_each_called_once_in_order(run):
     calls: list[str] = []
     with ScriptedServer([ReadRequest(), Send(b"HTTP/1.1 100 C\r\n\r\n"), Send(OK), ReadRequest(), Send(OK)]) as server:
         outgoing = request(

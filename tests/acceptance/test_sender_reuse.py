@@ -100,7 +100,7 @@ def test_a_connection_that_ended_while_idle_is_replaced_within_the_attempt(run, 
 @pytest.mark.promise("one-attempt-one-request", "stale-connection-replaced", "reset-everywhere")
 @both_loops
 @pytest.mark.parametrize("end", [Fin(), Rst()])
-def test_o63_disconnect_racing_with_the_write_is_unknown_and_not_resent(run, end):
+def test_disconnect_during_a_write_on_a_reused_connection_does_not_resend_the_request(run, end):
     async def main() -> None:
         sender = Sender()
         assert isinstance(await sender.send(request(endpoint(server.port))), Response)
@@ -159,7 +159,7 @@ def test_initial_burst_opens_no_more_connections_than_the_pool_keeps(run):
 
 @pytest.mark.promise("pool-per-destination")
 @pytest.mark.full
-def test_a_first_connection_that_falls_silent_does_not_keep_the_others_waiting():
+def test_stalled_first_connection_does_not_block_other_requests():
     """It is on trial, and no other is reused before it has shown that this works."""
 
     async def main() -> list[bool]:
@@ -182,7 +182,7 @@ def test_a_first_connection_that_falls_silent_does_not_keep_the_others_waiting()
 
 
 @pytest.mark.promise("closers-remembered")
-def test_a_receiver_that_closed_once_is_trusted_again_when_a_connection_stays_open():
+def test_connection_reuse_resumes_once_the_receiver_keeps_a_connection_open():
     async def main() -> list[int]:
         sender = Sender(idle_s=0.2)
         counts = []
@@ -232,7 +232,7 @@ def test_non_reusable_connections_are_closed(run, raw_response):
 
 
 @both_loops
-def test_fresh_never_uses_nor_leaves_an_idle_connection(run):
+def test_request_for_a_fresh_connection_bypasses_the_pool(run):
     async def main() -> None:
         sender = Sender()
         for fresh in (False, True, True, False):
@@ -297,7 +297,7 @@ def test_most_recently_used_connection_is_reused_first(run):
 
 @pytest.mark.promise("pool-per-destination")
 @both_loops
-def test_endpoints_with_different_guards_share_no_connection(run):
+def test_endpoints_with_different_ssrf_rules_share_no_connection(run):
     async def main() -> None:
         sender = Sender()
         for guard in (lambda address: None, lambda address: None):
@@ -409,7 +409,7 @@ def test_cancelling_closes_the_connection_and_frees_the_slot(run):
 @pytest.mark.promise("cancelled-sends-free-slots")
 @both_loops
 @pytest.mark.full_except("asyncio")
-def test_o64_ten_thousand_cancelled_sends_leak_no_slot(run):
+def test_ten_thousand_cancelled_sends_leak_no_connection_slot(run):
     async def main() -> None:
         sender = Sender(max_connections=20, max_per_endpoint=10)
         before = open_files()
@@ -461,7 +461,7 @@ def test_a_closed_sender_sends_nothing(run):
 
 
 @both_loops
-def test_close_fails_requests_waiting_for_a_slot(run):
+def test_closing_the_sender_fails_requests_waiting_for_a_connection(run):
     async def main() -> None:
         sender = Sender(max_connections=1)
         busy = asyncio.create_task(sender.send(request(endpoint(server.port))))

@@ -200,7 +200,7 @@ def test_sni_and_alpn_are_sent(keys):
 
 @pytest.mark.promise("tls-own-ca")
 @both_loops
-def test_a_literal_address_is_verified_as_an_address(run, keys):
+def test_certificate_for_an_ip_literal_must_match_the_ip_address(run, keys):
     with ScriptedServer(SERVE, tls=server_context(keys.by_ip)) as server:
         target = https_endpoint(server.port, "127.0.0.1", tls=Tls(ca_file=keys.ca.file))
         assert isinstance(run(send_once(request(target))), Response)
@@ -306,7 +306,7 @@ def test_unanswered_handshake_times_out(run, keys):
         ([Send(b"\x15\x03\x01\x00\x02\x02\x28")], {Fault.REFUSED}),
     ],
 )
-def test_a_peer_that_does_not_speak_tls_is_unsent(run, keys, steps, faults):
+def test_server_that_does_not_speak_tls_is_reported_as_request_not_sent(run, keys, steps, faults):
     with ScriptedServer(steps) as server:
         target = https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))
         result = run(send_once(request(target, timeouts=SHORT), resolver=FakeResolver(**NAMES)))
@@ -320,7 +320,7 @@ def test_a_peer_that_does_not_speak_tls_is_unsent(run, keys, steps, faults):
 @pytest.mark.promise("tls-own-ca")
 @both_loops
 @pytest.mark.parametrize("broken", ["missing", "garbage", "encrypted", "mismatch"])
-def test_unusable_key_material_is_our_own_fault(run, keys, tmp_path, broken):
+def test_invalid_client_certificate_or_key_is_reported_as_a_local_fault(run, keys, tmp_path, broken):
     cert, key = keys.client.cert_file, str(tmp_path / "client.key")
     if broken == "garbage":
         Path(key).write_text("not a key")

@@ -58,7 +58,7 @@ def proxy(table_url: str) -> Iterator[Proxy]:
 
 @pytest.mark.promise("services-real")
 @pytest.mark.full
-def test_a_durable_server_has_the_settings_that_a_benchmark_claims(own_postgres: PostgresServer) -> None:
+def test_benchmark_postgres_server_has_durability_settings_enabled(own_postgres: PostgresServer) -> None:
     with psycopg.connect(own_postgres.url()) as connection:
         assert [show_setting(connection, name) for name in ("fsync", "synchronous_commit", "full_page_writes")] == [
             "on"
@@ -67,7 +67,7 @@ def test_a_durable_server_has_the_settings_that_a_benchmark_claims(own_postgres:
         assert show_setting(connection, "listen_addresses") == "127.0.0.1"
 
 
-def test_the_shared_server_gives_each_test_an_empty_database_and_takes_it_back(
+def test_shared_postgres_server_creates_and_drops_an_empty_database_per_test(
     postgres: PostgresServer, database: str
 ) -> None:
     name = postgres.create_database()
@@ -88,7 +88,9 @@ def test_the_shared_server_gives_each_test_an_empty_database_and_takes_it_back(
 
 @pytest.mark.promise("services-real")
 @pytest.mark.full
-def test_after_an_immediate_restart_the_committed_row_is_there_on_the_same_url(own_postgres: PostgresServer) -> None:
+def test_postgres_test_server_keeps_its_url_and_committed_rows_after_a_crash_restart(
+    own_postgres: PostgresServer,
+) -> None:
     url = own_postgres.url()
     with psycopg.connect(url) as connection:
         connection.execute("CREATE TABLE item (name text)")
@@ -127,7 +129,7 @@ def test_a_server_that_turned_read_only_ends_its_sessions_and_refuses_writes(own
 
 
 @pytest.mark.full
-def test_settings_and_sessions_can_be_changed_from_outside(own_postgres: PostgresServer) -> None:
+def test_postgres_test_server_can_change_settings_and_terminate_sessions(own_postgres: PostgresServer) -> None:
     own_postgres.set("work_mem", "7MB")
     with (
         psycopg.connect(own_postgres.url(application_name="worker 1"), autocommit=True) as worker,
@@ -157,7 +159,7 @@ def test_server_picks_another_port_when_its_port_is_taken(
 
 @pytest.mark.promise("services-real")
 @pytest.mark.full
-def test_nothing_is_left_of_a_server_whose_starter_was_killed() -> None:
+def test_postgres_test_server_is_cleaned_up_when_its_parent_process_is_killed() -> None:
     script = (
         "import sys\n"
         "from tests.services.postgres import PostgresServer\n"
@@ -183,7 +185,9 @@ def test_nothing_is_left_of_a_server_whose_starter_was_killed() -> None:
     assert not accepts(int(port))
 
 
-def test_root_installs_after_an_update_and_starts_no_service(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_setup_as_root_installs_apt_packages_without_starting_services(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     apt_calls: list[tuple[str, ...]] = []
     policy, drop_in = tmp_path / "policy-rc.d", tmp_path / "common" / "createcluster.d" / "redrive-tests.conf"
 
@@ -236,7 +240,9 @@ def test_setup_installs_services_only_with_the_services_option(
 
 
 @pytest.mark.promise("postgres-pooler")
-def test_pgbouncer_pools_transactions_and_so_loses_what_a_session_set(table_url: str, postgres: PostgresServer) -> None:
+def test_pgbouncer_in_transaction_mode_does_not_preserve_session_settings(
+    table_url: str, postgres: PostgresServer
+) -> None:
     name = table_url.rpartition("/")[2]
     with PgBouncer.start(postgres, pool_size=1) as pooler:
         with (
@@ -260,7 +266,7 @@ def test_pgbouncer_pools_transactions_and_so_loses_what_a_session_set(table_url:
 
 
 @pytest.mark.promise("services-real")
-def test_cut_after_a_commit_the_row_is_there_though_the_client_got_an_error(table_url: str, proxy: Proxy) -> None:
+def test_proxy_disconnect_after_commit_keeps_the_row_but_fails_the_client(table_url: str, proxy: Proxy) -> None:
     with psycopg.connect(proxy.url_of(table_url)) as client:
         cut = proxy.cut_after("COMMIT")
         client.execute(INSERT, ["applied"])
@@ -272,7 +278,7 @@ def test_cut_after_a_commit_the_row_is_there_though_the_client_got_an_error(tabl
 
 
 @pytest.mark.promise("services-real")
-def test_cut_before_a_commit_the_row_is_not_there(table_url: str, proxy: Proxy) -> None:
+def test_proxy_disconnect_before_commit_loses_the_row(table_url: str, proxy: Proxy) -> None:
     with psycopg.connect(proxy.url_of(table_url)) as client:
         cut = proxy.cut_before("COMMIT")
         client.execute(INSERT, ["lost"])
@@ -285,7 +291,9 @@ def test_cut_before_a_commit_the_row_is_not_there(table_url: str, proxy: Proxy) 
 
 @pytest.mark.promise("services-real")
 @pytest.mark.parametrize("prepare", [False, True], ids=["unnamed", "prepared"])
-def test_an_autocommitted_statement_is_cut_at_its_nth_run(table_url: str, proxy: Proxy, prepare: bool) -> None:
+def test_proxy_disconnects_at_the_nth_run_of_an_autocommitted_statement(
+    table_url: str, proxy: Proxy, prepare: bool
+) -> None:
     with psycopg.connect(proxy.url_of(table_url), autocommit=True) as client:
         cut = proxy.cut_after(lambda sql: sql.startswith("INSERT INTO item"), nth=3)
         for name in ("a", "b"):
@@ -301,7 +309,9 @@ def test_an_autocommitted_statement_is_cut_at_its_nth_run(table_url: str, proxy:
     assert (cut.matches, cut.fired) == (4, 1)
 
 
-def test_cut_counts_statements_across_connections_and_fires_the_given_times(table_url: str, proxy: Proxy) -> None:
+def test_proxy_counts_statements_across_connections_and_disconnects_the_given_times(
+    table_url: str, proxy: Proxy
+) -> None:
     cut = proxy.cut_before("INSERT", nth=2, times=2)
     outcomes: list[str] = []
     for name in "abcd":
@@ -317,7 +327,7 @@ def test_cut_counts_statements_across_connections_and_fires_the_given_times(tabl
     assert item_names(table_url) == ["a", "d"]
 
 
-def test_a_pipelined_batch_is_cut_at_its_sync_with_all_of_it_applied(table_url: str, proxy: Proxy) -> None:
+def test_proxy_disconnects_after_a_pipelined_batch_is_fully_applied(table_url: str, proxy: Proxy) -> None:
     with psycopg.connect(proxy.url_of(table_url), autocommit=True) as client:
         cut = proxy.cut_after("INSERT INTO item")
         with pytest.raises(psycopg.OperationalError):
@@ -326,7 +336,7 @@ def test_a_pipelined_batch_is_cut_at_its_sync_with_all_of_it_applied(table_url: 
     assert item_names(table_url) == ["a", "b", "c"]
 
 
-def test_cut_after_also_fires_for_a_failing_statement(table_url: str, proxy: Proxy) -> None:
+def test_proxy_also_disconnects_after_a_statement_that_fails(table_url: str, proxy: Proxy) -> None:
     with psycopg.connect(proxy.url_of(table_url)) as client:
         cut = proxy.cut_after("no_such_table")
         # The client sent Parse to Sync in one go; Parse failed, and the Sync is answered all the same.
@@ -336,7 +346,7 @@ def test_cut_after_also_fires_for_a_failing_statement(table_url: str, proxy: Pro
     assert proxy.counters.unanswered == 0
 
 
-def test_a_pipeline_that_only_flushed_is_cut_when_its_statement_is_answered(table_url: str, proxy: Proxy) -> None:
+def test_proxy_disconnect_in_an_unsynced_pipeline_rolls_back_the_statement(table_url: str, proxy: Proxy) -> None:
     with psycopg.connect(proxy.url_of(table_url), autocommit=True) as client:
         cut = proxy.cut_after("RETURNING name")
         with pytest.raises(psycopg.OperationalError), client.pipeline():
@@ -352,7 +362,7 @@ def first_byte_from(port: int) -> bytes:
         return raw.recv(1)
 
 
-def test_refusing_resets_new_connections_and_keeps_the_old(table_url: str, proxy: Proxy) -> None:
+def test_proxy_can_refuse_new_connections_while_keeping_existing_ones(table_url: str, proxy: Proxy) -> None:
     with psycopg.connect(proxy.url_of(table_url), autocommit=True) as old:
         proxy.refuse(True)
         with pytest.raises(psycopg.OperationalError):
@@ -384,7 +394,7 @@ def test_frozen_proxy_holds_traffic_and_delivers_it_when_unfrozen(table_url: str
     assert item_names(table_url) == ["late"]
 
 
-def test_cut_all_ends_every_connection_even_a_frozen_one(table_url: str, proxy: Proxy) -> None:
+def test_proxy_can_drop_every_connection_including_frozen_ones(table_url: str, proxy: Proxy) -> None:
     with psycopg.connect(proxy.url_of(table_url)) as first, psycopg.connect(proxy.url_of(table_url)) as second:
         proxy.freeze(True)
         assert proxy.cut_all() == 2

@@ -124,7 +124,7 @@ def test_slow_destination_does_not_block_the_handlers_other_destinations(tmp_pat
 
 
 @pytest.mark.promise("slow-destinations-leave-room", "earlier-programs")
-def test_no_more_handlers_run_than_there_are_slots_and_webhooks_go_out_beside_them(tmp_path: Path) -> None:
+def test_running_handlers_never_exceed_the_slot_count_while_webhooks_are_still_sent(tmp_path: Path) -> None:
     """Each may take a connection of a pool that has as many as there are slots. A slow webhook takes none."""
     release, running, peak = threading.Event(), 0, 0
 

@@ -188,7 +188,7 @@ async def job(context, payload):
 
 @pytest.mark.promise("children-find-the-application")
 @pytest.mark.full
-def test_children_find_an_application_of_several_modules_with_its_own_ledger(shop: Shop) -> None:
+def test_isolated_processes_load_a_multi_module_application_and_its_ledger(shop: Shop) -> None:
     """What is handled elsewhere, the ledger of the command line, and a file that means another one; and a library that
     ends the process with a status, as often as it is tried.
     """
@@ -253,7 +253,7 @@ def test_module_without_a_main_guard_is_not_rerun_by_a_child(
 
 @pytest.mark.promise("no-script-runs-twice", "poison-attempted-alone")
 @pytest.mark.full
-def test_a_poison_in_a_script_without_a_guard_ends_as_a_dead_letter(shop: Shop) -> None:
+def test_poison_job_in_a_script_without_a_main_guard_is_dead_lettered(shop: Shop) -> None:
     """It takes the script with it, alone, as often as its budget permits."""
     tops = _write_unguarded_script(shop, UNGUARDED["no guard"])
     shop.enqueue([{"n": n, "poison": n == 1} for n in range(4)])
@@ -270,7 +270,7 @@ def test_a_poison_in_a_script_without_a_guard_ends_as_a_dead_letter(shop: Shop) 
 
 @pytest.mark.promise("children-end-with-their-work")
 @pytest.mark.full
-def test_burst_waits_for_attempts_in_child_processes(shop: Shop) -> None:
+def test_burst_worker_waits_for_attempts_in_child_processes(shop: Shop) -> None:
     """However long: ended with the burst it would be lost again, though it is innocent. The drain time is 2 s."""
     shop.enqueue([{"n": 1, "s": 4.0}])
     simulate_lost_worker(shop)
@@ -370,7 +370,7 @@ def test_isolated_job_that_blocks_the_event_loop_delays_others_only_briefly(shop
 @pytest.mark.promise("gated-suspects-cost-little")
 @pytest.mark.parametrize("children", [8, 0])
 @pytest.mark.full
-def test_paused_isolated_job_blocks_neither_the_burst_nor_other_jobs(shop: Shop, children: int) -> None:
+def test_paused_isolated_job_blocks_neither_other_jobs_nor_worker_exit(shop: Shop, children: int) -> None:
     """Due all the time, and not to be had: a worker that does it itself works as usual meanwhile."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("slots=50", f"slots=50, solo_children={children}")
     (shop.folder / "shop_tasks.py").write_text(text)
@@ -404,7 +404,7 @@ def test_lost_workers_jobs_are_retried_in_parallel_child_processes(shop: Shop) -
 
 @pytest.mark.promise("solo-lane-is-wide")
 @pytest.mark.full
-def test_children_end_with_their_worker_however_it_ends(shop: Shop) -> None:
+def test_isolated_processes_exit_when_their_worker_is_killed(shop: Shop) -> None:
     shop.enqueue([{"n": n, "s": 30} for n in range(2)])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.worker()) as worker:
@@ -423,7 +423,7 @@ def test_children_end_with_their_worker_however_it_ends(shop: Shop) -> None:
 
 @pytest.mark.promise("children-end-with-their-work")
 @pytest.mark.full
-def test_children_drain_while_their_worker_does(shop: Shop) -> None:
+def test_isolated_processes_shut_down_in_parallel_with_their_worker(shop: Shop) -> None:
     """At once, and not only when it is done: a supervisor gives a worker one drain, and not two."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("drain_s=2.0", "drain_s=15.0")
     (shop.folder / "shop_tasks.py").write_text(text)
@@ -448,7 +448,7 @@ def test_children_drain_while_their_worker_does(shop: Shop) -> None:
 
 @pytest.mark.promise("children-end-with-their-work", "worker-drain")
 @pytest.mark.full
-def test_sigterm_to_every_process_drains_isolated_attempts(shop: Shop) -> None:
+def test_sigterm_to_every_process_lets_isolated_attempts_finish(shop: Shop) -> None:
     """As from ``systemctl stop``: the child gets it too, and then hears from its worker."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("drain_s=2.0", "drain_s=15.0")
     (shop.folder / "shop_tasks.py").write_text(text)
@@ -467,7 +467,7 @@ def test_sigterm_to_every_process_drains_isolated_attempts(shop: Shop) -> None:
 
 
 @pytest.mark.promise("solo-lane-is-wide")
-def test_no_child_is_started_where_nothing_was_lost(shop: Shop) -> None:
+def test_no_isolated_process_is_started_unless_a_worker_crashed(shop: Shop) -> None:
     shop.enqueue([{"n": n, "s": 0} for n in range(50)])
     with kill_on_exit(shop.worker("--until-idle")) as worker:
         assert worker.wait(DEADLINE_S) == 0

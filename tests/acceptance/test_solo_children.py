@@ -223,7 +223,7 @@ def test_idle_children_are_restarted_with_exponential_backoff(rig: Rig, monkeypa
 
 
 @pytest.mark.promise("children-as-they-are-needed")
-def test_a_child_that_has_ended_is_no_zombie(rig: Rig) -> None:
+def test_exited_child_process_leaves_no_zombie(rig: Rig) -> None:
     rig.script = IDLES
     children = rig()
     assert children.scale_to_demand()
@@ -242,7 +242,7 @@ def test_ledger_url_is_sent_over_the_socket_instead_of_the_command_line(rig: Rig
 
 
 @pytest.mark.promise("children-end-with-their-work")
-def test_children_drain_when_their_worker_does_and_are_killed_when_that_takes_too_long(rig: Rig) -> None:
+def test_child_processes_shut_down_with_their_worker_and_are_killed_after_a_timeout(rig: Rig) -> None:
     children = rig()
     assert children.scale_to_demand()
     rig.working(children)  # it has said all that it says: let go of, it only waits
@@ -287,7 +287,7 @@ def test_app_is_found_in_the_module_that_defines_it(modules: Path) -> None:
 
 
 @pytest.mark.promise("children-find-the-application")
-def test_an_application_of_a_script_is_found_by_its_file_and_of_a_run_module_by_its_name(tmp_path: Path) -> None:
+def test_app_is_located_by_file_for_a_script_and_by_name_for_python_m(tmp_path: Path) -> None:
     text = (
         "from redrive.runtime.isolation import spec_of\n"
         "app = object()\n"
@@ -320,7 +320,7 @@ def test_worker_cannot_start_in_a_child_process(monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_quiet_period_is_not_repeated_immediately_after_finding_no_isolated_work() -> None:
+def test_worker_does_not_stop_claiming_again_right_after_finding_no_job_to_isolate() -> None:
     now = 1000.0
     quiet = IdleBarrier(lambda: now)
     assert quiet.begin(30.0)

@@ -141,7 +141,7 @@ def test_sql_enqueue_follows_the_callers_transaction(ledger: Ledger) -> None:
 @pytest.mark.promise("postgres-dedupe-race")
 @pytest.mark.parametrize(("end", "decided"), [("COMMIT", "duplicate"), ("ROLLBACK", "created")])
 @pytest.mark.full_except("COMMIT-duplicate")
-def test_the_same_key_in_an_open_transaction_is_waited_for(
+def test_sql_enqueue_waits_for_an_open_transaction_with_the_same_key(
     ledger: Ledger, database: str, end: str, decided: str
 ) -> None:
     call = "SELECT decided FROM redrive.enqueue('job', '1', key => '1')"
@@ -159,7 +159,7 @@ def test_the_same_key_in_an_open_transaction_is_waited_for(
 
 
 @pytest.mark.promise("sql-functions")
-def test_a_handler_that_no_worker_has_needs_a_policy(ledger: Ledger) -> None:
+def test_sql_enqueue_for_an_unknown_handler_requires_a_retry_policy(ledger: Ledger) -> None:
     with pytest.raises(psycopg.errors.InvalidParameterValue, match=r'no worker.* "billing"') as caught:
         ledger.row("SELECT * FROM redrive.enqueue('billing', key => '1')")
     assert "policy" in str(caught.value.diag.message_hint)
@@ -169,7 +169,7 @@ def test_a_handler_that_no_worker_has_needs_a_policy(ledger: Ledger) -> None:
 
 
 @pytest.mark.promise("sql-functions")
-def test_another_environments_call_is_refused(ledger: Ledger) -> None:
+def test_sql_functions_reject_a_call_for_another_environment(ledger: Ledger) -> None:
     assert ledger.row("SELECT decided FROM redrive.enqueue('job', key => '1', environment => 'shop')") == ("created",)
     for call in (
         "enqueue('job', key => '2', environment => 'prod')",
@@ -185,7 +185,7 @@ def test_another_environments_call_is_refused(ledger: Ledger) -> None:
 
 
 @pytest.mark.promise("sql-functions")
-def test_the_payload_limit_is_a_setting(ledger: Ledger) -> None:
+def test_sql_payload_size_limit_is_configurable_per_session(ledger: Ledger) -> None:
     with ledger.conn.transaction():
         ledger.conn.execute("SET LOCAL redrive.max_payload_bytes = 2000000")
         row = ledger.row("SELECT decided FROM redrive.enqueue('job', to_json(repeat('x', 1999998)), key => '1')")
@@ -195,7 +195,7 @@ def test_the_payload_limit_is_a_setting(ledger: Ledger) -> None:
 
 
 @pytest.mark.promise("postgres-notify-hint")
-def test_waking_the_workers_is_a_setting(ledger: Ledger, database: str) -> None:
+def test_sql_enqueue_notifies_workers_only_when_the_notify_setting_is_on(ledger: Ledger, database: str) -> None:
     with psycopg.connect(database, autocommit=True) as listener:
         listener.execute("LISTEN redrive")
         ledger.row("SELECT * FROM redrive.enqueue('job', key => '1')")

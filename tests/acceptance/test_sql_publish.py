@@ -36,7 +36,7 @@ def empty_ledger(postgres: PostgresServer) -> Iterator[Ledger]:
 
 
 @pytest.mark.promise("sql-functions")
-def test_event_goes_to_subscribers_and_its_fan_out_is_frozen(ledger: Ledger) -> None:
+def test_sql_publish_fixes_the_recipients_at_the_first_publish_of_an_event(ledger: Ledger) -> None:
     first, second = subscribe(ledger, "a", "order.*"), subscribe(ledger, "b", "order.paid", "**")
     subscribe(ledger, "c", "user.*")
     subscribe(ledger, "other", "**", tenant="acme")

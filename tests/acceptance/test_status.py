@@ -45,7 +45,7 @@ def test_a_destination_is_failing_until_it_recovers(scenario: ConsoleRig, outcom
 
 
 @pytest.mark.promise("status-due")
-def test_startable_deliveries_are_shown_beside_due_ones(scenario: ConsoleRig) -> None:
+def test_status_shows_how_many_due_deliveries_can_start_under_the_limits(scenario: ConsoleRig) -> None:
     for _ in range(5):
         scenario.publish()
     scenario.app.limits.set(Gate(GateKind.HANDLER, "webhook"), concurrency=2)

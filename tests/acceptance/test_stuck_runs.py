@@ -47,7 +47,9 @@ def app(tmp_path: Path) -> Iterator[Redrive]:
 @pytest.mark.parametrize("until_idle", [True, False], ids=["until-idle", "burst"])
 @pytest.mark.parametrize("concurrency", [1, 5])
 @pytest.mark.full_except("1-until-idle")
-def test_run_ends_after_the_other_work(app: Redrive, until_idle: bool, concurrency: int) -> None:
+def test_worker_exits_when_idle_even_though_a_handler_is_stuck(
+    app: Redrive, until_idle: bool, concurrency: int
+) -> None:
     app.limits.set(Gate(GateKind.HANDLER, "hangs"), concurrency=concurrency)
     jobs = [app.enqueue("hangs", key=key) for key in range(4)]
     other_job = app.enqueue("other", key=1)
@@ -56,7 +58,7 @@ def test_run_ends_after_the_other_work(app: Redrive, until_idle: bool, concurren
     assert {show_delivery(app, job.delivery_id).disposition for job in jobs} == {"leased", "waiting"}
 
 
-def test_run_waits_for_a_handler_that_returns_within_the_drain_time(app: Redrive) -> None:
+def test_worker_waits_for_a_timed_out_handler_that_returns_within_the_shutdown_timeout(app: Redrive) -> None:
     app.worker_settings = replace(app.worker_settings, drain_s=DEADLINE_S)
     app.handler("slow", policy=FAST, timeout=0.5)(lambda context, _: time.sleep(2 * (context.attempt == 1)))
     job = app.enqueue("slow", key=1)

@@ -56,7 +56,7 @@ def usage_error(line: str) -> str | None:
     return None
 
 
-def test_suggestions_in_the_source_parse() -> None:
+def test_commands_suggested_in_messages_are_valid_cli_syntax() -> None:
     lines = {
         match[1].removesuffix("."): path.name
         for path in (ROOT / "src").rglob("*.py")
@@ -128,7 +128,9 @@ class Operator:
                 self.read(html.unescape(re.sub(r"<[^>]+>", "", markup)))
 
 
-def test_suggestions_during_an_incident_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_suggested_during_an_incident_run_successfully(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     operator, tenant, reason = Operator(), ("--tenant", TENANT), ("--reason", "incident")
     with receiver() as server, Redrive("sqlite:///ledger.db", environment="test") as app:

@@ -9,7 +9,7 @@ from redrive import ConfigError, Redrive
 from redrive.testing import Sandbox
 
 
-def test_the_guide_runs(tmp_path, monkeypatch, capsys):
+def test_examples_in_the_tasks_guide_run(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     first, *other_examples = examples("tasks")
     shop = {"__name__": "shop"}
@@ -29,7 +29,7 @@ def test_the_guide_runs(tmp_path, monkeypatch, capsys):
     assert [output.count(text) for text in ("Monday", "key dlv_", "days before 20")] == [4, 1, 1]
 
 
-def test_a_task_has_several_schedules_and_need_not_declare_due():
+def test_task_can_have_several_schedules_and_omit_the_due_parameter():
     app = Redrive(schedules={"monthly": {"cron": "@monthly", "handler": "daily", "payload": {"days": 30}}})
     received_days = []
 

@@ -66,14 +66,16 @@ def test_delivery_waits_for_a_new_secret_when_every_secret_has_expired(hooks: Ri
     ids=lambda protection: next(iter(protection)),
 )
 @pytest.mark.full_except("headers", "ca_file")
-def test_nothing_is_sent_without_a_configured_protection(hooks: Rig, protection: dict[str, Any]) -> None:
+def test_webhook_is_not_sent_while_a_configured_credential_is_unavailable(
+    hooks: Rig, protection: dict[str, Any]
+) -> None:
     app, receiver = hooks
     app.destinations.add("crm", settings(f"https://127.0.0.1:{receiver.port}/", **protection))
     publish_and_assert_deferred(app, receiver)
     assert receiver.connections == 0
 
 
-def test_why_check_and_show_report_expired_secrets(hooks: Rig) -> None:
+def test_diagnostic_commands_report_expired_signing_secrets(hooks: Rig) -> None:
     app, receiver = hooks
     env = {"REDRIVE_LEDGER": app.url, "REDRIVE_ENVIRONMENT": app.environment}
     app.destinations.add("unsigned", settings(receiver.url(), secrets=()), tenant="zoe")
@@ -132,7 +134,7 @@ def test_header_secret_with_two_lines_is_rejected(
     assert raised.value.param == param
 
 
-def test_secret_is_accepted_if_only_workers_have_it_and_can_be_rotated_once_malformed(
+def test_unreadable_secret_reference_is_accepted_and_a_malformed_secret_can_be_rotated(
     hooks: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     app, receiver = hooks

@@ -120,7 +120,7 @@ def test_exactly_the_configured_number_of_requests_arrives(tmp_path: Path, statu
 
 
 @pytest.mark.promise("destination-registry", "acknowledgement-per-destination")
-def test_acknowledge_and_overrides_apply_per_destination(tmp_path: Path) -> None:
+def test_success_statuses_and_status_overrides_apply_per_destination(tmp_path: Path) -> None:
     def respond(request: ReceivedRequest, number: int) -> Reply:
         return int(request.path[1:4])
 
@@ -326,7 +326,7 @@ def test_incomplete_response_is_an_unknown_outcome_and_is_retried(tmp_path: Path
 
 
 @pytest.mark.promise("unknown-hold", "destination-registry")
-def test_unknown_hold_is_a_dead_letter_after_one_request(tmp_path: Path) -> None:
+def test_timed_out_webhook_is_dead_lettered_at_once_under_the_hold_policy(tmp_path: Path) -> None:
     with rig(tmp_path, reply_sequence(None)) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, policy=HOLD, timeouts=SHORT_TIMEOUTS))
         app.publish("order.paid", 1, event_id=1)
@@ -345,7 +345,9 @@ def test_unknown_hold_is_a_dead_letter_after_one_request(tmp_path: Path) -> None
 @pytest.mark.parametrize(
     "confirm_result", [True, False, 0, None, ValueError("no")], ids=["there", "not there", "0", "?", "raises"]
 )
-def test_unknown_confirm_asks_the_recipient_before_anything_is_sent_again(tmp_path: Path, confirm_result: Any) -> None:
+def test_confirm_callback_runs_before_a_webhook_with_unknown_outcome_is_resent(
+    tmp_path: Path, confirm_result: Any
+) -> None:
     confirm_calls: list[UnconfirmedDelivery] = []
     with rig(tmp_path, reply_sequence(502, 200)) as (app, receiver):
 
@@ -384,7 +386,7 @@ def test_unknown_confirm_asks_the_recipient_before_anything_is_sent_again(tmp_pa
 
 
 @pytest.mark.promise("unknown-confirm")
-def test_missing_confirm_function_defers_to_a_worker_that_has_it(tmp_path: Path) -> None:
+def test_delivery_waits_for_a_worker_that_has_its_confirm_callback(tmp_path: Path) -> None:
     with rig(tmp_path, reply_sequence(502, 200)) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, policy=CONFIRM, confirm="elsewhere"))
         delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
@@ -420,7 +422,7 @@ def test_missing_confirm_function_defers_to_a_worker_that_has_it(tmp_path: Path)
     ],
     ids=["short", "chunked", "over the cap"],
 )
-def test_complete_head_decides_the_outcome_and_a_truncated_body_is_flagged(tmp_path: Path, raw: bytes) -> None:
+def test_status_line_decides_the_outcome_even_if_the_response_body_is_truncated(tmp_path: Path, raw: bytes) -> None:
     """O-61."""
     with rig(tmp_path, reply_sequence(raw)) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, timeouts=Timeouts(total=5)))
@@ -449,7 +451,7 @@ def test_a_compressed_body_is_never_decoded(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("bodies-not-stored")
-def test_excerpts_are_off_unless_turned_on_and_then_redacted(tmp_path: Path) -> None:
+def test_response_excerpts_are_stored_only_when_enabled_and_are_redacted(tmp_path: Path) -> None:
     body = b'{"error": "no stock", "token": "abcdef0123456789abcdef0123456789", "mail": "ann@example.org"}\x1b[31m'
     with rig(tmp_path, reply_sequence((400, {}, body))) as (app, receiver):
         app.destinations.add("off", unsigned_settings(receiver, "/off"))

@@ -80,7 +80,7 @@ def test_events_go_to_the_tenants_destinations_whose_filters_match(tmp_path: Pat
 
 
 @pytest.mark.promise("fanout-frozen")
-def test_the_fan_out_is_frozen_at_the_first_publish(tmp_path: Path) -> None:
+def test_republished_event_is_not_sent_to_destinations_added_later(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("early", unsigned_settings(receiver, "/early"))
         first = app.publish("order.paid", {"n": 1}, event_id=1)
@@ -192,7 +192,7 @@ def test_a_disabled_destinations_events_are_held_and_released_by_enable(tmp_path
 
 
 @pytest.mark.promise("disabled-parked")
-def test_worker_releases_the_lease_and_holds_when_the_destination_is_disabled(tmp_path: Path) -> None:
+def test_delivery_claimed_for_a_disabled_destination_is_held_without_using_an_attempt(tmp_path: Path) -> None:
     """Disabled after the claim, or by a crash between marking and holding: the row itself is not held yet."""
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, "/a"))
@@ -223,7 +223,7 @@ def test_worker_releases_the_lease_and_holds_when_the_destination_is_disabled(tm
 
 @pytest.mark.promise("disabled-parked")
 @pytest.mark.full
-def test_an_event_published_right_after_enable_is_not_held_by_a_workers_older_view(tmp_path: Path) -> None:
+def test_event_published_right_after_reenabling_is_not_held_by_a_stale_worker_cache(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, "/a"))
 
@@ -251,7 +251,7 @@ def test_an_event_published_right_after_enable_is_not_held_by_a_workers_older_vi
 
 
 @pytest.mark.promise("disabled-parked", "worker-start-is-cheap")
-def test_worker_startup_reconciles_holds_left_by_a_crash(tmp_path: Path) -> None:
+def test_worker_startup_repairs_held_deliveries_after_an_interrupted_enable_or_disable(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("off", unsigned_settings(receiver, "/off"))
         app.destinations.add("on", unsigned_settings(receiver, "/on"))
@@ -271,7 +271,7 @@ def test_worker_startup_reconciles_holds_left_by_a_crash(tmp_path: Path) -> None
 
 
 @pytest.mark.promise("gone-disables")
-def test_410_disables_the_destination_holds_the_rest_and_is_one_dead_letter(tmp_path: Path) -> None:
+def test_http_410_dead_letters_one_delivery_and_disables_the_destination(tmp_path: Path) -> None:
     def respond(request: ReceivedRequest, number: int) -> Reply:
         return 410
 
@@ -468,7 +468,7 @@ def test_destination_names_are_validated_and_unique_per_tenant(tmp_path: Path) -
 
 
 @pytest.mark.promise("identity-destination-by-id")
-def test_a_change_of_url_keeps_the_identity_of_deliveries(tmp_path: Path) -> None:
+def test_changing_a_destination_url_keeps_its_delivery_ids(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
         destination = app.destinations.add("a", unsigned_settings(receiver, "/old"))
         delivery_ids = app.publish("order.paid", 1, event_id=1).deliveries
@@ -480,7 +480,7 @@ def test_a_change_of_url_keeps_the_identity_of_deliveries(tmp_path: Path) -> Non
         assert attempt_outcomes(app, delivery_ids[0]) == [("delivered", "ok")]
 
 
-def test_publish_stores_occurred_at(tmp_path: Path) -> None:
+def test_publish_stores_the_events_occurred_at_timestamp(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:
         app.publish("order.paid", 1, event_id=1, occurred_at=datetime(2026, 8, 21, 2, tzinfo=UTC))
         assert query(app, "SELECT occurred_at FROM event") == [(1_787_277_600_000_000,)]

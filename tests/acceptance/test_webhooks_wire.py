@@ -123,7 +123,7 @@ def test_payload_is_sent_with_its_content_type(tmp_path: Path, payload: Any, con
 
 
 @pytest.mark.promise("signing-ed25519")
-def test_signatures_verify_for_both_schemes_and_with_nothing_else(
+def test_both_signature_schemes_verify_only_with_the_right_key_and_body(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     private, public = generate_keypair()
@@ -173,7 +173,7 @@ def test_a_rotation_signs_with_both_secrets_until_the_old_one_has_run_out(tmp_pa
 
 
 @pytest.mark.promise("destination-registry", "request-headers", "body-cap")
-def test_every_request_names_the_delivery_the_event_and_the_attempt(tmp_path: Path) -> None:
+def test_request_headers_identify_the_delivery_event_and_attempt(tmp_path: Path) -> None:
     with rig(tmp_path, flaky(2)) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a?x=1"), headers=(("X-Team", "billing"),)))
         publication = app.publish("order.paid", {"n": 1}, event_id=1)
@@ -350,7 +350,7 @@ def test_a_secret_from_a_file_is_read_again_when_it_changes(tmp_path: Path) -> N
 
 
 @pytest.mark.promise("secrets-are-references")
-def test_errors_about_secrets_name_the_reference_only(tmp_path: Path) -> None:
+def test_secret_errors_show_the_reference_but_never_the_secret_value(tmp_path: Path) -> None:
     from redrive.webhooks.secrets import parse_ref, resolve
 
     with pytest.raises(RedriveError) as caught:

@@ -119,7 +119,7 @@ def test_leases_are_extended_before_the_event_loop_receives_them(url: str, monke
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["async", "sync"])
 @pytest.mark.full_except("sqlite-async", "postgres-sync")
-def test_a_claim_that_waited_for_a_lock_for_longer_than_a_lease_is_used(url: str, kind: str) -> None:
+def test_claim_still_runs_its_job_after_waiting_for_a_lock_longer_than_the_lease(url: str, kind: str) -> None:
     payloads: list[int] = []
     with make_fleet_app(url, worker=SHORT) as app:
 

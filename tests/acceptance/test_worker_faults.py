@@ -237,7 +237,7 @@ def test_outage_longer_than_a_lease_costs_running_jobs_no_attempt(tmp_path: Path
 
 
 @pytest.mark.promise("worker-outage")
-def test_worker_started_after_an_outage_does_not_reap_live_workers_leases(url: str) -> None:
+def test_worker_started_after_an_outage_does_not_expire_live_workers_leases(url: str) -> None:
     """Every lease has run out, and whoever holds them all comes back some seconds after the new one has begun."""
     worker_settings = WorkerSettings(slots=10, reap_s=0.02, poll_s=0.05)
     started_ids: list[str] = []
@@ -312,7 +312,7 @@ def test_forward_clock_jump_does_not_expire_live_leases(url: str) -> None:
 
 
 @pytest.mark.promise("worker-outage")
-def test_while_leases_cannot_be_extended_nothing_is_claimed(tmp_path: Path) -> None:
+def test_worker_claims_nothing_while_its_heartbeats_fail(tmp_path: Path) -> None:
     """After an outage a claim could give the places of what still runs to others, under a limit on concurrency."""
     with make_app(tmp_path, worker=WorkerSettings(slots=2, poll_s=0.02, lease_s=0.3)) as app:
         ledger = inject_faulty_ledger(app)
@@ -382,7 +382,7 @@ async def stop_during_registration(app: Redrive, caplog: pytest.LogCaptureFixtur
 
 
 @pytest.mark.promise("worker-starts-on-a-busy-ledger")
-def test_hold_reconciliation_is_retried_without_blocking_other_work(
+def test_failed_release_of_held_deliveries_is_retried_without_blocking_other_work(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     tries_left = threading.Semaphore(0)

@@ -183,7 +183,7 @@ def test_permanently_blocked_event_loop_lets_other_workers_take_its_leases(
 
 
 @pytest.mark.promise("worker-heartbeat")
-def test_holds_lease_is_false_after_the_lease_is_lost(tmp_path: Path) -> None:
+def test_handler_can_detect_that_it_lost_its_lease(tmp_path: Path) -> None:
     observations: list[tuple[int, bool, bool]] = []
     with make_app(tmp_path, worker=SHORT) as app:
 
@@ -208,7 +208,7 @@ def test_holds_lease_is_false_after_the_lease_is_lost(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("stopped-worker-sends-nothing")
-def test_without_heartbeats_the_lease_ends_by_the_holders_own_clock(tmp_path: Path) -> None:
+def test_handler_sees_its_lease_expire_by_the_local_clock_when_heartbeats_stop(tmp_path: Path) -> None:
     observations: list[tuple[int, bool]] = []
     with make_app(tmp_path, worker=SHORT) as app, no_heartbeat(app) as resume_heartbeats:
 
@@ -388,7 +388,7 @@ def test_every_sync_job_that_is_leased_has_a_thread_of_its_own_by_default(tmp_pa
 
 
 @pytest.mark.promise("deferred-nothing-started")
-def test_an_attempt_is_either_started_or_withdrawn() -> None:
+def test_started_attempt_cannot_be_withdrawn_and_withdrawn_attempt_cannot_start() -> None:
     started, withdrawn = RunningAttempt(Mock(), 0.0), RunningAttempt(Mock(), 0.0)
     started.start()
     assert (started.withdraw(), withdrawn.withdraw()) == (False, True)
@@ -399,7 +399,7 @@ def test_an_attempt_is_either_started_or_withdrawn() -> None:
 
 @pytest.mark.promise("deferred-nothing-started")
 @pytest.mark.full
-def test_job_racing_with_the_drain_is_either_run_or_released(tmp_path: Path) -> None:
+def test_job_racing_with_shutdown_is_either_run_or_requeued(tmp_path: Path) -> None:
     for turn in range(15):
         payloads: list[int] = []
         with make_app(tmp_path, name=f"{turn}.db", worker=WorkerSettings(slots=30, threads=2, drain_s=5)) as app:
@@ -425,7 +425,7 @@ def test_job_racing_with_the_drain_is_either_run_or_released(tmp_path: Path) -> 
 
 
 @pytest.mark.promise("budget-survives-restart", "reaper-records-worker-lost", "worker-drain")
-def test_attempt_that_outlives_the_drain_timeout_is_left_to_expire(tmp_path: Path) -> None:
+def test_job_still_running_at_the_shutdown_timeout_is_retried_after_its_lease_expires(tmp_path: Path) -> None:
     worker_settings = WorkerSettings(slots=2, lease_s=0.4, reap_s=0.05, drain_s=0.2)
     started_attempts: list[int] = []
     cancelled: list[int] = []
@@ -477,7 +477,7 @@ print("done", flush=True)
 
 
 @pytest.mark.promise("worker-sync-in-threads")
-def test_a_stuck_thread_does_not_keep_a_drained_process_from_ending(tmp_path: Path) -> None:
+def test_stuck_thread_does_not_keep_the_process_alive_after_shutdown(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:
         app.enqueue("job", key=1, policy=Policy(), allow_unknown=True)
         command = [sys.executable, "-c", STUCK, app.url]

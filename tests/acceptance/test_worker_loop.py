@@ -140,7 +140,7 @@ def test_a_backlog_of_one_handler_does_not_starve_another(tmp_path: Path) -> Non
 # --- idleness -------------------------------------------------------------------------------------------
 
 
-def test_until_idle_waits_for_retries(tmp_path: Path) -> None:
+def test_worker_running_until_idle_waits_for_pending_retries(tmp_path: Path) -> None:
     with make_app(tmp_path, random=lambda: 0.999) as app:
 
         @app.handler("job", policy=Policy(max_attempts=3, base="150ms"))
@@ -155,7 +155,7 @@ def test_until_idle_waits_for_retries(tmp_path: Path) -> None:
         assert show_delivery(app, job_id).disposition == "delivered"
 
 
-def test_until_idle_of_an_empty_ledger_returns_at_once(tmp_path: Path) -> None:
+def test_worker_running_until_idle_exits_at_once_on_an_empty_queue(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:
         started = time.monotonic()
         drain(app)
@@ -164,7 +164,7 @@ def test_until_idle_of_an_empty_ledger_returns_at_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("worker-pickup")
-def test_pickup_in_the_same_process_does_not_wait_for_the_poll(tmp_path: Path) -> None:
+def test_job_enqueued_in_the_same_process_starts_before_the_next_poll(tmp_path: Path) -> None:
     with make_app(tmp_path, worker=WorkerSettings(poll_s=30)) as app:
         job_ran = asyncio.Event()
 
@@ -193,7 +193,7 @@ with Redrive(sys.argv[1]) as app:
 
 
 @pytest.mark.promise("worker-pickup")
-def test_pickup_from_another_process_does_not_wait_for_the_poll(tmp_path: Path) -> None:
+def test_job_enqueued_by_another_process_starts_before_the_next_poll(tmp_path: Path) -> None:
     with make_app(tmp_path, worker=WorkerSettings(poll_s=30, reap_s=30)) as app:
         job_ran = asyncio.Event()
 

@@ -57,7 +57,7 @@ def events(folder):
     return (folder / "events").read_text().split()
 
 
-def test_supervised_and_isolated_processes_keep_the_selection_and_report_crashes(app, tmp_path):
+def test_child_processes_inherit_the_handler_filter_and_report_crashes(app, tmp_path):
     app.enqueue("crash", key=1)
     excluded_job = app.enqueue("talk", key=1)
     options = (
@@ -88,7 +88,7 @@ def test_invalid_options_are_refused(app, options, param):
     assert (result.code, result.error["param"]) == (2, param)
 
 
-def test_only_the_selected_pool_publishes_to_or_consumes_a_queue(app, redis_url):
+def test_worker_serves_a_broker_queue_only_if_its_handler_filter_matches(app, redis_url):
     app.add_queues({"pooled": {"kind": "redis-stream", "url": redis_url, "consume": "talk", "dead": "pooled-dead"}})
     app.send("pooled", {}, key=1)
 
@@ -134,7 +134,7 @@ logging.root.handlers[0].addFilter(ContextFilter())
 
 @pytest.mark.full_except("worker")
 @pytest.mark.parametrize("words", ["worker", "worker --processes 2", "up --console off"], ids=["worker", "many", "up"])
-def test_reload_drains_and_survives_a_syntax_error(app, tmp_path, words):
+def test_reload_shuts_down_gracefully_and_survives_a_syntax_error(app, tmp_path, words):
     log, source = tmp_path / "log", tmp_path / "shop.py"
     first = app.enqueue("hold", key=1)
     arguments = command(*words.split(), "--app", "shop:app", "--reload", "-v")

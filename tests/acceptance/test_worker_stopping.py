@@ -89,7 +89,9 @@ def _expect_lines(child: subprocess.Popen[str], word: str) -> None:
 
 @pytest.mark.promise("worker-drain")
 @pytest.mark.full
-def test_a_worker_ends_soon_after_its_drain_though_nothing_can_be_written(url: str, tmp_path: Path) -> None:
+def test_worker_exits_soon_after_the_shutdown_timeout_even_if_the_ledger_is_unwritable(
+    url: str, tmp_path: Path
+) -> None:
     with make_fleet_app(url) as app, worker(app, tmp_path) as child:
         with unwritable(url):
             (tmp_path / "release").touch()
@@ -173,7 +175,7 @@ def _started(folder: Path, *command: str) -> Iterator[subprocess.Popen[str]]:
     ],
 )
 @pytest.mark.full
-def test_a_handler_that_waits_for_a_thread_does_not_outlive_the_drain(
+def test_handler_waiting_on_a_thread_does_not_delay_exit_past_the_shutdown_timeout(
     tmp_path: Path, work: str, command: list[str], within_s: float
 ) -> None:
     with make_fleet_app(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
@@ -188,7 +190,7 @@ def test_a_handler_that_waits_for_a_thread_does_not_outlive_the_drain(
 
 
 @pytest.mark.promise("worker-drain")
-def test_thread_left_by_a_handler_gets_only_the_drain_time(tmp_path: Path) -> None:
+def test_thread_leaked_by_a_handler_does_not_delay_exit_past_the_shutdown_timeout(tmp_path: Path) -> None:
     """Also where nothing is left to do."""
     with make_fleet_app(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
         _prepare_waiting_app(app, tmp_path, "loop.run_in_executor(None, leave)")
@@ -225,7 +227,7 @@ if __name__ == "__main__":
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("start_method", ["fork", "spawn"])
 @pytest.mark.full_except("fork")
-def test_sigterm_forwarded_by_a_custom_parent_still_drains(tmp_path: Path, start_method: str) -> None:
+def test_sigterm_forwarded_by_a_custom_parent_still_shuts_down_gracefully(tmp_path: Path, start_method: str) -> None:
     """As from ``systemctl stop``."""
     with make_fleet_app(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
         _prepare_waiting_app(app, tmp_path, "await asyncio.sleep(1)", drain_s=20.0)

@@ -36,7 +36,9 @@ def channel(rabbitmq_url: str) -> Iterator[Any]:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_publish_receive_ack_and_reject(request: pytest.FixtureRequest, kind: str) -> None:
+def test_each_broker_adapter_can_publish_receive_ack_and_reject_messages(
+    request: pytest.FixtureRequest, kind: str
+) -> None:
     table = new_queue(request, kind, consume="handler")
     messages = [QueueMessage(f"é{n:02}".encode(), {"text": "é", "raw": b"\xff\x00"}) for n in range(12)]
     with connect(table) as client:
@@ -142,7 +144,7 @@ def test_rabbitmq_does_not_mistake_a_delay_queue_for_the_origin(request: pytest.
     assert (letter.origin, letter.reason) == (queue, "consumer_rejected")
 
 
-def test_rabbitmq_takes_all_returned_messages_in_one_batch(
+def test_rabbitmq_receives_all_requeued_messages_in_one_batch(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.bridge.adapters.amqp._REFILL_S", 60)
@@ -171,7 +173,7 @@ def test_sqs_fifo_deduplicates_retries_but_not_replays(request: pytest.FixtureRe
         assert client.take(1)[0].message == replace(message, headers={**message.headers, ID_HEADER: "dlv_1"})
 
 
-def test_sqs_omits_the_delivery_id_from_full_messages(request: pytest.FixtureRequest) -> None:
+def test_sqs_omits_the_delivery_id_from_messages_at_the_attribute_or_size_limit(request: pytest.FixtureRequest) -> None:
     messages = [QueueMessage(b"a", {f"h{n}": "x" for n in range(10)}), QueueMessage(b"b" * 2**20)]
     with connect(new_queue(request, "sqs")) as client:
         client.setup()
@@ -231,7 +233,7 @@ def test_bullmq_paging_survives_ties_removals_and_clock_skew(request: pytest.Fix
 
 
 @pytest.mark.parametrize(("version", "allowed"), [("", False), ("bullmq:5.81.6", False), ("bullmq:6.9.0", True)])
-def test_bullmq_client_3_refuses_older_queues(
+def test_bullmq_client_version_3_refuses_queues_created_by_older_versions(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, version: str, allowed: bool
 ) -> None:
     monkeypatch.setattr(bullmq, "__version__", "3.4.4")

@@ -27,7 +27,9 @@ BILLING = Selection(DeadLetterFilter(destination="billing"))
 
 @pytest.mark.parametrize("kind", ["rabbitmq", "sqs"])
 @pytest.mark.full_except("rabbitmq")
-def test_a_guessed_origin_is_corrected_or_left_out(request: pytest.FixtureRequest, tmp_path: Path, kind: str) -> None:
+def test_source_queue_guessed_by_an_earlier_import_is_corrected_or_not_replayed(
+    request: pytest.FixtureRequest, tmp_path: Path, kind: str
+) -> None:
     billing = new_queue(request, kind, idempotent=True)
     shipping = billing | {"queue": f"{billing['queue']}-shipping"}
     guess = {"queue": billing["queue"]} | ({"routing_key": billing["queue"]} if kind == "rabbitmq" else {})

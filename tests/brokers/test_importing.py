@@ -103,7 +103,9 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
 
 @pytest.mark.promise("import-replay-watched")
 @pytest.mark.full
-def test_a_broken_consumer_receives_only_the_canary_and_siblings_nothing(rabbit: Rabbit, app: Redrive) -> None:
+def test_replay_to_a_broken_consumer_halts_after_the_canary_and_spares_other_queues(
+    rabbit: Rabbit, app: Redrive
+) -> None:
     rabbit.fail([b"%d" % number for number in range(60)])
     configure(orders=rabbit.table(idempotent=True))
     import_letters()
@@ -123,7 +125,9 @@ def test_a_broken_consumer_receives_only_the_canary_and_siblings_nothing(rabbit:
 
 
 @pytest.mark.full
-def test_a_letter_from_an_unconfigured_queue_can_be_replayed_once_it_is_added(rabbit: Rabbit, app: Redrive) -> None:
+def test_dead_letter_from_an_unconfigured_queue_is_replayable_once_the_queue_is_added(
+    rabbit: Rabbit, app: Redrive
+) -> None:
     rabbit.publish(rabbit.sibling, b"invoice")
     until(lambda: rabbit.consume(rabbit.sibling, reject=True))
     until(lambda: rabbit.depth(rabbit.dead))
@@ -167,7 +171,9 @@ def test_importing_under_sigkills_loses_nothing(rabbit: Rabbit, app: Redrive, co
     ok("verify")
 
 
-def test_messages_are_held_while_the_ledger_fails(rabbit: Rabbit, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_import_keeps_messages_unacknowledged_and_retries_while_the_ledger_is_down(
+    rabbit: Rabbit, monkeypatch: pytest.MonkeyPatch
+) -> None:
     rabbit.fail([b"one"])
     configure(orders=rabbit.table())
     store, depths = importer.store, []
@@ -198,7 +204,7 @@ def test_an_oversized_message_stays_in_the_broker_and_stops_the_import(
     assert app.ledger.read_sync(foreign_letters.queues)["orders"].stopped is None
 
 
-def test_nothing_is_read_by_a_dry_run_or_while_an_older_worker_runs(rabbit: Rabbit, app: Redrive) -> None:
+def test_import_reads_no_messages_in_a_dry_run_or_while_an_older_worker_runs(rabbit: Rabbit, app: Redrive) -> None:
     rabbit.fail([b"one"])
     configure(orders=rabbit.table(), plain={"kind": "rabbitmq", "url": rabbit.url})
     app.ledger.transact_sync(lambda tx, now: tx.rows(sql("worker_insert"), ("w", "h", 1, "0.4.0", "[]", now, 1, None)))
@@ -231,7 +237,7 @@ class Sqs:
         return self.client.receive_message(QueueUrl=self.url, **everything).get("Messages", [])
 
 
-def test_an_sqs_message_without_room_for_an_id_returns_unchanged_and_is_recognised(sqs_url: str, app: Redrive) -> None:
+def test_sqs_message_at_the_attribute_limit_is_replayed_unchanged_and_tracked(sqs_url: str, app: Redrive) -> None:
     attributes = {f"n{number}": {"DataType": "Number.int", "StringValue": str(number)} for number in range(9)}
     attributes["raw"] = {"DataType": "Binary", "BinaryValue": b"\x00\xff"}
     with closing(Sqs(sqs_url, ".fifo")) as sqs:

@@ -89,7 +89,9 @@ def test_frameworks_that_share_an_error_queue_get_their_own_messages_back(rabbit
 
 
 @pytest.mark.full
-def test_an_error_queue_is_not_dedicated_once_another_queue_has_used_it(rabbit: Rabbit, app: Redrive) -> None:
+def test_source_queue_is_no_longer_assumed_once_an_error_queue_turns_out_to_be_shared(
+    rabbit: Rabbit, app: Redrive
+) -> None:
     republish(rabbit, rabbit.dead, "no evidence", {})
     assert import_from(app, billing=rabbit.table())["assumed_origin"] == 1
     assert app.plans.preview(EVERYTHING).selected == 1
@@ -103,7 +105,9 @@ def test_an_error_queue_is_not_dedicated_once_another_queue_has_used_it(rabbit: 
 
 
 @pytest.mark.full
-def test_bindings_added_after_the_import_identify_springs_routes(rabbit: Rabbit, app: Redrive) -> None:
+def test_bindings_added_after_an_import_identify_the_source_queue_of_spring_messages(
+    rabbit: Rabbit, app: Redrive
+) -> None:
     for key in ("invoice.due", "order.paid", "parcel.sent"):
         republish(rabbit, rabbit.dead, key, spring(rabbit.exchange, key))
     assert import_from(app, billing=rabbit.table())["unknown_origin"] == 3
@@ -121,7 +125,7 @@ def test_bindings_added_after_the_import_identify_springs_routes(rabbit: Rabbit,
     assert (counts["failed_again"], counts["unknown_origin"]) == (1, 0)
 
 
-def test_two_default_origins_are_refused_before_anything_is_read(rabbit: Rabbit) -> None:
+def test_import_is_refused_when_two_queues_are_marked_as_the_default_source(rabbit: Rabbit) -> None:
     republish(rabbit, rabbit.dead, "no evidence", {})
     configure(a=rabbit.table(default_origin=True), b=rabbit.table(queue=rabbit.sibling, default_origin=True))
     assert run("dead", "import", "a", "-o", "json").error["param"] == "queues"
@@ -192,7 +196,7 @@ def quorum_delivery_limit(rabbit: Rabbit, queue: str) -> None:
         reject(rabbit, queue, requeue=True)
 
 
-def test_a_message_returns_to_its_consumer_from_every_retry_topology(rabbit: Rabbit, app: Redrive) -> None:
+def test_replayed_message_returns_to_its_source_queue_in_every_retry_topology(rabbit: Rabbit, app: Redrive) -> None:
     topologies = [
         retry_loop_then_parking_lot,
         tiers_without_a_rejection,
@@ -213,7 +217,7 @@ def test_a_message_returns_to_its_consumer_from_every_retry_topology(rabbit: Rab
 
 
 @pytest.mark.full
-def test_an_sqs_message_needs_evidence_if_several_queues_share_the_dead_letter_queue(
+def test_message_in_a_shared_sqs_dead_letter_queue_is_replayed_only_if_its_source_is_known(
     sqs_url: str, app: Redrive, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     billing, shipping, dead = (f"{name}-{secrets.token_hex(4)}" for name in ("billing", "shipping", "error"))
@@ -251,7 +255,7 @@ def test_an_sqs_message_needs_evidence_if_several_queues_share_the_dead_letter_q
             assert {message["Body"] for message in messages} == expected
 
 
-def test_a_poison_entry_in_a_shared_dead_letter_stream_names_its_stream(request: pytest.FixtureRequest) -> None:
+def test_poison_entry_in_a_shared_dead_letter_stream_records_its_source_stream(request: pytest.FixtureRequest) -> None:
     table = new_queue(request, "redis-stream")
     with connect(table) as client:
         client.send(QueueMessage(b"poison"))

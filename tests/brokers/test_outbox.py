@@ -94,7 +94,7 @@ def test_postgres_transactions_and_sql_enqueue(request: pytest.FixtureRequest, c
 
 
 @pytest.mark.promise("send-outage-keeps-message")
-def test_an_outage_spends_the_budget_and_keeps_the_message(create: Factory) -> None:
+def test_broker_outage_exhausts_retries_but_keeps_the_message_payload(create: Factory) -> None:
     url = f"amqp://127.0.0.1:{free_port()}"
     app = create({"kind": "rabbitmq", "url": url, "policy": {"max_attempts": 3, "base": 0.01}})
     job = app.send("orders", "kept", key=1, headers={"trace": "t"})
@@ -108,7 +108,7 @@ def test_an_outage_spends_the_budget_and_keeps_the_message(create: Factory) -> N
 
 
 @pytest.mark.promise("send-limits")
-def test_pauses_and_limits_apply(request: pytest.FixtureRequest, create: Factory) -> None:
+def test_pauses_and_limits_apply_to_outgoing_broker_messages(request: pytest.FixtureRequest, create: Factory) -> None:
     table = new_queue(request, "redis-stream")
     app = create(table, limits={"destination": {"orders": {"rate": "1/h", "max_waiting": 2}}})
     for key in (1, 2):
@@ -125,7 +125,7 @@ def test_pauses_and_limits_apply(request: pytest.FixtureRequest, create: Factory
         assert client.depth().ready == 1
 
 
-def test_a_configuration_file_is_enough(
+def test_message_can_be_sent_to_a_broker_with_only_a_config_file(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     table = new_queue(request, "rabbitmq")

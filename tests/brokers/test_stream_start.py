@@ -44,7 +44,9 @@ def consume(app: Redrive, queues: dict[str, Any]) -> list[int]:
 
 @pytest.mark.parametrize("problem", ["no choice", "unknown group", "unacknowledged entries"])
 @pytest.mark.full_except("no choice")
-def test_nothing_runs_without_a_usable_start(stream: Source, app: Redrive, problem: str) -> None:
+def test_consumer_does_not_start_without_a_valid_stream_start_position(
+    stream: Source, app: Redrive, problem: str
+) -> None:
     starts = {"unknown group": {"start": "group:typo"}, "unacknowledged entries": {"start": "group:legacy"}}
     queues = stream.configure(**starts.get(problem, {}))
     if problem == "unacknowledged entries":
@@ -60,7 +62,9 @@ def test_nothing_runs_without_a_usable_start(stream: Source, app: Redrive, probl
 
 
 @pytest.mark.parametrize(("start", "first"), [("beginning", 0), ("group:legacy", 3), ("end", 5)])
-def test_start_selects_the_first_entry(stream: Source, app: Redrive, start: str, first: int) -> None:
+def test_start_option_selects_the_first_stream_entry_to_consume(
+    stream: Source, app: Redrive, start: str, first: int
+) -> None:
     queues = stream.create(start=start)
     stream.publish([5])
     assert consume(app, queues) == list(range(first, 6))
@@ -68,7 +72,7 @@ def test_start_selects_the_first_entry(stream: Source, app: Redrive, start: str,
     ok("check")
 
 
-def test_start_is_not_required_if_existing_groups_have_read_nothing(stream: Source, app: Redrive) -> None:
+def test_start_option_is_not_required_if_existing_groups_have_read_nothing(stream: Source, app: Redrive) -> None:
     stream.client.xgroup_setid(stream.queue, "legacy", "0")
     assert consume(app, stream.configure()) == list(range(5))
 
@@ -82,7 +86,7 @@ def test_a_running_consumer_skips_nothing_when_its_group_is_lost(stream: Source)
         assert client.take(1)[0].message.body == b"6"
 
 
-def test_printed_definitions_follow_start(stream: Source) -> None:
+def test_printed_setup_commands_use_the_configured_start_position(stream: Source) -> None:
     stream.configure(start="group:legacy")
     assert run("queue", "setup", "orders", "--definitions", "-o", "json").error["param"] == "definitions"
     stream.configure(start="end")
@@ -92,6 +96,6 @@ def test_printed_definitions_follow_start(stream: Source) -> None:
 
 
 @pytest.mark.parametrize("start", ["legacy", "group:", "group:redrive", 0])
-def test_an_invalid_start_is_refused(stream: Source, app: Redrive, start: object) -> None:
+def test_invalid_stream_start_position_is_rejected(stream: Source, app: Redrive, start: object) -> None:
     with pytest.raises(ConfigError, match="start"):
         app.add_queues(stream.configure(start=start))

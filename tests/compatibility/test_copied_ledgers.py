@@ -37,7 +37,9 @@ def migrate_and_copy(url: str, description: str, target: str) -> None:
 
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.full
-def test_a_copied_ledger_deduplicates_and_drains(release: str, tmp_path: Path, database: str) -> None:
+def test_copied_ledger_still_deduplicates_and_completes_its_pending_jobs(
+    release: str, tmp_path: Path, database: str
+) -> None:
     url, description = restore(HERE / release, tmp_path)
     migrate_and_copy(url, description, database)
     check(release, description, database)
@@ -56,7 +58,9 @@ def test_a_ledger_written_by_a_later_release_is_copied(build: str, tmp_path: Pat
     check("0.3.0", description, database)
 
 
-def test_replays_schedules_and_sweeps_continue(tmp_path: Path, database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replays_schedules_and_sweeps_continue_after_a_ledger_copy(
+    tmp_path: Path, database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     source, description = restore(BASELINE, tmp_path)
     migrate_and_copy(source, description, database)
 

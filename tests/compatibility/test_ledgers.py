@@ -118,7 +118,7 @@ def unblock_all_work(app: Redrive, url: str) -> None:
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.full_except("0.3.0")
-def test_released_sqlite_ledger_is_upgraded_intact_and_drained(release: str, tmp_path: Path) -> None:
+def test_released_sqlite_ledger_upgrades_intact_and_its_pending_jobs_complete(release: str, tmp_path: Path) -> None:
     with closing(sqlite3.connect(tmp_path / "ledger.db")) as connection:
         connection.executescript((HERE / release / "sqlite.sql").read_text(encoding="utf-8"))
     check(release, (HERE / release / "sqlite.json").read_text(encoding="utf-8"), f"sqlite:///{tmp_path / 'ledger.db'}")
@@ -127,7 +127,7 @@ def test_released_sqlite_ledger_is_upgraded_intact_and_drained(release: str, tmp
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("release", RELEASES[1:])
 @pytest.mark.full_except("0.3.0")
-def test_released_postgresql_ledger_is_upgraded_intact_and_drained(release: str, database: str) -> None:
+def test_released_postgresql_ledger_upgrades_intact_and_its_pending_jobs_complete(release: str, database: str) -> None:
     with psycopg.connect(database) as connection:
         connection.execute((HERE / release / "postgresql.sql").read_bytes())
     check(release, (HERE / release / "postgresql.json").read_text(encoding="utf-8"), database)
@@ -149,7 +149,9 @@ def test_a_ledger_written_by_a_later_build_is_upgraded(build: str, dialect: str,
 
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
-def test_results_resends_and_pending_keys_of_0_5_0_are_kept(dialect: str, database: str, tmp_path: Path) -> None:
+def test_job_results_and_deduplication_keys_survive_an_upgrade_from_0_5_0(
+    dialect: str, database: str, tmp_path: Path
+) -> None:
     dump = (HERE / "0.5.0" / f"{dialect}.sql").read_text(encoding="utf-8")
     before = json.loads((HERE / "0.5.0" / f"{dialect}.json").read_text(encoding="utf-8"))
     if dialect == "sqlite":

@@ -109,7 +109,7 @@ def test_api_keeps_every_released_route_and_field(release: str) -> None:
 
 
 @pytest.mark.promise("earlier-names")
-def test_the_api_has_no_new_restrictions() -> None:
+def test_api_accepts_every_request_that_released_versions_accepted() -> None:
     before, now = json.loads(released("0.6.0.dev0+1167db8")), openapi()
     assert sorted(restrictions(before, now)) == []
     assert before["components"]["schemas"].keys() <= now["components"]["schemas"].keys(), "generated clients use them"
@@ -128,7 +128,9 @@ BODY = ("requestBody", "content", "application/json", "schema")
         (("responses", "200", *BODY[1:]), {"type": "null"}, "can be null"),
     ],
 )
-def test_a_new_restriction_is_reported(path: tuple[str, ...], change: Node, ending: str) -> None:
+def test_compatibility_check_detects_a_newly_restricted_api_schema(
+    path: tuple[str, ...], change: Node, ending: str
+) -> None:
     before, now = (json.loads(released("0.5.0")) for _ in range(2))
     node = now["paths"]["/sweeps/{sweep}/cancel"]["post"]
     for key in path:

@@ -27,14 +27,16 @@ def check(scenario: Path, dialect: str, folder: Path, request: pytest.FixtureReq
 @pytest.mark.promise("earlier-programs")
 @pytest.mark.parametrize(("scenario", "dialect"), CASES)
 @pytest.mark.full_except("client-sqlite")
-def test_the_output_is_unchanged(scenario: Path, dialect: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+def test_recorded_scenarios_produce_unchanged_output(
+    scenario: Path, dialect: str, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
     check(scenario, dialect, tmp_path / "project", request)
 
 
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize(("scenario", "dialect"), CASES)
 @pytest.mark.full_except("django-sqlite")
-def test_the_current_code_works_with_the_baseline(
+def test_current_code_interoperates_with_the_released_baseline_version(
     scenario: Path, dialect: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     """The baseline runs the commands marked ``[released]``: it writes the ledger, relays, or calls the API."""
@@ -42,7 +44,7 @@ def test_the_current_code_works_with_the_baseline(
     check(scenario, dialect, tmp_path / "project", request, RELEASED_SOURCE=str(tmp_path / "released" / "src"))
 
 
-def test_a_marked_command_runs_with_the_released_source(tmp_path: Path) -> None:
+def test_scenario_command_marked_as_released_runs_with_the_old_version(tmp_path: Path) -> None:
     record.extract(record.commits()["0.5.0"], tmp_path / "released")
     (tmp_path / "version.py").write_text("import redrive; print(redrive.__version__)")
     commands = ["[released] python version.py", "[released] redrive version -o json", "python version.py"]

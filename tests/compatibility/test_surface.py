@@ -65,7 +65,7 @@ def test_released_python_and_cli_interfaces_are_unchanged() -> None:
     assert ON_PURPOSE.keys() <= changes.keys(), "these are as they were: take them off the list"
 
 
-def test_new_recordings_leave_out_engine_and_console_internals() -> None:
+def test_public_api_snapshot_excludes_engine_and_console_internals() -> None:
     imports = [("redrive", "Redrive"), ("redrive.console", "Console")]
     everything = surface.library(imports, {"Redrive", "Console"})
     public = surface.library(imports, {"Redrive", "Console"}, internal=surface.INTERNAL_MODULES)
@@ -77,7 +77,7 @@ def test_new_recordings_leave_out_engine_and_console_internals() -> None:
 
 
 @pytest.mark.full
-def test_the_latest_release_keeps_its_interfaces_without_a_recording(tmp_path: Path) -> None:
+def test_interfaces_of_the_latest_release_are_unchanged_without_a_stored_snapshot(tmp_path: Path) -> None:
     commits = record.commits()
     latest = max(commits, key=Version)
     record.extract(commits[latest], tmp_path / "source")
@@ -92,7 +92,7 @@ def test_the_latest_release_keeps_its_interfaces_without_a_recording(tmp_path: P
 
 
 @pytest.mark.promise("earlier-names")
-def test_the_django_interface_and_every_module_path_remain() -> None:
+def test_django_api_and_every_released_module_path_still_exist() -> None:
     """Runs with Django 6, without which some modules cannot be imported."""
     version = "0.6.0.dev0+1167db8"
     listing = ["git", "ls-tree", "-r", "--name-only", f"{record.commits()[version]}:src"]
@@ -130,7 +130,7 @@ def test_the_django_interface_and_every_module_path_remain() -> None:
         ("class C:\n @staticmethod\n def f(): ...", "class C:\n def f(self): ...", "C.f could be called on its class"),
     ],
 )
-def test_breaking_library_change_is_described(old: str, new: str, sentence: str) -> None:
+def test_compatibility_check_describes_a_breaking_library_change(old: str, new: str, sentence: str) -> None:
     (_, message), *_ = differences.library(old, new)
     assert message.startswith(sentence)
     assert list(differences.library(old, old)) == []
@@ -165,7 +165,7 @@ def test_additions_are_not_breaking_changes(old: str, new: str) -> None:
         ("redrive a\n  --b: int = 1\n", "redrive a\n  --b: int = 2\n", "--b of redrive a was 1 by default, and is 2"),
     ],
 )
-def test_breaking_option_change_is_described(old: str, new: str, sentence: str) -> None:
+def test_compatibility_check_describes_a_breaking_cli_option_change(old: str, new: str, sentence: str) -> None:
     (_, message), *_ = differences.command_line(old, new)
     assert message.startswith(sentence)
     assert list(differences.command_line(old, old + "redrive z\n  --y: int\n")) == []

@@ -79,7 +79,7 @@ def test_session_ends_when_its_token_is_revoked_or_expires(harness: LedgerHarnes
 
 
 @pytest.mark.promise("tokens", "console-closed")
-def test_a_link_signs_in_once_and_within_the_hour(harness: LedgerHarness) -> None:
+def test_sign_in_link_works_once_and_expires_after_an_hour(harness: LedgerHarness) -> None:
     tokens = Tokens(harness.ledger)
     link, late = tokens.create_sign_in_link("ada", Role.ADMIN), tokens.create_sign_in_link("ada", Role.ADMIN)
     session = tokens.sign_in(link)

@@ -75,7 +75,7 @@ def rejection_counts(harness: LedgerHarness) -> dict[str, int]:
 
 
 @pytest.mark.promise("admission-ceilings")
-def test_tenant_depth_counts_only_due_delayed_held_and_retrying_deliveries(harness: LedgerHarness) -> None:
+def test_tenant_queue_depth_counts_waiting_deliveries_but_not_running_ones(harness: LedgerHarness) -> None:
     set_depth_limit(harness, ACME, 5)
     harness.enqueue("due")
     harness.enqueue("asleep", delay_us=HOUR)
@@ -95,7 +95,7 @@ def test_tenant_depth_counts_only_due_delayed_held_and_retrying_deliveries(harne
     assert harness.state(held)["hold"] == 1
 
 
-def test_destination_depth_is_per_flow_and_handler_depth_spans_all_flows(harness: LedgerHarness) -> None:
+def test_queue_depth_limits_are_counted_per_destination_and_across_a_handler(harness: LedgerHarness) -> None:
     set_depth_limit(harness, Gate(GateKind.DESTINATION, "bank"), 1)
     set_depth_limit(harness, Gate(GateKind.HANDLER, "job2"), 2)
     assert harness.enqueue("a", destination="bank").decided is AcceptResult.CREATED
@@ -109,7 +109,7 @@ def test_destination_depth_is_per_flow_and_handler_depth_spans_all_flows(harness
     assert harness.enqueue("g", destination="bank").refusal[:2] == (Gate(GateKind.DESTINATION, "bank"), 1)  # type: ignore[index]
 
 
-def test_envelope_versions_of_one_handler_count_together(harness: LedgerHarness) -> None:
+def test_payload_versions_of_one_handler_share_its_queue_depth_limit(harness: LedgerHarness) -> None:
     set_depth_limit(harness, Gate(GateKind.HANDLER, "job"), 1)
     set_depth_limit(harness, Gate(GateKind.DESTINATION, "bank"), 1)
     assert harness.enqueue("old", handler="job2", destination="bank").decided is AcceptResult.CREATED
@@ -176,7 +176,7 @@ def test_duplicate_is_reported_even_when_the_queue_is_full(harness: LedgerHarnes
     [(ACME, 2), (Gate(GateKind.DESTINATION, "d1"), 1), (Gate(GateKind.HANDLER, "webhook"), 2)],
     ids=["tenant", "destination", "handler"],
 )
-def test_one_full_target_rejects_the_whole_publish(harness: LedgerHarness, gate: Gate, max_waiting: int) -> None:
+def test_one_full_queue_rejects_the_whole_publish(harness: LedgerHarness, gate: Gate, max_waiting: int) -> None:
     harness.publish("e1", ["d1", "d2"])
     set_depth_limit(harness, gate, max_waiting)
     before = row_counts(harness)
@@ -290,7 +290,7 @@ def test_retry_after_estimate_is_bounded() -> None:
 
 
 @pytest.mark.promise("admission-ceilings")
-def test_flagging_depth_limit_accepts_marks_and_counts_the_excess(harness: LedgerHarness) -> None:
+def test_queue_depth_limit_in_flag_mode_accepts_and_marks_the_excess_jobs(harness: LedgerHarness) -> None:
     set_depth_limit(harness, ACME, 2, WhenFull.FLAG)
     results = accept_batch(harness, *(harness.item(f"k{n}") for n in range(4)))
     assert {result.decided for result in results} == {AcceptResult.CREATED}
@@ -310,7 +310,7 @@ def test_flagging_depth_limit_accepts_marks_and_counts_the_excess(harness: Ledge
     assert report.ok, report.problems
 
 
-def test_rejecting_depth_limit_takes_precedence_over_a_flagging_one(harness: LedgerHarness) -> None:
+def test_rejecting_queue_depth_limit_takes_precedence_over_one_that_only_flags(harness: LedgerHarness) -> None:
     set_depth_limit(harness, ACME, 1, WhenFull.FLAG)
     set_depth_limit(harness, Gate(GateKind.HANDLER, "job"), 2)
     before = row_counts(harness)
@@ -323,7 +323,7 @@ def test_rejecting_depth_limit_takes_precedence_over_a_flagging_one(harness: Led
 # --- shares and stages ----------------------------------------------------------------------------------
 
 
-def test_delivery_stores_its_tenant_share_and_is_asleep_until_due(harness: LedgerHarness) -> None:
+def test_delivery_row_stores_its_tenant_hash_and_is_marked_delayed_until_due(harness: LedgerHarness) -> None:
     seqs = {
         "due": harness.enqueue("due").seq,
         "past": harness.enqueue("past", available_at=harness.now - SECOND).seq,
@@ -362,7 +362,7 @@ def test_depth_is_not_counted_when_no_limit_is_set(harness: LedgerHarness, monke
 
 
 @only_postgres
-def test_only_coalesced_calls_over_the_depth_limit_are_rejected(harness: LedgerHarness) -> None:
+def test_of_enqueues_batched_together_only_those_over_the_depth_limit_are_rejected(harness: LedgerHarness) -> None:
     from redrive.ledger.postgres import accept
 
     set_depth_limit(harness, ACME, 3)
@@ -399,7 +399,7 @@ def test_only_coalesced_calls_over_the_depth_limit_are_rejected(harness: LedgerH
 
 
 @only_postgres
-def test_release_0_2_0_still_accepts_and_writes_shares(harness: LedgerHarness) -> None:
+def test_sql_calls_from_release_0_2_0_still_enqueue_and_store_the_tenant_hash(harness: LedgerHarness) -> None:
     from redrive.ledger.postgres import accept
 
     set_depth_limit(harness, ACME, 1)
@@ -438,7 +438,7 @@ def test_concurrent_producers_overshoot_by_at_most_their_in_flight_calls(harness
 
 
 @only_postgres
-def test_rejection_counts_of_ended_sessions_are_merged(harness: LedgerHarness) -> None:
+def test_rejection_counters_of_closed_database_sessions_are_merged(harness: LedgerHarness) -> None:
     rows_query = "SELECT 'x', 10000000 + n, 2 FROM generate_series(1, 1001) n"
     harness.change(f"INSERT INTO @rejection (code, session, count) {rows_query}")
     assert clean_up(harness.ledger)

@@ -68,7 +68,7 @@ def remove_and_add_again(scenario: ConsoleRig) -> None:
     add_destination(scenario, "billing")
 
 
-def test_destination_that_was_added_again_gets_only_the_events_that_it_missed(scenario: ConsoleRig) -> None:
+def test_backfill_to_a_recreated_destination_sends_only_the_missed_events(scenario: ConsoleRig) -> None:
     remove_and_add_again(scenario)
     assert preview(scenario) == (3, {"already_received": 3, "in_doubt": 2})
     for selection, sent in (
@@ -109,14 +109,14 @@ def test_other_tenants_deliveries_to_the_url_are_ignored(scenario: ConsoleRig) -
     assert preview(scenario) == (1, {})
 
 
-def test_pending_delivery_to_the_url_counts_as_received(scenario: ConsoleRig) -> None:
+def test_backfill_skips_an_event_with_a_pending_delivery_to_the_same_url(scenario: ConsoleRig) -> None:
     add_destination(scenario, "invoices")
     scenario.publish()
     add_destination(scenario, "billing")
     assert preview(scenario) == (0, {"already_received": 1})
 
 
-def test_corrected_delivery_counts_as_received(scenario: ConsoleRig) -> None:
+def test_backfill_skips_an_event_whose_corrected_delivery_reached_the_same_url(scenario: ConsoleRig) -> None:
     add_destination(scenario, "invoices")
     (rejected,) = scenario.publish()
     scenario.work(INVALID)
@@ -126,7 +126,7 @@ def test_corrected_delivery_counts_as_received(scenario: ConsoleRig) -> None:
     assert preview(scenario) == (0, {"already_received": 1})
 
 
-def test_each_delivery_is_compared_with_the_url_of_its_time(scenario: ConsoleRig) -> None:
+def test_backfill_compares_each_past_delivery_with_the_url_it_was_sent_to(scenario: ConsoleRig) -> None:
     add_destination(scenario, "invoices")
     deliver(scenario, 1)
     change_url(scenario, "invoices", "https://example.org/hooks")
@@ -150,7 +150,7 @@ def test_concurrent_backfills_to_one_url_send_each_event_once(scenario: ConsoleR
     assert (sum(plan.delivered for plan in plans), sum(plan.skipped for plan in plans)) == (3, 3)
 
 
-def test_delivery_that_retention_deleted_counts_as_received(scenario: ConsoleRig) -> None:
+def test_backfill_skips_an_event_whose_delivery_was_purged_by_retention(scenario: ConsoleRig) -> None:
     add_destination(scenario, "invoices")
     add_destination(scenario, "broken", "https://example.org/hooks")  # its open dead letter keeps the payload
     scenario.publish()
@@ -162,14 +162,14 @@ def test_delivery_that_retention_deleted_counts_as_received(scenario: ConsoleRig
 
 
 @pytest.mark.parametrize("option", ["include_received", "doubts_settled"])
-def test_overrides_require_a_backfill(option: str) -> None:
+def test_backfill_only_options_are_rejected_on_a_plain_resend(option: str) -> None:
     with pytest.raises(InvalidInput) as raised:
         Resend(destination="billing", **{option: True})
     assert raised.value.param == option
 
 
 @sqlite_only
-def test_client_cli_and_console_can_include_the_excluded_events(scenario: ConsoleRig) -> None:
+def test_client_cli_and_console_can_backfill_events_that_were_already_received(scenario: ConsoleRig) -> None:
     remove_and_add_again(scenario)
     server = AsgiServer(Api(scenario.app), "127.0.0.1", 0, only=True)
     token, browser = scenario.token("ada"), scenario.browser()

@@ -65,7 +65,7 @@ def breaker_state(queue: QueueHarness) -> tuple[Any, ...]:
 
 
 @pytest.mark.full_except("sqlite")
-def test_breaker_opens_in_the_report_transaction_and_records_the_reason(queue: QueueHarness) -> None:
+def test_breaker_opens_when_a_worker_reports_enough_failures_and_records_why(queue: QueueHarness) -> None:
     queue.add(5, destination="d")
     queue.add(2, destination="other")
     assert report(queue, tally(1, 8)) == frozenset()
@@ -159,7 +159,7 @@ def test_breaker_of_a_hanging_destination_opens_before_the_next_timeout(queue: Q
 
 
 @pytest.mark.promise("breaker-of-a-silent-destination")
-def test_time_outs_that_are_longer_than_the_window_count_together(queue: QueueHarness) -> None:
+def test_timeouts_longer_than_the_breaker_window_still_add_up_to_open_it(queue: QueueHarness) -> None:
     """Four slots: fewer end at once than a breaker asks for."""
     for _ in range(3):
         assert history(queue) == []
@@ -216,7 +216,7 @@ def test_failures_of_a_disabled_destination_do_not_open_its_breaker(queue: Queue
 
 @pytest.mark.promise("disabled-parked")
 @pytest.mark.parametrize("enabled", [0, 1])
-def test_deferred_delivery_is_held_only_if_its_destination_is_still_disabled(queue: QueueHarness, enabled: int) -> None:
+def test_requeued_delivery_is_held_only_if_its_destination_is_still_disabled(queue: QueueHarness, enabled: int) -> None:
     """Enabled between the worker's look and its close: nobody would release the row after that."""
     harness = queue.desk
     harness.change(
@@ -316,7 +316,7 @@ def report_statistics(queue: QueueHarness, *tenants: TenantTally, worker: int, *
     asyncio.run(queue.desk.ledger.report(worker, WorkerReport(tenants=tenants, **counts), RULES))
 
 
-def test_statistics_add_up_by_minute_and_worker(queue: QueueHarness) -> None:
+def test_worker_statistics_are_aggregated_by_minute_and_worker(queue: QueueHarness) -> None:
     first, second = queue.desk.worker, queue.desk.register("w2")
     queue.desk.now = START + 10 * SECOND
     report_statistics(
@@ -350,7 +350,9 @@ def test_old_statistics_are_deleted(queue: QueueHarness) -> None:
 
 
 @pytest.mark.promise("gates-history-bounded")
-def test_gate_history_is_deleted_after_ninety_days(queue: QueueHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_breaker_and_throttling_history_is_deleted_after_ninety_days(
+    queue: QueueHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(gate_cleaner, "CHUNK_SIZE", 2)
 
     def event(tx: Any, now: int) -> None:
@@ -366,7 +368,7 @@ def test_gate_history_is_deleted_after_ninety_days(queue: QueueHarness, monkeypa
     assert [reason for _, reason, _ in history(queue)] == [str(3 * HOUR), str(4 * HOUR)]
 
 
-def test_stopping_worker_leaves_the_rest_of_the_cleanup_to_the_next(
+def test_history_cleanup_interrupted_by_shutdown_is_finished_by_the_next_run(
     queue: QueueHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(gate_cleaner, "CHUNK_SIZE", 1)
@@ -440,7 +442,7 @@ def test_retry_after_blocks_the_destination(queue: QueueHarness, outcome: Outcom
         THROTTLED,
     ],
 )
-def test_other_responses_do_not_block_the_destination(queue: QueueHarness, outcome: Outcome) -> None:
+def test_non_throttling_responses_do_not_suspend_the_destination(queue: QueueHarness, outcome: Outcome) -> None:
     attempt_once(queue, outcome)
     assert blocked_gates(queue) == []
 
@@ -505,7 +507,7 @@ def test_configured_limit_replaces_the_adaptive_rate_limit(queue: QueueHarness) 
     assert current_rate(queue) == (50, SECOND, "configuration")
 
 
-def test_without_a_destination_nothing_is_blocked(queue: QueueHarness) -> None:
+def test_429_on_a_job_without_a_destination_delays_only_that_job(queue: QueueHarness) -> None:
     seq = attempt_once(queue, TOO_MANY, destination="")
     assert blocked_gates(queue) == []
     assert queue.column("available_at", [seq])[0] >= START + RETRY_AFTER, "it waits itself all the same"
@@ -523,7 +525,7 @@ def test_jitter_and_retry_after_are_capped(queue: QueueHarness) -> None:
     assert blocked_gates(queue)[0][2] == START + 10 * MINUTE + int(0.999 * gates.MAX_JITTER_US)
 
 
-def test_longer_block_wins_and_small_extensions_are_not_recorded(queue: QueueHarness) -> None:
+def test_longest_retry_after_wins_and_small_extensions_are_not_recorded(queue: QueueHarness) -> None:
     leases = [queue.claim(1).leases[0] for _ in queue.add(4, destination="d")]
     waits = (20, 5, 20.5, 40)
     untils = []
@@ -566,7 +568,7 @@ def test_destinations_of_one_credential_are_blocked_together(queue: QueueHarness
     assert {lease.seq for lease in after_block} == set(seqs[:2])
 
 
-def test_a_late_report_of_a_lost_lease_blocks_nothing(queue: QueueHarness) -> None:
+def test_429_reported_after_the_lease_was_lost_does_not_throttle_the_destination(queue: QueueHarness) -> None:
     """Its delivery is another worker's by now; what the destination said then is old."""
     queue.add(1, destination="d")
     (lease,) = queue.claim(1, lease_us=SECOND).leases
@@ -576,7 +578,7 @@ def test_a_late_report_of_a_lost_lease_blocks_nothing(queue: QueueHarness) -> No
     assert blocked_gates(queue) == []
 
 
-def test_throttled_deferrals_use_no_attempt_and_are_recorded_once(queue: QueueHarness) -> None:
+def test_throttled_delivery_uses_no_attempt_and_gets_one_history_entry(queue: QueueHarness) -> None:
     """Over and over: the attempt is not charged, our own fault is not counted, and the story stays short."""
     (seq,) = queue.add(1, destination="d")
     for _ in range(25):

@@ -66,7 +66,7 @@ def move(harness: LedgerHarness, seq: int, at: int) -> None:
 
 
 @pytest.mark.promise("retry-now")
-def test_retry_is_paced_oldest_first_and_grants_no_attempt(harness: LedgerHarness) -> None:
+def test_bulk_retry_is_rate_limited_oldest_first_and_adds_no_extra_attempt(harness: LedgerHarness) -> None:
     ids = [failed_delivery(harness, key) for key in "abcde"]
     bulk, operations, start = Bulk(harness.ledger), Operations(harness.ledger), harness.now
     preview = bulk.preview_retry(JOBS, rate="1/s")
@@ -115,7 +115,7 @@ def test_limits_apply_to_retried_deliveries(harness: LedgerHarness) -> None:
     assert len(harness.reserve(5)) == 2
 
 
-def test_retry_sends_one_trial_through_an_open_breaker(harness: LedgerHarness) -> None:
+def test_bulk_retry_sends_one_probe_through_an_open_circuit_breaker(harness: LedgerHarness) -> None:
     for key in "abc":
         harness.enqueue(key)
     breaker = ("job", int(Breaker.OPEN), harness.now, harness.now + 10 * MINUTE, 6)
@@ -151,7 +151,7 @@ def test_bulk_actions_enforce_roles_and_tenants_and_reject_bad_selections(harnes
     assert (result.sample, result.skipped) == ((own_id,), {})
 
 
-def test_cancel_is_limited_to_the_preview(harness: LedgerHarness) -> None:
+def test_bulk_cancel_affects_only_the_previewed_deliveries(harness: LedgerHarness) -> None:
     bulk, failing = Bulk(harness.ledger), DeliveryFilter(category="http_5xx")
     failed_delivery(harness, "a")
     harness.enqueue("b", policy=SLOW)
@@ -172,7 +172,7 @@ def test_cancel_is_limited_to_the_preview(harness: LedgerHarness) -> None:
 
 
 @ONLY_POSTGRES
-def test_a_locked_delivery_is_changed_after_the_rest_of_its_batch(harness: LedgerHarness) -> None:
+def test_bulk_cancel_handles_a_locked_delivery_after_the_rest_of_its_batch(harness: LedgerHarness) -> None:
     first, second = harness.enqueue("a"), harness.enqueue("b")
     committed = Event()
     unsubscribe = harness.ledger.subscribe(committed.set)
@@ -190,7 +190,7 @@ def test_a_locked_delivery_is_changed_after_the_rest_of_its_batch(harness: Ledge
     unsubscribe()
 
 
-def test_verify_accepts_moves_in_both_directions(harness: LedgerHarness) -> None:
+def test_integrity_check_accepts_deliveries_rescheduled_earlier_or_later(harness: LedgerHarness) -> None:
     rng = random.Random(1)
     seq = harness.enqueue("a", policy=replace(SLOW, max_attempts=50, max_age=7 * DAY), delay_us=DAY).seq
     move(harness, seq, harness.now)
@@ -204,7 +204,7 @@ def test_verify_accepts_moves_in_both_directions(harness: LedgerHarness) -> None
         harness.end(lease, outcome)
 
 
-def test_verify_reports_a_due_time_that_differs_from_the_recorded_move(harness: LedgerHarness) -> None:
+def test_integrity_check_reports_a_due_time_that_differs_from_the_recorded_reschedule(harness: LedgerHarness) -> None:
     seq = harness.enqueue("a", delay_us=HOUR).seq
     move(harness, seq, harness.now)
     harness.change("UPDATE @delivery_state SET available_at = ?", harness.now + HOUR)
@@ -213,7 +213,7 @@ def test_verify_reports_a_due_time_that_differs_from_the_recorded_move(harness: 
 
 
 @ONLY_POSTGRES
-def test_postgres_rejects_an_unrecorded_earlier_time(harness: LedgerHarness) -> None:
+def test_postgres_rejects_an_earlier_due_time_that_has_no_history_entry(harness: LedgerHarness) -> None:
     move(harness, harness.enqueue("a", delay_us=HOUR).seq, harness.now + MINUTE)
     with pytest.raises(Exception, match="illegal change"):
         harness.change("UPDATE @delivery_state SET available_at = ?", harness.now)

@@ -25,7 +25,7 @@ def suggested(swept: Swept, table: str, *, children: bool = False) -> dict[str, 
 
 @pytest.mark.parametrize(("children", "left"), [(False, [2, 3, 4, 5]), (True, [2, 3, 5])])
 @pytest.mark.full_except("postgres-False-left0")
-def test_a_suggested_policy_respects_holds_and_children(
+def test_suggested_cleanup_policy_respects_legal_holds_and_child_tables(
     swept: Swept, children: bool, left: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.cleanup.impact.TABLE_MINIMUM", 1)
@@ -75,7 +75,7 @@ def test_suggest_finds_composite_keys_and_numeric_expiry_times(swept: Swept) -> 
 
 
 @pytest.mark.full_except("sqlite")
-def test_the_end_of_a_poll_is_not_suggested_as_its_deletion_date(swept: Swept) -> None:
+def test_suggested_policy_does_not_mistake_a_poll_closing_date_for_row_expiry(swept: Swept) -> None:
     swept.do(f"CREATE TABLE polls (id INTEGER PRIMARY KEY, expires_at {swept.time}, created_at {swept.time})")
     policy = suggested(swept, "polls")
     assert (policy.get("expires"), policy["age"], policy["keep"]) == (None, "created_at", "10y")

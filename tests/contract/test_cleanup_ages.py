@@ -24,7 +24,7 @@ STARTED = "coalesce(note.started, at) -- the start; or else 100% the creation"
     ids=["age", "expires", "soft_delete", "number"],
 )
 @pytest.mark.full_except("postgres-age", "sqlite-expires")
-def test_age_may_be_an_expression(swept: Swept, options: dict[str, Any]) -> None:
+def test_row_age_can_be_computed_by_a_sql_expression(swept: Swept, options: dict[str, Any]) -> None:
     notes(swept, "started TIMESTAMP", None, FUTURE, OLD, None, "2019-01-01 00:00:00", None)
     swept.do("ALTER TABLE note ADD removed BOOLEAN", "ALTER TABLE note ADD started_ms BIGINT")
     swept.do("UPDATE note SET started_ms = 4000000000000 WHERE id = 2")
@@ -35,7 +35,7 @@ def test_age_may_be_an_expression(swept: Swept, options: dict[str, Any]) -> None
 
 
 @pytest.mark.full_except("postgres")
-def test_a_childs_policy_may_have_an_expression_as_its_age(swept: Swept) -> None:
+def test_child_table_policy_can_compute_row_age_with_a_sql_expression(swept: Swept) -> None:
     notes(swept, "started TIMESTAMP", None, None, None)
     rows = (1, 1, OLD, FUTURE), (2, 2, FUTURE, OLD), (3, 3, None, None)
     columns = f"{ID}, note INTEGER REFERENCES note {CASCADE}, at TIMESTAMP, started TIMESTAMP"

@@ -18,7 +18,7 @@ BLOCKED_BY_ME = sa.text(
 )
 
 
-def test_a_batch_that_waits_for_an_update_sees_its_hold_and_archives_its_values(swept_postgres: Swept) -> None:
+def test_batch_waiting_on_an_update_respects_the_new_legal_hold_and_archives_new_values(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
     add_notes(swept, 1, 2)

@@ -61,7 +61,7 @@ def removable_keys(swept: Swept, policies: dict[str, Any], cutoffs: list[datetim
 
 @pytest.mark.parametrize("option", ["age", "expires"])
 @pytest.mark.full_except("sqlite-age", "postgres-age")
-def test_a_row_expires_once_its_time_is_before_the_cutoff(swept: Swept, option: str) -> None:
+def test_row_expires_only_when_its_timestamp_is_before_the_cutoff(swept: Swept, option: str) -> None:
     policies, expected = {}, {}
     for number, (kind, unit, resolution, store) in enumerate(TYPES):
         name = f"note{number}"
@@ -78,7 +78,7 @@ def test_a_row_expires_once_its_time_is_before_the_cutoff(swept: Swept, option: 
 
 @pytest.mark.parametrize("option", ["column", "released"])
 @pytest.mark.full_except("sqlite-released", "postgres-released")
-def test_a_hold_ends_at_a_real_time_in_the_past(swept: Swept, option: str) -> None:
+def test_legal_hold_ends_only_at_a_past_timestamp_that_is_not_a_placeholder(swept: Swept, option: str) -> None:
     now, policies, expected = datetime.now(UTC), {}, {}
     for number, (kind, unit, resolution, store) in enumerate(TYPES):
         name = f"note{number}"
@@ -110,7 +110,7 @@ FLAGS = [
 """A hold option, its column, the column's values, and the positions of those that leave a row unheld."""
 
 
-def test_flags_and_small_numbers_hold_the_same_rows(swept: Swept) -> None:
+def test_boolean_and_integer_legal_hold_flags_protect_the_same_rows(swept: Swept) -> None:
     policies, expected = {}, {}
     for number, (option, column, values, unheld) in enumerate(FLAGS):
         name = f"note{number}"

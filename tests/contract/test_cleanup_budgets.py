@@ -33,7 +33,9 @@ def deliveries(app: Redrive) -> list[Any]:
     [({}, (24, 365 * DAY)), ({"max_attempts": 3}, (3, 365 * DAY)), ({"max_age": "6h"}, (24, 6 * HOUR))],
 )
 @pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
-def test_partitions_have_the_budget_of_their_policy(swept: Swept, options: dict[str, Any], budget: Any) -> None:
+def test_sweep_partitions_use_the_retry_budget_of_their_cleanup_policy(
+    swept: Swept, options: dict[str, Any], budget: Any
+) -> None:
     add_notes(swept, 1)
     with swept.app(Clock(), notes={**NOTES, **options}) as app:
         sweep = app.sweeps.run("notes").id
@@ -57,14 +59,14 @@ def test_a_failing_partition_exhausts_max_attempts(swept: Swept) -> None:
     assert states == [("waiting", 1), ("dead", 2)]
 
 
-def test_an_empty_age_budget_is_refused_at_startup() -> None:
+def test_cleanup_policy_with_a_zero_max_age_is_rejected_at_startup() -> None:
     with pytest.raises(ConfigError) as raised:
         Redrive("sqlite:///unused.db", cleanup={"notes": {**NOTES, "max_age": 0}})
     assert raised.value.param == "max_age"
 
 
 @pytest.mark.full_except("sqlite")
-def test_partitions_and_workers_share_the_rate_without_using_attempts(swept: Swept) -> None:
+def test_deletion_rate_limit_is_shared_by_partitions_and_workers_and_uses_no_attempts(swept: Swept) -> None:
     add_notes(swept, 60)
     clock, remaining = Clock(), []
     notes = {**NOTES, "rate": "10/s", "partition": 20, "max_attempts": 1}
@@ -82,7 +84,7 @@ def test_partitions_and_workers_share_the_rate_without_using_attempts(swept: Swe
 
 
 @pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
-def test_small_partitions_spend_only_their_own_rows(swept: Swept) -> None:
+def test_small_partitions_consume_rate_limit_only_for_the_rows_they_delete(swept: Swept) -> None:
     swept.make()
     swept.do(*(f"INSERT INTO note VALUES ({number}, 't{number}', '2020-01-01')" for number in range(20)))
     with swept.app(Clock(), notes={**NOTES, "rate": "10/s"}) as app:
@@ -92,7 +94,7 @@ def test_small_partitions_spend_only_their_own_rows(swept: Swept) -> None:
 
 
 @pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
-def test_a_throttled_partition_remembers_its_rejected_rows(swept: Swept) -> None:
+def test_rate_limited_partition_remembers_rows_that_failed_to_delete(swept: Swept) -> None:
     add_notes(swept, 30)
     reject(swept, "OLD.id IN (3, 28)")
     clock = Clock()
@@ -105,7 +107,7 @@ def test_a_throttled_partition_remembers_its_rejected_rows(swept: Swept) -> None
     assert (swept.notes(), tenant.state, str(tenant.problem).split()[0]) == ([3, 28], "dead", "2")
 
 
-def test_concurrent_reservations_never_exceed_the_bucket(swept: Swept) -> None:
+def test_concurrent_workers_never_exceed_the_deletion_rate_limit(swept: Swept) -> None:
     rate = Rate.parse("10/h")
     with Redrive(swept.url) as app, ThreadPoolExecutor(8) as pool:
         app.init()
@@ -116,7 +118,7 @@ def test_concurrent_reservations_never_exceed_the_bucket(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_the_forecast_accounts_for_the_rate(swept: Swept) -> None:
+def test_sweep_duration_forecast_accounts_for_the_rate_limit(swept: Swept) -> None:
     add_notes(swept, 60)
     swept.sweep(notes={**NOTES, "partition": 20})
 
@@ -130,7 +132,7 @@ def test_the_forecast_accounts_for_the_rate(swept: Swept) -> None:
     assert (estimate.bound, estimate.row_rate, estimate.takes_us) == ("row_rate", "30/h", pytest.approx(2 * HOUR))
 
 
-def test_a_throttled_partition_blocks_its_whole_policy_without_using_an_attempt() -> None:
+def test_rate_limited_partition_delays_its_whole_policy_without_using_an_attempt() -> None:
     outcome = outcome_of(Throttled(5 * SECOND))
     assert (blocks_destination(outcome), outcome.retry_after_us) == (True, 5 * SECOND)
     assert Flag.TOLD_TO_WAIT in outcome.flags

@@ -27,7 +27,9 @@ def create_tokens(swept: Swept, action: str = CASCADE) -> None:
     ("action", "kept"), [({}, [1, 6]), ({"anonymise": ["revoked"]}, [6]), ({"soft_delete": "revoked"}, [6])]
 )
 @pytest.mark.full_except("postgres-action0-kept0", "sqlite-action1-kept1")
-def test_only_an_unexpired_child_of_a_deleting_policy_blocks(swept: Swept, action: Any, kept: list[int]) -> None:
+def test_parent_is_kept_only_for_an_unexpired_child_whose_own_policy_deletes(
+    swept: Swept, action: Any, kept: list[int]
+) -> None:
     create_tokens(swept)
     sweep(swept, NOTES, tokens={**TOKENS, **action})
     assert (swept.notes(), swept.notes("token")) == (kept, kept)
@@ -35,7 +37,9 @@ def test_only_an_unexpired_child_of_a_deleting_policy_blocks(swept: Swept, actio
 
 @pytest.mark.parametrize("declared", [False, True])
 @pytest.mark.full_except("sqlite-False")
-def test_delete_unexpired_deletes_children_unless_they_are_held(swept: Swept, declared: bool) -> None:
+def test_delete_unexpired_option_removes_children_unless_they_are_under_legal_hold(
+    swept: Swept, declared: bool
+) -> None:
     create_tokens(swept, "" if declared else CASCADE)
     policy = {**NOTES, "children": [{"table": "token", "column": "note"}] if declared else []}
     (problem,) = swept.findings(notes={**policy, "delete_unexpired": ["tokens"]})
@@ -53,7 +57,7 @@ def test_delete_unexpired_deletes_children_unless_they_are_held(swept: Swept, de
 
 @pytest.mark.parametrize("action", ["CASCADE", "NO ACTION"])
 @pytest.mark.full_except("sqlite-CASCADE", "postgres-CASCADE")
-def test_a_post_is_deleted_with_its_boosts_unless_one_is_held(swept: Swept, action: str) -> None:
+def test_post_is_deleted_with_its_reposts_unless_one_is_under_legal_hold(swept: Swept, action: str) -> None:
     posts = [(number, "acme", OLD, None) for number in (1, 2, 3, 4, 5)]
     boosts = [(10 + number, "zoe", ago(1), number) for number in (1, 2, 3, 4, 5)]
     extra_boosts = [(21, "acme", OLD, 1), (25, "zoe", ago(1), 15), (30, "acme", OLD, 30), (34, "acme", OLD, 4)]

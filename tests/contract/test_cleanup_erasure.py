@@ -75,7 +75,7 @@ def test_a_worker_erases_the_archive_even_after_the_policy_drops_the_option(swep
 
 @pytest.mark.promise("sweep-archive-holds")
 @pytest.mark.full_except("sqlite")
-def test_holds_placed_after_archiving_keep_whole_records_until_released(swept: Swept) -> None:
+def test_legal_hold_placed_after_archiving_keeps_the_archived_record_until_released(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2, 3, 4)
     add_notes(swept, 5, tenant="zenith")
@@ -109,7 +109,7 @@ def test_holds_placed_after_archiving_keep_whole_records_until_released(swept: S
 
 
 @pytest.mark.full
-def test_a_hold_still_applies_after_the_column_that_it_names_is_renamed(swept: Swept) -> None:
+def test_legal_hold_protects_an_archived_row_after_its_key_column_is_renamed(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1)
     with swept.app(notes=ARCHIVED) as app:
@@ -122,7 +122,7 @@ def test_a_hold_still_applies_after_the_column_that_it_names_is_renamed(swept: S
 
 
 @pytest.mark.full_except("sqlite")
-def test_nothing_is_erased_while_holds_cannot_be_read(swept: Swept, caplog: pytest.LogCaptureFixture) -> None:
+def test_no_archive_is_erased_while_legal_holds_cannot_be_read(swept: Swept, caplog: pytest.LogCaptureFixture) -> None:
     swept.make()
     add_notes(swept, 1)
     with swept.app(notes=ARCHIVED) as app:
@@ -135,7 +135,7 @@ def test_nothing_is_erased_while_holds_cannot_be_read(swept: Swept, caplog: pyte
 
 
 @pytest.mark.promise("sweep-archive-holds")
-def test_an_uncommitted_hold_wins_the_race_with_erasure(swept_postgres: Swept) -> None:
+def test_uncommitted_legal_hold_wins_a_race_with_archive_erasure(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
     add_notes(swept, 1, 2)
@@ -158,7 +158,7 @@ def test_an_uncommitted_hold_wins_the_race_with_erasure(swept_postgres: Swept) -
 
 @pytest.mark.promise("sweep-after-delete")
 @pytest.mark.full_except("postgres")
-def test_jobs_are_enqueued_once_if_and_only_if_the_deletion_commits(swept: Swept, monkeypatch: Any) -> None:
+def test_after_delete_jobs_are_enqueued_exactly_when_the_deletion_commits(swept: Swept, monkeypatch: Any) -> None:
     add_files(swept)
     with swept.app(notes=PLAIN | AFTER_DELETE) as app:
         jobs, target, policy = record_jobs(app), app.cleanup_policies.target("notes"), app.sweeps.policy("notes")
@@ -193,7 +193,7 @@ def test_jobs_are_enqueued_once_if_and_only_if_the_deletion_commits(swept: Swept
 
 
 @pytest.mark.full_except("sqlite")
-def test_jobs_wait_for_the_undo_period_and_skip_restored_and_held_rows(swept: Swept) -> None:
+def test_after_delete_jobs_wait_for_the_undo_period_and_skip_restored_or_held_rows(swept: Swept) -> None:
     add_files(swept)
     with swept.app(notes=ARCHIVED | AFTER_DELETE) as app:
         jobs, sweep = record_jobs(app), run_sweep(app)
@@ -206,7 +206,7 @@ def test_jobs_wait_for_the_undo_period_and_skip_restored_and_held_rows(swept: Sw
 
 
 @pytest.mark.full_except("sqlite")
-def test_jobs_that_cannot_be_enqueued_stay_in_the_outbox(swept: Swept) -> None:
+def test_after_delete_jobs_that_cannot_be_enqueued_stay_in_the_outbox(swept: Swept) -> None:
     add_files(swept)
     with swept.app(notes=PLAIN | AFTER_DELETE) as app:
         swept.do(f"UPDATE note SET path = '{'x' * app.max_payload_bytes}' WHERE id = 1")
@@ -221,7 +221,7 @@ def test_jobs_that_cannot_be_enqueued_stay_in_the_outbox(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("postgres")
-def test_a_hold_on_an_owner_keeps_the_archived_rows_that_it_owned(swept: Swept) -> None:
+def test_legal_hold_on_a_parent_row_keeps_its_archived_children(swept: Swept) -> None:
     swept.make()
     swept.do(
         f"CREATE TABLE ticket (id INTEGER PRIMARY KEY, tenant TEXT, at {swept.time}, frozen BOOLEAN)",
@@ -245,7 +245,7 @@ def test_a_hold_on_an_owner_keeps_the_archived_rows_that_it_owned(swept: Swept) 
 
 
 @pytest.mark.parametrize("archive", [{}, {"archive": "30d"}], ids=["immediate", "archived"])
-def test_children_get_jobs_when_they_are_deleted_with_their_parent(swept: Swept, archive: dict[str, str]) -> None:
+def test_after_delete_jobs_run_for_child_rows_deleted_with_their_parent(swept: Swept, archive: dict[str, str]) -> None:
     swept.make()
     add_notes(swept, 1, 2)
     add_lines(swept, 1, 2, columns=", at TIMESTAMP")

@@ -27,7 +27,7 @@ def delivery_states(app: Redrive) -> list[tuple[str, int]]:
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_outdated_worker_defers_a_sweep_whose_child_holds_it_does_not_know(swept: Swept) -> None:
+def test_outdated_worker_postpones_a_sweep_that_has_legal_holds_it_does_not_know(swept: Swept) -> None:
     swept.make()
     swept.make(note="line", hold="line_hold")
     swept.do(
@@ -56,7 +56,7 @@ def test_outdated_worker_defers_a_sweep_whose_child_holds_it_does_not_know(swept
 
 @pytest.mark.promise("sweep-narrows")
 @pytest.mark.full_except("sqlite")
-def test_a_child_with_holds_may_be_declared_after_a_sweep_began(swept: Swept) -> None:
+def test_child_table_with_legal_holds_can_be_added_to_a_policy_mid_sweep(swept: Swept) -> None:
     swept.make()
     swept.make(note="line", hold="line_hold")
     swept.do(
@@ -74,7 +74,7 @@ def test_a_child_with_holds_may_be_declared_after_a_sweep_began(swept: Swept) ->
 
 
 @pytest.mark.promise("sweep-narrows", "sweep-no-ops")
-def test_a_partition_ends_once_no_worker_has_had_its_policy_for_hours(swept: Swept) -> None:
+def test_sweep_partition_is_abandoned_after_no_worker_has_had_its_policy_for_hours(swept: Swept) -> None:
     swept.make()
     swept.do(f"INSERT INTO note VALUES (1, 'acme', '{OLD}')")
     clock, snapshots = Clock(), []
@@ -96,7 +96,9 @@ def test_a_partition_ends_once_no_worker_has_had_its_policy_for_hours(swept: Swe
 
 @pytest.mark.promise("sweep-no-ops")
 @pytest.mark.full_except("sqlite")
-def test_another_applications_workers_cost_a_sweep_no_attempt(swept: Swept, caplog: pytest.LogCaptureFixture) -> None:
+def test_workers_of_another_application_use_none_of_a_sweeps_attempts(
+    swept: Swept, caplog: pytest.LogCaptureFixture
+) -> None:
     swept.make()
     swept.do(f"INSERT INTO note VALUES (1, 'acme', '{OLD}')")
     clock = Clock()
@@ -164,7 +166,9 @@ def test_sweep_with_an_unknown_policy_is_deferred_for_hours_then_dead_lettered(s
 
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("sqlite")
-def test_a_large_tenant_is_divided_in_short_transactions(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_tenant_is_split_into_sweep_partitions_in_short_transactions(
+    swept: Swept, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(admission, "TARGET_LISTING_S", 0)
     swept.make()
     swept.do(*(f"INSERT INTO note VALUES ({number}, 'acme', '{OLD}')" for number in range(5)))

@@ -12,7 +12,7 @@ from redrive.errors import ConfigError
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_hold_is_released_only_by_a_true_flag_or_a_past_time(swept: Swept) -> None:
+def test_legal_hold_is_released_only_by_a_true_flag_or_a_past_time(swept: Swept) -> None:
     cases = [
         ("BOOLEAN DEFAULT false NOT NULL", "false", True),
         ("BOOLEAN", "NULL", True),
@@ -51,7 +51,9 @@ def test_hold_is_released_only_by_a_true_flag_or_a_past_time(swept: Swept) -> No
     ],
 )
 @pytest.mark.full_except("postgres-s-1600000000-32503680000")
-def test_numeric_release_times_use_the_unit_of_the_age_column(swept: Swept, unit: str, old: int, future: int) -> None:
+def test_numeric_legal_hold_release_times_use_the_unit_of_the_age_column(
+    swept: Swept, unit: str, old: int, future: int
+) -> None:
     swept.make("BIGINT")
     swept.do(
         "DROP INDEX note_age",
@@ -66,7 +68,7 @@ def test_numeric_release_times_use_the_unit_of_the_age_column(swept: Swept, unit
 
 
 @pytest.mark.promise("sweep-fails-closed")
-def test_policies_on_one_table_cannot_match_holds_by_different_tenant_columns(swept: Swept) -> None:
+def test_policies_on_one_table_cannot_use_different_tenant_columns_for_legal_holds(swept: Swept) -> None:
     swept.make()
     swept.do(
         "ALTER TABLE note ADD COLUMN client TEXT",
@@ -84,7 +86,7 @@ def test_policies_on_one_table_cannot_match_holds_by_different_tenant_columns(sw
 
 @pytest.mark.promise("sweep-fails-closed", "retention-check")
 @pytest.mark.full_except("postgres")
-def test_check_detects_an_ineffective_hold_by_placing_a_trial_hold(swept: Swept) -> None:
+def test_check_detects_a_broken_legal_hold_setup_by_inserting_a_test_hold(swept: Swept) -> None:
     swept.make("TIMESTAMP DEFAULT CURRENT_TIMESTAMP")  # it closes each new case
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
@@ -97,7 +99,7 @@ def test_check_detects_an_ineffective_hold_by_placing_a_trial_hold(swept: Swept)
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full_except("postgres")
-def test_trial_hold_fills_required_columns_from_an_existing_hold(swept: Swept) -> None:
+def test_test_legal_hold_copies_required_columns_from_an_existing_hold(swept: Swept) -> None:
     swept.make()
     swept.do(
         "ALTER TABLE hold ADD COLUMN court INTEGER NOT NULL DEFAULT 0",
@@ -119,7 +121,7 @@ def test_trial_hold_fills_required_columns_from_an_existing_hold(swept: Swept) -
 
 
 @pytest.mark.promise("retention-check")
-def test_a_text_column_is_refused_as_released(swept_postgres: Swept) -> None:
+def test_text_column_is_rejected_as_the_release_marker_of_a_legal_hold(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
     swept.do("ALTER TABLE hold ALTER released TYPE text")
@@ -129,7 +131,7 @@ def test_a_text_column_is_refused_as_released(swept_postgres: Swept) -> None:
 
 
 @pytest.mark.promise("sweep-fails-closed")
-def test_nothing_is_deleted_when_row_level_security_hides_holds(swept_postgres: Swept) -> None:
+def test_nothing_is_deleted_when_row_level_security_hides_legal_holds(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
     swept.do(
@@ -154,7 +156,7 @@ def test_nothing_is_deleted_when_row_level_security_hides_holds(swept_postgres: 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_holds_match_case_insensitive_keys_and_tenants(swept: Swept) -> None:
+def test_legal_holds_match_case_insensitive_keys_and_tenants(swept: Swept) -> None:
     kind = "TEXT COLLATE NOCASE" if swept.engine.name == "sqlite" else "CITEXT"
     if kind == "CITEXT":
         swept.do("CREATE EXTENSION citext")
@@ -190,7 +192,7 @@ def test_tables_and_columns_may_have_capitals(swept: Swept) -> None:
 
 
 @pytest.mark.promise("retention-check")
-def test_a_view_is_refused_as_a_hold_table(swept: Swept) -> None:
+def test_view_is_rejected_as_a_legal_hold_table(swept: Swept) -> None:
     swept.make()
     swept.do("CREATE VIEW open_hold AS SELECT * FROM hold")
     with pytest.raises(ConfigError, match="open_hold is a view"):
@@ -213,7 +215,7 @@ def test_nondeterministic_collations_and_mismatched_key_types_are_refused(swept_
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full
-def test_policies_may_share_a_hold_table_with_and_without_its_tenant_column(swept: Swept) -> None:
+def test_policies_may_share_a_legal_hold_table_with_and_without_its_tenant_column(swept: Swept) -> None:
     swept.make()
     swept.do(
         "INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (2, 'acme', '2020-01-01')",
@@ -228,7 +230,7 @@ def test_policies_may_share_a_hold_table_with_and_without_its_tenant_column(swep
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full_except("sqlite")
-def test_check_reports_open_holds_that_match_no_row(swept: Swept) -> None:
+def test_check_reports_active_legal_holds_that_match_no_row(swept: Swept) -> None:
     swept.make(released=swept.time)
     swept.do("INSERT INTO note VALUES (1, '17', '2020-01-01')", "INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
     (hint,) = swept.findings(notes={**POLICY, "holds": HOLDS}).values()
@@ -244,7 +246,7 @@ def test_check_reports_open_holds_that_match_no_row(swept: Swept) -> None:
 
 
 @pytest.mark.promise("retention-check")
-def test_check_reports_a_trigger_that_discards_the_trial_hold(swept: Swept) -> None:
+def test_check_reports_a_trigger_that_discards_the_test_legal_hold(swept: Swept) -> None:
     swept.make()
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
     if swept.engine.name == "sqlite":

@@ -45,7 +45,7 @@ def apply(swept: Swept, statement: str) -> None:
 @pytest.mark.promise("retention-check")
 @pytest.mark.parametrize("statistics", ["none", "current"])
 @pytest.mark.full_except("sqlite-none", "postgres-current")
-def test_the_planner_decides_whether_the_selection_has_an_index(swept: Swept, statistics: str) -> None:
+def test_query_planner_decides_whether_the_expiry_query_has_a_usable_index(swept: Swept, statistics: str) -> None:
     make_notes(swept)
     fill_notes(swept)
     for index, options, stops in [
@@ -63,7 +63,7 @@ def test_the_planner_decides_whether_the_selection_has_an_index(swept: Swept, st
         swept.do("DROP INDEX candidate")
 
 
-def test_the_planner_decides_whether_lookups_have_an_index(swept: Swept) -> None:
+def test_query_planner_decides_whether_child_and_hold_lookups_have_a_usable_index(swept: Swept) -> None:
     make_notes(swept, "CREATE INDEX note_age ON note (tenant, at)")
     swept.do(
         "CREATE TABLE note_file (reply INTEGER REFERENCES note ON DELETE SET NULL, kind TEXT)",
@@ -85,7 +85,7 @@ def test_the_planner_decides_whether_lookups_have_an_index(swept: Swept) -> None
 
 
 @pytest.mark.full_except("postgres")
-def test_small_tables_and_allow_scans_need_no_index(swept: Swept) -> None:
+def test_missing_index_is_only_a_warning_for_small_tables_or_when_scans_are_allowed(swept: Swept) -> None:
     make_notes(swept)
     ((stops, fix),) = index_findings(swept)
     assert (stops, "CONCURRENTLY" in fix) == (False, swept.engine.name == "postgresql")
@@ -96,7 +96,7 @@ def test_small_tables_and_allow_scans_need_no_index(swept: Swept) -> None:
     assert index_findings(swept) == []
 
 
-def test_allow_scans_does_not_change_the_version() -> None:
+def test_allow_scans_option_does_not_change_the_policy_version() -> None:
     policies = (parse_policies({"notes": NOTES | options})["notes"] for options in ({}, {"allow_scans": True}))
     assert len({(policy.version, policy.subject) for policy in policies}) == 1
 
@@ -115,7 +115,7 @@ def test_an_invalid_index_is_not_accepted(swept_postgres: Swept) -> None:
 
 
 @pytest.mark.full
-def test_only_large_partitions_need_an_index(swept_postgres: Swept) -> None:
+def test_only_large_table_partitions_require_an_index(swept_postgres: Swept) -> None:
     make_notes(swept_postgres, suffix="PARTITION BY RANGE (id)")
     swept_postgres.do(
         "CREATE TABLE note_old PARTITION OF note FOR VALUES FROM (0) TO (20000)",

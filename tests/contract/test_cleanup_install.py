@@ -60,18 +60,18 @@ def assert_holds_and_sweeps_work(swept: Swept, **options: str) -> None:
     assert swept.notes() == [1]
 
 
-def test_a_new_installation_has_its_own_schema(swept: Swept) -> None:
+def test_new_install_puts_the_cleanup_tables_in_their_own_schema(swept: Swept) -> None:
     assert install(swept) == {"redrive_cleanup"}
     assert_holds_and_sweeps_work(swept)
 
 
-def test_an_existing_installation_stays_in_place(swept: Swept) -> None:
+def test_existing_cleanup_tables_stay_in_their_original_schema(swept: Swept) -> None:
     install_in_public(swept)
     assert install(swept) == {"public"}
     assert_holds_and_sweeps_work(swept)
 
 
-def test_an_existing_installation_can_be_moved(swept: Swept) -> None:
+def test_cleanup_tables_keep_working_after_a_move_to_another_schema(swept: Swept) -> None:
     install_in_public(swept)
     install(swept)
     swept.do("CREATE SCHEMA redrive_cleanup", *(f"ALTER TABLE {table} SET SCHEMA redrive_cleanup" for table in TABLES))

@@ -44,7 +44,7 @@ def tables_with_keys(swept: Swept) -> list[str]:
     return [name for name, dump in dumps.items() if "@example" in dump or b"@example".hex().upper() in dump]
 
 
-def test_a_later_sweep_supersedes_those_that_await_confirmation(swept: Swept) -> None:
+def test_new_sweep_supersedes_earlier_sweeps_that_await_confirmation(swept: Swept) -> None:
     swept.make()
     swept.do("INSERT INTO note VALUES (0, 'acme', '2020-01-01')")
     swept.do(
@@ -63,7 +63,9 @@ def test_a_later_sweep_supersedes_those_that_await_confirmation(swept: Swept) ->
 
 
 @pytest.mark.parametrize("renamed", ["before the sweep", "during the sweep"])
-def test_a_renamed_column_fails_the_schedule(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, renamed: str) -> None:
+def test_scheduled_sweep_is_reported_as_failing_after_a_column_is_renamed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, renamed: str
+) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     shop.settings(
@@ -85,7 +87,7 @@ def test_a_renamed_column_fails_the_schedule(tmp_path: Path, monkeypatch: pytest
     assert ("retention check notes" if renamed == "before the sweep" else "created_at") in listing.out
 
 
-def test_finished_partitions_keep_no_keys(swept: Swept) -> None:
+def test_finished_sweep_stores_no_primary_keys_of_deleted_rows(swept: Swept) -> None:
     add_people(swept)
     with swept.app(notes=BY_MAIL) as app:
         sweep = app.sweeps.run("notes").id
@@ -96,7 +98,7 @@ def test_finished_partitions_keep_no_keys(swept: Swept) -> None:
     assert tables_with_keys(swept) == []
 
 
-def test_the_next_sweep_erases_keys_that_an_earlier_release_left(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_next_sweep_erases_row_keys_stored_by_an_earlier_release(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(positions, "PAGE_SIZE", 2)
     add_people(swept)
     clock = Clock()
@@ -112,7 +114,7 @@ def test_the_next_sweep_erases_keys_that_an_earlier_release_left(swept: Swept, m
 
 
 @pytest.mark.full_except("postgres")
-def test_a_cancelled_sweep_keeps_its_bounds_until_a_later_one_is_complete(swept: Swept) -> None:
+def test_cancelled_sweep_keeps_its_key_ranges_until_a_later_sweep_completes(swept: Swept) -> None:
     add_people(swept)
     clock = Clock()
     with swept.app(clock, notes=BY_MAIL) as app:

@@ -75,7 +75,7 @@ def test_printed_sql_equals_install_and_uninstall_restores_the_database(swept: S
         assert dump_schema(swept) == original
 
 
-def test_install_removes_a_guard_that_no_policy_needs(swept: Swept) -> None:
+def test_install_removes_a_legal_hold_trigger_that_no_policy_needs(swept: Swept) -> None:
     swept.make()
     with swept.app(notes=NOTES):
         assert is_guarded(swept)
@@ -85,7 +85,7 @@ def test_install_removes_a_guard_that_no_policy_needs(swept: Swept) -> None:
         assert not is_guarded(swept)
 
 
-def test_another_applications_guard_stays_until_its_policy_is_forgotten(
+def test_legal_hold_trigger_of_another_app_stays_until_its_policy_is_forgotten(
     swept: Swept, caplog: pytest.LogCaptureFixture
 ) -> None:
     swept.make()
@@ -124,7 +124,7 @@ def test_uninstall_refuses_to_lose_archived_rows_or_pending_jobs(swept: Swept, t
         assert app.sweeps.uninstall()
 
 
-def test_the_hold_counter_has_one_row_per_tenant_on_sqlite(tmp_path: Path) -> None:
+def test_legal_hold_change_counter_has_one_row_per_tenant_on_sqlite(tmp_path: Path) -> None:
     swept = Swept.at(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     swept.make()
     with swept.app(notes=NOTES), swept.engine.begin() as db:
@@ -136,7 +136,9 @@ def test_the_hold_counter_has_one_row_per_tenant_on_sqlite(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("publication", ["ALL TABLES", "TABLE note"])
-def test_install_refuses_only_a_publication_that_includes_its_tables(swept_postgres: Swept, publication: str) -> None:
+def test_install_is_refused_only_if_a_replication_publication_includes_its_tables(
+    swept_postgres: Swept, publication: str
+) -> None:
     swept_postgres.make()
     swept_postgres.do(f"CREATE PUBLICATION warehouse FOR {publication}")
     with application(swept_postgres, notes=NOTES) as app:
@@ -151,7 +153,7 @@ def test_install_refuses_only_a_publication_that_includes_its_tables(swept_postg
 
 
 @pytest.mark.full
-def test_a_subscriber_keeps_up_after_the_suggested_fix(tmp_path: Path) -> None:
+def test_logical_replication_keeps_working_after_the_suggested_fix(tmp_path: Path) -> None:
     with PostgresServer.start(durable=False, shared_buffers="32MB", settings={"wal_level": "logical"}) as server:
         publisher, subscriber = (Swept.at(server.url(server.create_database()), tmp_path) for _ in range(2))
         for database in (publisher, subscriber):

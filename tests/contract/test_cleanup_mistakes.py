@@ -45,7 +45,7 @@ def test_a_misspelled_quoted_column_is_refused(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("postgres")
-def test_the_start_of_a_hold_is_not_read_as_its_end(swept: Swept) -> None:
+def test_legal_hold_start_date_column_is_not_mistaken_for_its_end_date(swept: Swept) -> None:
     starts, ends = ("legal_hold_set_at", "hold_date", "heldOn", "hold_start"), ("hold_expires_at", "holdEndDate")
     make_notes(swept, "hold_is_on BOOLEAN", *(f'"{name}" {swept.time}' for name in (*starts, *ends)))
     policies = {name: {**NOTES, "holds": {"column": name}} for name in starts}
@@ -61,7 +61,9 @@ def test_the_start_of_a_hold_is_not_read_as_its_end(swept: Swept) -> None:
     [("target_object_id", "target_content_type_id", {}), ("record_id", "record_type", {"where": "id > 0"})],
 )
 @pytest.mark.full_except("postgres-target_object_id-target_content_type_id-options0")
-def test_a_polymorphic_child_must_test_its_type(swept: Swept, column: str, kind: str, options: dict[str, str]) -> None:
+def test_polymorphic_child_table_requires_a_condition_on_its_type_column(
+    swept: Swept, column: str, kind: str, options: dict[str, str]
+) -> None:
     make_notes(swept)
     swept.do(
         f"CREATE TABLE file (id INTEGER PRIMARY KEY, {column} INTEGER, {kind} INTEGER)",
@@ -75,7 +77,7 @@ def test_a_polymorphic_child_must_test_its_type(swept: Swept, column: str, kind:
 
 
 @pytest.mark.parametrize("target", ["customer (id)", "note (customer) ON DELETE SET NULL"])
-def test_hold_referencing_a_non_key_column_needs_the_names_option(swept: Swept, target: str) -> None:
+def test_legal_hold_on_a_non_key_column_requires_naming_that_column(swept: Swept, target: str) -> None:
     swept.do("CREATE TABLE customer (id INTEGER PRIMARY KEY)", "INSERT INTO customer VALUES (1)")
     make_notes(swept, "customer INTEGER REFERENCES customer")
     swept.do(
@@ -92,7 +94,7 @@ def test_hold_referencing_a_non_key_column_needs_the_names_option(swept: Swept, 
 
 
 @pytest.mark.full_except("postgres")
-def test_a_general_policy_cannot_override_a_longer_exception(swept: Swept) -> None:
+def test_general_policy_cannot_delete_rows_that_a_narrower_policy_keeps_longer(swept: Swept) -> None:
     make_notes(swept, "kind TEXT")
     swept.do("UPDATE note SET kind = 'invoice' WHERE id = 2")
     invoices = {**NOTES, "keep": "50y", "where": "kind = 'invoice'"}
@@ -103,7 +105,7 @@ def test_a_general_policy_cannot_override_a_longer_exception(swept: Swept) -> No
 
 
 @pytest.mark.full_except("postgres")
-def test_max_share_counts_rows_that_the_sweep_itself_unblocks(swept: Swept) -> None:
+def test_deletion_ratio_limit_counts_rows_that_become_deletable_during_the_sweep(swept: Swept) -> None:
     make_notes(swept, "previous INTEGER REFERENCES note")
     add_notes(swept, "a", 8, "2020-01-01")
     swept.do("CREATE INDEX note_previous ON note (previous)", "UPDATE note SET previous = nullif(id - 1, 0)")
@@ -117,7 +119,7 @@ def test_max_share_counts_rows_that_the_sweep_itself_unblocks(swept: Swept) -> N
     ids=["few-rows", "table", "whole-tenant", "small-tenant", "dormant-tenant"],
 )
 @pytest.mark.full_except("sqlite-few-rows", "postgres-whole-tenant", "sqlite-dormant-tenant")
-def test_max_share_ignores_a_few_rows_but_not_a_whole_tenant(
+def test_deletion_ratio_limit_allows_a_few_rows_but_not_emptying_a_tenant(
     swept: Swept, expired: int, days_ago: int, live: int, waits: bool
 ) -> None:
     swept.make()
@@ -128,7 +130,7 @@ def test_max_share_ignores_a_few_rows_but_not_a_whole_tenant(
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_deferred_reference_to_a_rows_own_child_does_not_block_it(swept: Swept) -> None:
+def test_deferred_foreign_key_to_a_rows_own_child_does_not_prevent_deletion(swept: Swept) -> None:
     make_notes(swept)
     swept.do(
         "CREATE TABLE draft (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note DEFERRABLE INITIALLY DEFERRED)",
@@ -157,7 +159,7 @@ def test_soft_delete_writes_times_in_the_format_of_the_age_column(swept: Swept) 
 
 
 @pytest.mark.full_except("postgres")
-def test_null_parts_of_a_composite_hold_match_any_value(swept: Swept) -> None:
+def test_null_parts_of_a_composite_legal_hold_key_match_any_value(swept: Swept) -> None:
     make_notes(swept)
     swept.do(
         "UPDATE note SET tenant = 'b' WHERE id = 4",
@@ -188,7 +190,7 @@ def test_a_child_reached_by_several_paths_is_counted_once(swept: Swept) -> None:
     ],
 )
 @pytest.mark.full_except("options0")
-def test_sqlite_does_not_scan_holds_or_children_for_each_row(tmp_path: Path, options: dict[str, Any]) -> None:
+def test_sqlite_does_not_scan_legal_holds_or_children_for_each_row(tmp_path: Path, options: dict[str, Any]) -> None:
     swept, size, steps = Swept.at(f"sqlite:///{tmp_path}/shop.db", tmp_path), 1000, list[int]()
     swept.make()
     swept.do(

@@ -76,7 +76,7 @@ def test_zero_value_times_never_expire(swept: Swept, kind: str, options: Any, ag
 
 
 @pytest.mark.full_except("sqlite")
-def test_where_selects_rows_and_is_validated(swept: Swept) -> None:
+def test_where_option_filters_the_rows_to_delete_and_invalid_sql_is_rejected(swept: Swept) -> None:
     notes(swept, "status TEXT", "closed :x", "open", None)
     for invalid_where in ("state = 'closed'", "id = 1) OR (id > 1", "true; SELECT 1"):
         (error,) = swept.findings(notes={**NOTES, "where": invalid_where})
@@ -89,14 +89,14 @@ def test_where_selects_rows_and_is_validated(swept: Swept) -> None:
     ("kind", "values"), [("BOOLEAN", (True, False, None)), ("TIMESTAMP", (FUTURE, OLD, None, "0001-01-01"))]
 )
 @pytest.mark.full_except("postgres-BOOLEAN-values0")
-def test_hold_column_protects_its_row(swept: Swept, kind: str, values: Any) -> None:
+def test_row_with_its_legal_hold_column_set_is_not_deleted(swept: Swept, kind: str, values: Any) -> None:
     notes(swept, f"held {kind}", *values)
     (count,) = sweep(swept, {**NOTES, "holds": FLAG}).holds
     assert (swept.notes(), count.open, count.protected) == ([1], 1, 1)
 
 
 @pytest.mark.full_except("postgres")
-def test_several_hold_sources(swept: Swept) -> None:
+def test_legal_holds_from_several_tables_and_columns_all_protect_rows(swept: Swept) -> None:
     notes(swept, "held BOOLEAN", True, *[False] * 6)
     swept.do("UPDATE note SET tenant = 'zoe' WHERE id = 7")
     table(swept, "hold", "note INTEGER, is_active BOOLEAN", (2, True), (3, False), (4, None), indexes=("note",))
@@ -117,7 +117,7 @@ def test_several_hold_sources(swept: Swept) -> None:
 
 @pytest.mark.parametrize("kind", ["CHAR(32)", "UUID"])
 @pytest.mark.full_except("postgres-CHAR(32)")
-def test_uuids_are_compared_by_value(swept: Swept, kind: str) -> None:
+def test_legal_holds_match_uuids_regardless_of_formatting(swept: Swept, kind: str) -> None:
     dashed = [f"7d444840-9dc0-11d1-b245-5ffdce74fad{n}" for n in range(3)]
     bare = [dashed_uuid.replace("-", "") for dashed_uuid in dashed]
     rows = ((key, bare[0], OLD) for key in bare)
@@ -129,7 +129,7 @@ def test_uuids_are_compared_by_value(swept: Swept, kind: str) -> None:
 
 
 @pytest.mark.full_except("postgres")
-def test_a_polymorphic_child_needs_a_condition(swept: Swept) -> None:
+def test_polymorphic_child_table_requires_a_type_condition(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None)
     rows = (1, "Note", "1", False), (2, "User", "1", True), (3, "Note", "2", True)
     table(swept, "file", f"{ID}, record_type TEXT, record_id TEXT, held BOOLEAN", *rows, indexes=("record_id",))
@@ -141,7 +141,7 @@ def test_a_polymorphic_child_needs_a_condition(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("postgres")
-def test_references_and_unexpired_children_block_only_their_own_row(swept: Swept) -> None:
+def test_referenced_row_or_row_with_unexpired_children_is_kept_while_others_are_deleted(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None, None)
     rows = (1, 1, ago(400)), (2, 3, ago(4000))
     table(swept, "line", f"{ID}, note INTEGER REFERENCES note {CASCADE}, at TIMESTAMP", *rows, indexes=("note",))
@@ -153,7 +153,7 @@ def test_references_and_unexpired_children_block_only_their_own_row(swept: Swept
 
 
 @pytest.mark.full
-def test_a_hold_twelve_cascades_down_protects_the_root(swept: Swept) -> None:
+def test_legal_hold_twelve_cascade_levels_down_protects_the_root_row(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None)
     for level in range(12):
         columns = f"{ID}, up INTEGER REFERENCES {f'level{level - 1}' if level else 'note'} {CASCADE}, at TIMESTAMP"
@@ -191,7 +191,7 @@ def test_a_tree_within_the_table_is_deleted_leaves_first(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_composite_keys(swept: Swept) -> None:
+def test_sweep_respects_legal_holds_and_children_with_composite_keys(swept: Swept) -> None:
     keys = [(tenant, number) for tenant in ('a,"b', "c") for number in (1, 2, 3)]
     columns = "tenant CHAR(6), id INTEGER, at TIMESTAMP, PRIMARY KEY (tenant, id)"
     table(swept, "note", columns, *((*key, OLD) for key in keys), indexes=("tenant, at",))
@@ -208,7 +208,7 @@ def test_composite_keys(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("postgres")
-def test_tenant_periods_through_a_foreign_key(swept: Swept) -> None:
+def test_per_tenant_retention_periods_are_resolved_through_a_foreign_key(swept: Swept) -> None:
     periods = dict(enumerate(("30", "900", None, "0", "ever"), 1))
     table(swept, "org", f"{ID}, days TEXT", *periods.items())
     table(swept, "project", f"{ID}, org INTEGER", *((org, org) for org in periods), indexes=("org",))
@@ -223,7 +223,7 @@ def test_tenant_periods_through_a_foreign_key(swept: Swept) -> None:
 
 @pytest.mark.parametrize("kind", ["BOOLEAN", "TIMESTAMP"])
 @pytest.mark.full_except("postgres-TIMESTAMP")
-def test_soft_delete_by_expiry_time(swept: Swept, kind: str) -> None:
+def test_soft_delete_marks_only_rows_past_their_expiry_time(swept: Swept, kind: str) -> None:
     table(swept, "note", f"{ID}, ends TIMESTAMP, gone {kind}", (1, ago(1), None), (2, ago(-1), None), indexes=("ends",))
     sweep(swept, {"table": "note", "tenant": False, "expires": "ends", "holds": False, "soft_delete": "gone"})
     with swept.engine.connect() as db:
@@ -231,7 +231,7 @@ def test_soft_delete_by_expiry_time(swept: Swept, kind: str) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_row_that_a_trigger_keeps_also_keeps_its_children(swept: Swept) -> None:
+def test_children_are_kept_when_a_trigger_skips_deleting_their_parent(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None)
     table(swept, "line", f"id INTEGER REFERENCES note {CASCADE}", (1,), (2,), indexes=("id",))
     action = "BEGIN SELECT RAISE(IGNORE); END"
@@ -243,7 +243,7 @@ def test_a_row_that_a_trigger_keeps_also_keeps_its_children(swept: Swept) -> Non
     assert (swept.notes(), swept.notes("line")) == ([1], [1])
 
 
-def test_holds_declared_on_a_view_stop_sweeps_of_its_table(swept: Swept) -> None:
+def test_legal_holds_declared_on_a_view_stop_sweeps_of_its_table(swept: Swept) -> None:
     notes(swept, "held BOOLEAN", True)
     swept.do("CREATE VIEW memo AS SELECT * FROM note")
     with swept.app(notes=NOTES, memos={**NOTES, "table": "memo", "holds": FLAG}) as app:
@@ -252,7 +252,9 @@ def test_holds_declared_on_a_view_stop_sweeps_of_its_table(swept: Swept) -> None
 
 @pytest.mark.parametrize(("swept_as", "held_as"), [("note", "note_old"), ("note_old", "note")])
 @pytest.mark.full_except("note_old-note")
-def test_holds_apply_across_a_table_and_its_partitions(swept_postgres: Swept, swept_as: str, held_as: str) -> None:
+def test_legal_holds_apply_across_a_table_and_its_partitions(
+    swept_postgres: Swept, swept_as: str, held_as: str
+) -> None:
     swept = swept_postgres
     swept.do(
         "CREATE TABLE note (id INTEGER, at TIMESTAMPTZ, PRIMARY KEY (at, id)) PARTITION BY RANGE (at)",
@@ -284,7 +286,7 @@ RACES = {
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("race", RACES)
 @pytest.mark.full_except("row flag")
-def test_a_batch_waits_for_an_uncommitted_change_and_obeys_it(swept_postgres: Swept, race: str) -> None:
+def test_batch_waits_for_an_uncommitted_change_that_protects_a_row(swept_postgres: Swept, race: str) -> None:
     swept, (options, change) = swept_postgres, RACES[race]
     notes(swept, "held BOOLEAN", False)
     table(swept, "org", "id TEXT PRIMARY KEY, days INTEGER", ("acme", 30))

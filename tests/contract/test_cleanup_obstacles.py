@@ -45,7 +45,7 @@ def as_other_role(swept: Swept, policy: dict[str, Any]) -> Iterator[Redrive]:
 @pytest.mark.promise("retention-check")
 @pytest.mark.parametrize("action", ["CASCADE", "SET NULL"])
 @pytest.mark.full_except("CASCADE")
-def test_a_published_table_needs_a_replica_identity(swept_postgres: Swept, action: str) -> None:
+def test_table_in_a_replication_publication_requires_a_replica_identity(swept_postgres: Swept, action: str) -> None:
     swept = swept_postgres
     make_notes(
         swept,
@@ -87,7 +87,7 @@ def test_a_trigger_that_can_reject_the_deletion_is_noted(swept: Swept) -> None:
     assert blocking_flags(swept, "frozen") == [False]
 
 
-def test_constraints_that_a_reset_foreign_key_violates_are_found(swept: Swept) -> None:
+def test_check_finds_constraints_that_on_delete_set_null_would_violate(swept: Swept) -> None:
     make_notes(
         swept,
         "CREATE TABLE line (note INTEGER REFERENCES note ON DELETE SET NULL, url TEXT, "
@@ -108,7 +108,7 @@ def test_constraints_that_a_reset_foreign_key_violates_are_found(swept: Swept) -
 
 
 @pytest.mark.full
-def test_a_foreign_key_may_reset_only_its_nullable_columns(swept_postgres: Swept) -> None:
+def test_foreign_key_may_set_only_its_nullable_columns_to_null(swept_postgres: Swept) -> None:
     make_notes(swept_postgres, "CREATE UNIQUE INDEX ON note (tenant, id)")
     has_column_lists = swept_postgres.engine.dialect.server_version_info >= (15,)
     swept_postgres.do(
@@ -147,7 +147,7 @@ def test_a_nullable_key_is_neither_suggested_nor_accepted(swept: Swept) -> None:
 
 @pytest.mark.parametrize("table", ["note", "line"])
 @pytest.mark.full_except("note")
-def test_row_level_security_is_reported_as_such(swept_postgres: Swept, table: str) -> None:
+def test_check_names_row_level_security_as_the_cause_of_an_error(swept_postgres: Swept, table: str) -> None:
     swept = swept_postgres
     make_notes(swept, "CREATE TABLE line (note INTEGER PRIMARY KEY REFERENCES note ON DELETE CASCADE)")
     policy = NOTES | {"where": "id > 0"}

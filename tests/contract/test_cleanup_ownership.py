@@ -32,7 +32,7 @@ def create_tickets(swept: Swept) -> None:
 
 @pytest.mark.parametrize("action", ["NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])
 @pytest.mark.full_except("sqlite-NO ACTION", "postgres-CASCADE")
-def test_holds_pass_through_every_foreign_key_that_is_not_reset(swept: Swept, action: str) -> None:
+def test_legal_hold_on_a_parent_protects_children_unless_the_foreign_key_is_set_null(swept: Swept, action: str) -> None:
     create_tickets(swept)
     notes(swept, f"ticket INTEGER REFERENCES ticket ON DELETE {action}", 1, 2, 3, None)
     counts = [(count.table, count.protected) for count in sweep(swept, NOTES, tickets=TICKETS).holds]
@@ -40,7 +40,7 @@ def test_holds_pass_through_every_foreign_key_that_is_not_reset(swept: Swept, ac
 
 
 @pytest.mark.full_except("sqlite")
-def test_holds_pass_through_a_declared_child_and_a_table_without_a_policy(swept: Swept) -> None:
+def test_legal_hold_is_inherited_through_an_intermediate_table_without_a_policy(swept: Swept) -> None:
     create_tickets(swept)
     rows = (1, 1, "Ticket"), (2, 2, "User"), (3, 2, "Ticket"), (4, 3, "Ticket")
     table(swept, "thread", f"{ID}, record_id INTEGER, record_type TEXT", *rows, indexes=("record_id",))
@@ -51,7 +51,7 @@ def test_holds_pass_through_a_declared_child_and_a_table_without_a_policy(swept:
 
 
 @pytest.mark.full_except("postgres")
-def test_holds_pass_down_a_tree_to_any_depth(swept: Swept) -> None:
+def test_legal_hold_on_a_tree_node_protects_descendants_at_any_depth(swept: Swept) -> None:
     rows = [(1, None, OLD), *((number, number - 1, OLD) for number in range(2, 30)), (30, 30, OLD)]
     table(swept, "folder", f"{ID}, up INTEGER REFERENCES folder {CASCADE}, at TIMESTAMP", *rows, indexes=("up",))
     notes(swept, "folder INTEGER REFERENCES folder", 1, 2, 29, 30)
@@ -60,7 +60,7 @@ def test_holds_pass_down_a_tree_to_any_depth(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_owned_rows_are_not_anonymised(swept: Swept) -> None:
+def test_children_of_a_row_under_legal_hold_are_not_anonymised(swept: Swept) -> None:
     create_tickets(swept)
     notes(swept, "ticket INTEGER REFERENCES ticket", 1, 2, 3)
     counts = sweep(swept, {**NOTES, "anonymise": ["ticket"]}, tickets=TICKETS).counts
@@ -68,7 +68,7 @@ def test_owned_rows_are_not_anonymised(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("postgres")
-def test_anonymising_does_not_cascade_into_a_held_row(swept: Swept) -> None:
+def test_anonymising_does_not_cascade_into_a_row_under_legal_hold(swept: Swept) -> None:
     notes(swept, "mail TEXT UNIQUE", "a", "b")
     columns = f"{ID}, mail TEXT REFERENCES note (mail) ON UPDATE CASCADE, at TIMESTAMP, held BOOLEAN"
     table(swept, "message", columns, (1, "a", OLD, True), (2, "b", OLD, False), indexes=("mail",))
@@ -81,7 +81,7 @@ def test_anonymising_does_not_cascade_into_a_held_row(swept: Swept) -> None:
 
 @pytest.mark.parametrize("action", ["CASCADE", "SET NULL", "SET DEFAULT"])
 @pytest.mark.full_except("sqlite-SET NULL", "postgres-SET NULL", "sqlite-CASCADE")
-def test_a_deletion_that_would_reach_a_held_or_owned_row_is_skipped(swept: Swept, action: str) -> None:
+def test_row_is_kept_if_deleting_it_would_change_a_row_under_legal_hold(swept: Swept, action: str) -> None:
     create_tickets(swept)
     notes(swept, "body TEXT", *[None] * 4)
     columns = f"{ID}, note INTEGER REFERENCES note ON DELETE {action}, ticket INTEGER REFERENCES ticket, at TIMESTAMP"
@@ -93,7 +93,7 @@ def test_a_deletion_that_would_reach_a_held_or_owned_row_is_skipped(swept: Swept
 
 
 @pytest.mark.full_except("sqlite")
-def test_not_owned_by_excludes_a_reference_from_the_next_sweep(swept: Swept) -> None:
+def test_foreign_key_excluded_from_legal_hold_inheritance_applies_from_the_next_sweep(swept: Swept) -> None:
     create_tickets(swept)
     notes(swept, "ticket INTEGER REFERENCES ticket", 1, 2)
     with swept.app(notes=NOTES, tickets=TICKETS) as app:
@@ -109,7 +109,7 @@ def test_not_owned_by_excludes_a_reference_from_the_next_sweep(swept: Swept) -> 
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_cycle_of_cascades_above_a_hold_is_refused(swept: Swept) -> None:
+def test_cascade_cycle_that_leads_to_a_legal_hold_is_rejected(swept: Swept) -> None:
     create_tickets(swept)
     notes(swept, f"ticket INTEGER REFERENCES ticket {CASCADE}", 1, 3)
     swept.do(f"ALTER TABLE ticket ADD source INTEGER REFERENCES note {CASCADE}")
@@ -122,7 +122,9 @@ def test_a_cycle_of_cascades_above_a_hold_is_refused(swept: Swept) -> None:
 
 @pytest.mark.parametrize(("tenant", "guarded_by"), [("tenant", "tenant"), (False, None)])
 @pytest.mark.full_except("postgres-tenant-tenant")
-def test_an_inherited_hold_table_is_guarded_by_tenant_if_possible(swept: Swept, tenant: Any, guarded_by: Any) -> None:
+def test_inherited_legal_hold_table_is_locked_per_tenant_when_possible(
+    swept: Swept, tenant: Any, guarded_by: Any
+) -> None:
     create_tickets(swept)
     swept.do("INSERT INTO ticket VALUES (4, 'zoe', NULL, false)", "INSERT INTO hold VALUES ('zoe', 4)")
     notes(swept, "ticket INTEGER REFERENCES ticket", 2, 3, 4)
@@ -148,7 +150,7 @@ RACES = {
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("race", RACES)
 @pytest.mark.full_except("flag on the owner", "hold table of the owner")
-def test_a_batch_waits_for_an_uncommitted_inherited_hold(swept_postgres: Swept, race: str) -> None:
+def test_batch_waits_for_an_uncommitted_legal_hold_on_a_parent_row(swept_postgres: Swept, race: str) -> None:
     swept = swept_postgres
     create_tickets(swept)
     swept.do("INSERT INTO ticket VALUES (4, 'acme', NULL, false)")
@@ -170,7 +172,7 @@ def test_a_batch_waits_for_an_uncommitted_inherited_hold(swept_postgres: Swept, 
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_a_batch_locks_an_ancestor_that_joined_the_chain_while_it_waited(swept_postgres: Swept) -> None:
+def test_batch_locks_an_ancestor_row_that_was_linked_while_it_waited(swept_postgres: Swept) -> None:
     swept = swept_postgres
     rows = ((number, up, FUTURE, False) for number, up in ((1, None), (2, None), (3, 2)))
     table(swept, "folder", f"{ID}, up INTEGER REFERENCES folder, at TIMESTAMP, held BOOLEAN", *rows, indexes=("up",))

@@ -29,7 +29,7 @@ def parse_options(text: str) -> dict[str, Any]:
 
 
 @pytest.mark.promise("retention-check")
-def test_a_polymorphic_child_is_recognised_by_its_values(swept: Swept) -> None:
+def test_polymorphic_child_table_is_detected_from_its_column_values(swept: Swept) -> None:
     make_notes(
         swept,
         "CREATE TABLE res_partners (id INTEGER PRIMARY KEY)",
@@ -43,7 +43,7 @@ def test_a_polymorphic_child_is_recognised_by_its_values(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_an_empty_polymorphic_child_is_recognised_by_its_columns(swept: Swept) -> None:
+def test_empty_polymorphic_child_table_is_detected_from_its_column_names(swept: Swept) -> None:
     make_notes(swept, "CREATE TABLE file (res_id INTEGER, note_id INTEGER, model TEXT)")
     for child, refused in [
         ({"column": "res_id"}, True),
@@ -55,7 +55,7 @@ def test_an_empty_polymorphic_child_is_recognised_by_its_columns(swept: Swept) -
 
 
 @pytest.mark.promise("retention-check")
-def test_a_hold_column_with_only_past_times_is_refused(swept: Swept) -> None:
+def test_legal_hold_column_containing_only_past_timestamps_is_rejected(swept: Swept) -> None:
     make_notes(swept, f"ALTER TABLE note ADD legal_hold {swept.time}")
     swept.do("UPDATE note SET legal_hold = '2021-01-01 00:00:00' WHERE id = 2")
     (error,) = swept.findings(notes=NOTES | {"holds": {"column": "legal_hold"}})
@@ -68,7 +68,7 @@ def test_a_hold_column_with_only_past_times_is_refused(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_holds_on_a_parent_table_are_pointed_out(swept: Swept) -> None:
+def test_suggested_policy_points_out_legal_hold_columns_on_a_parent_table(swept: Swept) -> None:
     swept.do(
         f"CREATE TABLE ticket (id INTEGER PRIMARY KEY, at {swept.time}, legal_hold BOOLEAN, frozen BOOLEAN)",
         f"CREATE TABLE message (id INTEGER PRIMARY KEY, at {swept.time}, ticket INTEGER REFERENCES ticket)",
@@ -84,7 +84,7 @@ def test_holds_on_a_parent_table_are_pointed_out(swept: Swept) -> None:
     assert ("frozen" in text, parse_options(text)["holds"]) == (True, False)
 
 
-def test_the_plan_counts_held_rows_that_have_not_expired(swept: Swept) -> None:
+def test_sweep_preview_counts_unexpired_rows_under_legal_hold(swept: Swept) -> None:
     make_notes(swept, "INSERT INTO hold (id, tenant, note) VALUES (1, 'a', 1), (2, 'b', NULL), (3, 'a', 99)")
     with swept.app(notes=NOTES | {"holds": [HOLDS, {"where": "id > 3"}]}) as app:
         counts = [(source.open, source.covered, source.protected) for source in app.sweeps.impact("notes").holds]
@@ -92,7 +92,7 @@ def test_the_plan_counts_held_rows_that_have_not_expired(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_check_and_plan_list_inherited_holds(swept: Swept) -> None:
+def test_check_and_sweep_preview_list_legal_holds_inherited_from_parent_tables(swept: Swept) -> None:
     make_notes(
         swept,
         f"CREATE TABLE reply (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note, at {swept.time})",

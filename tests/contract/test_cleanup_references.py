@@ -49,7 +49,7 @@ def test_child_column_that_references_another_table_is_refused(swept: Swept) -> 
 
 @pytest.mark.promise("sweep-keeps-what-is-held", "retention-check")
 @pytest.mark.full_except("sqlite")
-def test_a_hold_table_cannot_be_a_child(swept: Swept) -> None:
+def test_legal_hold_table_cannot_be_declared_as_a_child_table(swept: Swept) -> None:
     swept.make()
     swept.do("ALTER TABLE note ADD COLUMN parent INTEGER REFERENCES note (id) ON DELETE CASCADE")
     swept.do("CREATE INDEX note_parent ON note (parent)")
@@ -61,7 +61,7 @@ def test_a_hold_table_cannot_be_a_child(swept: Swept) -> None:
 @pytest.mark.promise("sweep-dead-tenant", "sweep-keeps-what-is-held")
 @pytest.mark.parametrize(("action", "left"), [("", [1, 3]), ("ON DELETE CASCADE", [1, 3]), ("ON DELETE SET NULL", [3])])
 @pytest.mark.full_except("sqlite--left0", "postgres--left0")
-def test_released_hold_with_a_foreign_key_is_kept_and_does_not_stall_the_sweep(
+def test_released_legal_hold_with_a_foreign_key_is_kept_and_does_not_stall_the_sweep(
     swept: Swept, action: str, left: list[int]
 ) -> None:
     swept.make()
@@ -82,7 +82,7 @@ def test_released_hold_with_a_foreign_key_is_kept_and_does_not_stall_the_sweep(
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("sqlite")
-def test_row_with_a_held_child_is_kept(swept: Swept) -> None:
+def test_row_is_kept_if_its_child_is_under_legal_hold(swept: Swept) -> None:
     swept.make()
     swept.make(note="line", hold="line_hold")
     swept.do(
@@ -102,7 +102,7 @@ def test_row_with_a_held_child_is_kept(swept: Swept) -> None:
 
 @pytest.mark.promise("sweep-narrows")
 @pytest.mark.full_except("postgres")
-def test_a_sweep_that_was_begun_with_holds_deletes_nothing_without_them(swept: Swept) -> None:
+def test_sweep_deletes_nothing_if_legal_holds_are_removed_from_its_policy_midway(swept: Swept) -> None:
     swept.make()
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')", "INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
     with swept.app(notes=NOTES) as app:
@@ -115,7 +115,7 @@ def test_a_sweep_that_was_begun_with_holds_deletes_nothing_without_them(swept: S
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.parametrize("is_set", [True, False])
 @pytest.mark.full_except("postgres-True")
-def test_holds_apply_when_another_policy_aliases_the_database_and_table(
+def test_legal_holds_apply_when_another_policy_aliases_the_database_and_table(
     swept: Swept, is_set: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     swept.make()
@@ -163,7 +163,7 @@ def test_long_tenant_name_is_not_truncated_to_match_another_tenant(swept: Swept)
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_hold_declared_by_one_policy_applies_to_all_policies_on_the_table(swept: Swept) -> None:
+def test_legal_hold_declared_by_one_policy_applies_to_all_policies_on_the_table(swept: Swept) -> None:
     swept.make()
     swept.do(
         "ALTER TABLE note ADD COLUMN customer INTEGER",

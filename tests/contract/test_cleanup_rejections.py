@@ -42,7 +42,9 @@ def run_sweep(app: Redrive) -> tuple[str, TenantView]:
     return sweep, tenant
 
 
-def test_one_rejected_row_is_reported_and_can_be_replayed(swept: Swept, caplog: pytest.LogCaptureFixture) -> None:
+def test_row_that_fails_to_delete_is_reported_and_its_partition_can_be_replayed(
+    swept: Swept, caplog: pytest.LogCaptureFixture
+) -> None:
     add_notes(swept, 20)
     reject(swept, "OLD.id = 7")
     with swept.app(notes=NOTES) as app:
@@ -63,7 +65,7 @@ def test_one_rejected_row_is_reported_and_can_be_replayed(swept: Swept, caplog: 
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_rejected_child_keeps_its_parent_and_siblings(swept: Swept) -> None:
+def test_child_row_that_fails_to_delete_keeps_its_parent_and_siblings(swept: Swept) -> None:
     add_notes(swept, 20)
     swept.do(
         "CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note (id), body TEXT)",
@@ -79,7 +81,7 @@ def test_a_rejected_child_keeps_its_parent_and_siblings(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_parents_freed_after_a_rejection_are_deleted(swept: Swept) -> None:
+def test_row_that_fails_to_delete_keeps_only_its_own_ancestors(swept: Swept) -> None:
     add_notes(swept, 6)
     swept.do(
         "ALTER TABLE note ADD COLUMN parent INTEGER REFERENCES note (id)",
@@ -94,7 +96,7 @@ def test_parents_freed_after_a_rejection_are_deleted(swept: Swept) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_work_is_bounded_when_every_row_is_rejected(swept: Swept) -> None:
+def test_sweep_stops_retrying_rows_after_a_hundred_consecutive_delete_failures(swept: Swept) -> None:
     add_notes(swept, 3000)
     reject(swept, "OLD.id > 0")
     errors: list[Any] = []

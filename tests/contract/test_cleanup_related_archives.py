@@ -57,14 +57,14 @@ def kept_by_hold_on_note_1(app, swept, sweep):
 
 @pytest.mark.full_except("postgres")
 @pytest.mark.parametrize("swept_tables", [["files", "notes"], ["files", "lines"], ["files", "lines", "notes"]], ids=str)
-def test_a_later_hold_keeps_descendants_in_every_archive(records, swept_tables):
+def test_legal_hold_placed_after_archiving_protects_descendants_in_every_archive(records, swept_tables):
     with records.app(**POLICIES) as app:
         sweeps = [run_sweep(app, name) for name in swept_tables]
         assert kept_by_hold_on_note_1(app, records, sweeps[0]) == [100]
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_later_hold_passes_through_an_archive_whose_policy_names_tenants_differently(records):
+def test_legal_hold_protects_related_archives_that_use_another_tenant_column(records):
     records.do("ALTER TABLE file ADD region TEXT DEFAULT 'eu'")
     with records.app(**{**POLICIES, "files": {**POLICIES["files"], "tenant": "region"}}) as app:
         sweeps = [run_sweep(app, name) for name in ("files", "notes")]
@@ -73,14 +73,14 @@ def test_a_later_hold_passes_through_an_archive_whose_policy_names_tenants_diffe
 
 @pytest.mark.full_except("postgres")
 @pytest.mark.parametrize("swept_tables", [["authors"], ["authors", "lines"], ["authors", "notes"]], ids=str)
-def test_a_later_hold_keeps_the_record_that_a_held_row_referred_to(records, swept_tables):
+def test_legal_hold_placed_after_archiving_protects_referenced_archived_rows(records, swept_tables):
     with records.app(**POLICIES) as app:
         sweeps = [run_sweep(app, name) for name in swept_tables]
         assert kept_by_hold_on_note_1(app, records, sweeps[0]) == [7, 10]
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_later_hold_passes_between_the_records_of_one_batch(swept):
+def test_legal_hold_protects_related_archived_rows_from_the_same_batch(swept):
     swept.make()
     add_notes(swept, 1, 2, 3, 4)
     swept.do("ALTER TABLE note ADD up INTEGER", "UPDATE note SET up = id - 1 WHERE id IN (2, 3)")
@@ -91,7 +91,7 @@ def test_a_later_hold_passes_between_the_records_of_one_batch(swept):
 
 @pytest.mark.full_except("postgres")
 @pytest.mark.parametrize("order", [["authors", "notes"], ["notes", "authors"]], ids=str)
-def test_reset_references_return_in_any_order_of_restores(records, order):
+def test_nulled_foreign_keys_are_restored_whatever_the_order_of_restores(records, order):
     before = contents(records)
     with records.app(**POLICIES) as app:
         sweeps = {name: run_sweep(app, name) for name in ("authors", "notes")}
@@ -103,7 +103,7 @@ def test_reset_references_return_in_any_order_of_restores(records, order):
 
 
 @pytest.mark.full_except("sqlite")
-def test_an_optional_parent_is_cleared_only_if_it_cannot_be_restored(records):
+def test_restore_nulls_an_optional_foreign_key_only_if_its_parent_is_unrecoverable(records):
     with records.app(**POLICIES) as app:
         notes = run_sweep(app, "notes")
         records.do("DELETE FROM author WHERE id = 7")
@@ -121,7 +121,7 @@ def conflict_kinds(report):
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_restore_names_the_archives_of_parents_and_children(records):
+def test_restore_report_names_the_sweeps_that_archived_parents_and_children(records):
     with records.app(**POLICIES) as app:
         lines, notes = run_sweep(app, "lines"), run_sweep(app, "notes")
         assert [notes in conflict.detail for conflict in app.sweeps.preview_restore(lines).conflicts] == [True, True]
@@ -130,7 +130,7 @@ def test_a_restore_names_the_archives_of_parents_and_children(records):
 
 
 @pytest.mark.full_except("postgres")
-def test_a_row_is_not_attached_to_a_new_row_with_the_key_of_its_archived_parent(records):
+def test_restore_does_not_attach_a_child_to_a_new_row_that_reuses_its_parents_key(records):
     with records.app(**POLICIES) as app:
         lines, _ = run_sweep(app, "lines"), run_sweep(app, "notes")
         add_notes(records, 1)
@@ -141,7 +141,7 @@ def test_a_row_is_not_attached_to_a_new_row_with_the_key_of_its_archived_parent(
 
 @pytest.mark.parametrize("child", ["line", "file"])
 @pytest.mark.full_except("sqlite-line", "postgres-file")
-def test_a_row_is_attached_to_another_tenant_only_on_request(records, child):
+def test_restore_attaches_a_row_to_another_tenants_parent_only_when_allowed(records, child):
     records.do(f"ALTER TABLE {child} ADD tenant TEXT DEFAULT 'acme'")
     with records.app(children={**CHILD, "table": child, "tenant": "tenant"}) as app:
         sweep = run_sweep(app, "children")
@@ -153,7 +153,7 @@ def test_a_row_is_attached_to_another_tenant_only_on_request(records, child):
 
 @pytest.mark.parametrize("earlier_row", ["deleted", "archived"])
 @pytest.mark.full_except("sqlite-deleted", "postgres-archived")
-def test_a_reference_is_not_set_in_a_new_row_with_a_reused_key(records, earlier_row):
+def test_restore_does_not_set_a_foreign_key_on_a_new_row_with_a_reused_key(records, earlier_row):
     records.do("ALTER TABLE author ADD tenant TEXT DEFAULT 'acme'")
     lines = {**POLICIES["lines"], "where": "id = 10"}
     with records.app(authors={**POLICIES["authors"], "tenant": "tenant"}, lines=lines) as app:

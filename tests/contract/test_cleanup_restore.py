@@ -113,7 +113,7 @@ def test_every_column_type_is_restored_exactly(swept: Swept, table: str) -> None
 
 
 @pytest.mark.promise("sweep-restore")
-def test_children_trees_and_reset_references_are_restored(swept: Swept) -> None:
+def test_restore_recovers_child_rows_trees_and_nulled_foreign_keys(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2, 3, 4, 5)
     add_lines(swept, 1, 2, 3)
@@ -152,7 +152,7 @@ def test_children_trees_and_reset_references_are_restored(swept: Swept) -> None:
 
 @pytest.mark.parametrize("deferral", ["", " DEFERRABLE INITIALLY DEFERRED"], ids=["immediate", "deferred"])
 @pytest.mark.full_except("sqlite-deferred", "postgres-immediate")
-def test_a_conflict_keeps_its_whole_record_in_the_archive(swept: Swept, deferral: str) -> None:
+def test_row_that_conflicts_on_restore_stays_in_the_archive_with_its_children(swept: Swept, deferral: str) -> None:
     swept.make()
     swept.do("CREATE TABLE author (id INTEGER PRIMARY KEY)", "INSERT INTO author VALUES (1)")
     add_notes(swept, *range(1, 8))
@@ -207,7 +207,7 @@ def test_schema_changes_are_reported_and_no_column_is_missed(swept: Swept) -> No
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_reference_that_the_application_changed_is_left_alone(swept: Swept) -> None:
+def test_restore_does_not_overwrite_a_foreign_key_that_the_application_changed(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1)
     swept.do(
@@ -319,7 +319,7 @@ def test_composite_keys_and_rows_without_tenants_are_restored(swept: Swept) -> N
 
 
 @pytest.mark.parametrize("option", [{"archive": "30d"}, {"after_delete": {"handler": "remove-files"}}], ids=str)
-def test_a_worker_without_the_option_leaves_the_sweep_to_others(option: dict[str, Any]) -> None:
+def test_worker_whose_policy_lacks_the_archive_options_does_not_run_the_sweep(option: dict[str, Any]) -> None:
     plain = {name: value for name, value in ARCHIVED.items() if name != "archive"}
     old, new = (parse_policies({"notes": policy})["notes"] for policy in (plain, plain | option))
     assert (new.may_do(new.subject), old.may_do(new.subject)) == (True, False)
@@ -329,7 +329,7 @@ def test_a_worker_without_the_option_leaves_the_sweep_to_others(option: dict[str
 
 
 @pytest.mark.full
-def test_children_in_the_swept_table_are_restored(swept: Swept) -> None:
+def test_restore_recovers_child_rows_stored_in_the_same_table_as_their_parent(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2, 4)
     swept.do(

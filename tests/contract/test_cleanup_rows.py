@@ -91,7 +91,7 @@ def test_check_reports_sqlite_ages_that_would_be_misread(
 
 @pytest.mark.promise("sweep-reads-ages", "retention-check")
 @pytest.mark.full
-def test_postgresql_age_without_a_zone_warns_and_without_a_unit_is_refused(database: str) -> None:
+def test_age_column_warns_without_a_time_zone_and_is_rejected_if_numeric_without_a_unit(database: str) -> None:
     engine = sa.create_engine(database.replace("postgresql:", "postgresql+psycopg:"))
 
     def create_table(kind: str, age: str) -> None:
@@ -180,7 +180,7 @@ def test_sweep_supports_postgresql_key_tenant_and_age_types(
     engine.dispose()
 
 
-def test_a_type_that_would_be_misread_is_refused(database: str) -> None:
+def test_tenant_column_with_a_floating_point_type_is_rejected(database: str) -> None:
     engine = sa.create_engine(database.replace("postgresql:", "postgresql+psycopg:"))
     with engine.begin() as db:
         db.execute(sa.text("CREATE TABLE note (id bigint PRIMARY KEY, tenant real, age timestamptz)"))

@@ -20,7 +20,7 @@ OLD = "2020-01-01"
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
-def test_child_that_becomes_held_during_a_sweep_is_kept(swept_postgres: Swept) -> None:
+def test_child_placed_under_legal_hold_during_a_sweep_is_kept(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
     swept.make(note="line", hold="customer_hold")
@@ -72,7 +72,7 @@ def test_check_reports_a_cascade_when_the_policy_names_a_partition(swept_postgre
 
 
 @pytest.mark.promise("retention-check")
-def test_children_that_other_partitions_may_share_are_refused(swept_postgres: Swept) -> None:
+def test_policy_on_one_table_partition_rejects_children_shared_with_other_partitions(swept_postgres: Swept) -> None:
     swept_postgres.make(note="other")
     swept_postgres.do(
         "CREATE TABLE note (id INTEGER, tenant TEXT, at TIMESTAMPTZ, PRIMARY KEY (id, tenant)) "
@@ -110,7 +110,7 @@ def test_clock_that_was_ahead_does_not_expire_rows_early(swept: Swept) -> None:
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_hold_with_an_end_date_lasts_until_the_day_ends_in_every_time_zone(swept: Swept) -> None:
+def test_legal_hold_with_an_end_date_lasts_until_the_day_ends_in_every_time_zone(swept: Swept) -> None:
     swept.make(released="DATE")
     now = datetime.now(UTC)
     ongoing_date, ended_date = ((now - timedelta(hours=hours)).date() for hours in (12, 36))
@@ -166,7 +166,7 @@ def test_lock_timeout_above_the_deadlock_timeout_is_refused(swept_postgres: Swep
 
 
 @pytest.mark.promise("sweep-gives-way")
-def test_trial_hold_times_out_before_the_deadlock_timeout(swept_postgres: Swept) -> None:
+def test_test_legal_hold_uses_a_lock_timeout_below_the_deadlock_timeout(swept_postgres: Swept) -> None:
     swept_postgres.make()
     names = "'deadlock_timeout', 'lock_timeout'"
     timeouts_query = sa.text(f"SELECT CAST(setting AS integer) FROM pg_settings WHERE name IN ({names}) ORDER BY name")
@@ -195,7 +195,7 @@ def test_snapshot_read_keeps_its_isolation_level_after_reconnecting(swept_postgr
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
-def test_holds_on_very_many_tenants_take_one_lock(swept_postgres: Swept) -> None:
+def test_legal_holds_on_very_many_tenants_take_one_lock(swept_postgres: Swept) -> None:
     swept_postgres.make()
     own_locks_query = "SELECT count(*) FROM pg_locks WHERE mode = 'ShareLock' AND pid = pg_backend_pid()"
     with swept_postgres.app(notes=NOTES), swept_postgres.engine.begin() as db:
@@ -205,7 +205,7 @@ def test_holds_on_very_many_tenants_take_one_lock(swept_postgres: Swept) -> None
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
-def test_holds_placed_one_by_one_take_a_bounded_number_of_locks(swept_postgres: Swept) -> None:
+def test_legal_holds_placed_one_by_one_take_a_bounded_number_of_locks(swept_postgres: Swept) -> None:
     swept_postgres.make()
     own_locks_query = "SELECT count(*) FROM pg_locks WHERE mode = 'ShareLock' AND pid = pg_backend_pid()"
     with swept_postgres.app(notes=NOTES), swept_postgres.engine.begin() as db:
@@ -219,7 +219,7 @@ def test_holds_placed_one_by_one_take_a_bounded_number_of_locks(swept_postgres: 
 
 @pytest.mark.promise("sweep-gives-way")
 @pytest.mark.full
-def test_install_does_not_block_placing_holds(swept_postgres: Swept) -> None:
+def test_install_does_not_block_placing_legal_holds(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
     with swept.app(notes=NOTES) as app:
@@ -240,7 +240,9 @@ def test_install_does_not_block_placing_holds(swept_postgres: Swept) -> None:
 @pytest.mark.promise("sweep-fails-closed")
 @pytest.mark.parametrize("hold", ["hold", "line_hold"])
 @pytest.mark.full_except("line_hold")
-def test_nothing_is_deleted_when_another_policys_hold_trigger_is_missing(swept_postgres: Swept, hold: str) -> None:
+def test_nothing_is_deleted_when_another_policys_legal_hold_trigger_is_missing(
+    swept_postgres: Swept, hold: str
+) -> None:
     swept = swept_postgres
     swept.make()
     swept.make(note="line", hold="line_hold")

@@ -24,7 +24,7 @@ def test_ledger_time_does_not_go_back_with_a_hosts_clock(bench: Bench) -> None:
 
 
 @pytest.mark.promise("ledger-clock-monotonic", "ledger-conformance", "postgres-clock")
-def test_a_host_that_is_an_hour_behind_changes_nothing(bench: Bench) -> None:
+def test_host_clock_an_hour_behind_does_not_affect_due_times_or_leases(bench: Bench) -> None:
     """O-22: what is due, leased or expired is judged by ledger time, whoever asks."""
     slow_host = bench.host(skew=-HOUR)
     retried, fresh = bench.enqueue("retried"), bench.enqueue("fresh")
@@ -57,7 +57,7 @@ def test_expired_lease_stays_expired_on_a_host_with_a_slow_clock(bench: Bench) -
 
 
 @pytest.mark.promise("ledger-clock-monotonic")
-def test_a_process_that_only_reads_sees_a_lease_run_out(bench: Bench) -> None:
+def test_read_only_process_with_a_slow_clock_still_sees_a_lease_expire(bench: Bench) -> None:
     """Behind the ledger's time, it goes on from what is stored: the process that was ahead may have died."""
     reader = bench.host()
     bench.clock.skew = HOUR

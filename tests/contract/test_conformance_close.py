@@ -32,7 +32,7 @@ from redrive.domain.units import DAY, HOUR, SECOND
 @pytest.mark.parametrize(
     ("outcome", "expected_state"), [(DELIVERED, Disposition.DELIVERED), (NO_OP, Disposition.NO_OP)]
 )
-def test_a_success_ends_the_delivery_with_one_attempt_row(
+def test_success_finishes_the_delivery_and_records_one_attempt(
     bench: Bench, outcome: Outcome, expected_state: Disposition
 ) -> None:
     job = bench.enqueue()
@@ -73,7 +73,7 @@ def test_a_retry_never_runs_before_its_recorded_time(bench: Bench) -> None:
 
 
 @pytest.mark.promise("retry-delay-relative")
-def test_the_delay_is_added_to_ledger_time_at_the_close(bench: Bench) -> None:
+def test_retry_delay_is_measured_from_ledger_time_when_the_outcome_is_recorded(bench: Bench) -> None:
     """A worker whose clock is an hour off, or whose lease is old, moves nothing."""
     job = bench.enqueue()
     skewed_host = bench.host(skew=-HOUR)
@@ -98,7 +98,9 @@ def test_retry_after_is_honoured_and_recorded(bench: Bench) -> None:
     ("deadline", "expected_state"),
     [(START + 4 * SECOND, Disposition.DEAD), (START + 4 * SECOND + 1, Disposition.WAITING)],
 )
-def test_the_deadline_is_read_again_at_the_close(bench: Bench, deadline: int, expected_state: Disposition) -> None:
+def test_retry_decision_uses_the_stored_deadline_not_the_workers_copy(
+    bench: Bench, deadline: int, expected_state: Disposition
+) -> None:
     """Not from the lease that the worker holds: the row may say otherwise by now."""
     job = bench.enqueue()
     lease = bench.lease()
@@ -118,7 +120,7 @@ def test_deadline_extended_during_an_attempt_allows_the_retry(bench: Bench) -> N
 
 
 @pytest.mark.promise("budget-age")
-def test_a_retry_that_does_not_fit_the_age_budget_ends_as_age_exhausted(bench: Bench) -> None:
+def test_retry_that_would_fall_after_max_age_is_dead_lettered(bench: Bench) -> None:
     job = bench.enqueue(policy=replace(PATIENT, max_age=HOUR))
     bench.close(bench.lease(), replace(RETRYABLE, retry_after_us=10**20))
     dead_letter = bench.dead_letter(job.seq)
@@ -126,7 +128,7 @@ def test_a_retry_that_does_not_fit_the_age_budget_ends_as_age_exhausted(bench: B
 
 
 @pytest.mark.promise("permanent-dead-letter")
-def test_permanent_ends_at_once_with_its_category(bench: Bench) -> None:
+def test_permanent_failure_is_dead_lettered_at_once_with_its_category(bench: Bench) -> None:
     job = bench.enqueue()
     bench.close(bench.lease(), Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID))
     dead_letter = bench.dead_letter(job.seq)
@@ -137,7 +139,7 @@ def test_permanent_ends_at_once_with_its_category(bench: Bench) -> None:
 
 
 @pytest.mark.promise("exhausted-dead-letter", "job-scope")
-def test_a_dead_letter_holds_the_evidence(bench: Bench) -> None:
+def test_dead_letter_records_its_cause_attempt_count_and_timestamps(bench: Bench) -> None:
     job = bench.enqueue(scope="shop-4", policy=replace(PATIENT, max_attempts=2))
     bench.close(bench.lease(), UNKNOWN)
     bench.advance_until_due(job.seq)
@@ -164,7 +166,7 @@ def test_a_dead_letter_holds_the_evidence(bench: Bench) -> None:
 
 @pytest.mark.promise("deferred-current-fence", "deferred-minimum-delay")
 @pytest.mark.parametrize("outcome", [OWN_FAULT, INTERRUPTED])
-def test_deferral_uses_no_attempt_and_delays_by_a_second(bench: Bench, outcome: Outcome) -> None:
+def test_job_requeued_before_starting_uses_no_attempt_and_waits_a_second(bench: Bench, outcome: Outcome) -> None:
     job = bench.enqueue()
     bench.close(bench.lease(), outcome)
     state = bench.state(job.seq)
@@ -179,14 +181,14 @@ def test_deferral_uses_no_attempt_and_delays_by_a_second(bench: Bench, outcome: 
 
 
 @pytest.mark.promise("deferred-minimum-delay")
-def test_deferral_honours_the_minimum_delay(bench: Bench) -> None:
+def test_job_requeued_before_starting_waits_at_least_the_minimum_delay(bench: Bench) -> None:
     job = bench.enqueue()
     bench.close(bench.lease(), OWN_FAULT, min_delay_us=30 * SECOND)
     assert bench.state(job.seq).available_at == START + 30 * SECOND
 
 
 @pytest.mark.promise("ledger-deferrals-coalesced")
-def test_repeated_deferrals_are_one_entry_and_a_count(bench: Bench) -> None:
+def test_repeated_requeues_without_an_attempt_share_one_history_entry(bench: Bench) -> None:
     job = bench.enqueue()
     for _ in range(5):
         bench.advance_until_due(job.seq)
@@ -200,7 +202,7 @@ def test_repeated_deferrals_are_one_entry_and_a_count(bench: Bench) -> None:
 
 @pytest.mark.promise("deferred-own-fault-charged")
 @pytest.mark.full_except("sqlite")
-def test_twentieth_consecutive_own_fault_counts_as_an_attempt(bench: Bench) -> None:
+def test_twentieth_consecutive_worker_side_fault_counts_as_an_attempt(bench: Bench) -> None:
     job = bench.enqueue()
     for number in range(1, 21):
         bench.advance_until_due(job.seq)
@@ -214,7 +216,7 @@ def test_twentieth_consecutive_own_fault_counts_as_an_attempt(bench: Bench) -> N
 
 @pytest.mark.promise("deferred-own-fault-charged")
 @pytest.mark.full_except("sqlite", "postgres")
-def test_interruptions_never_count_as_attempts(bench: Bench) -> None:
+def test_shutdown_interruptions_never_count_as_attempts(bench: Bench) -> None:
     job = bench.enqueue()
     for _ in range(25):
         bench.advance_until_due(job.seq)
@@ -225,7 +227,7 @@ def test_interruptions_never_count_as_attempts(bench: Bench) -> None:
 
 
 @pytest.mark.promise("ledger-every-decision", "ledger-deferrals-coalesced")
-def test_every_deferral_for_a_disabled_destination_is_recorded(bench: Bench) -> None:
+def test_every_requeue_for_a_disabled_destination_is_recorded(bench: Bench) -> None:
     """A second one too, with the same category as the first: it holds the row again."""
     route = ("webhook", 1)
     disabled = Outcome(OutcomeKind.DEFERRED, Category.DESTINATION_DISABLED)
@@ -240,7 +242,7 @@ def test_every_deferral_for_a_disabled_destination_is_recorded(bench: Bench) -> 
     assert bench.kinds(seq) == ["deferred", "released"] * 2
 
 
-def test_a_deferral_past_the_deadline_is_age_exhausted_without_an_attempt(bench: Bench) -> None:
+def test_job_requeued_past_its_deadline_is_dead_lettered_with_zero_attempts(bench: Bench) -> None:
     job = bench.enqueue(policy=replace(PATIENT, max_age=SECOND))
     bench.close(bench.lease(), OWN_FAULT)
     dead_letter = bench.dead_letter(job.seq)
@@ -272,7 +274,7 @@ def test_unknown_outcome_is_dead_lettered_under_the_hold_policy(bench: Bench) ->
 
 
 @pytest.mark.promise("worker-batched-closes", "postgres-fenced")
-def test_batch_close_returns_an_independent_result_per_lease_in_order(bench: Bench) -> None:
+def test_recording_a_batch_of_outcomes_returns_one_result_per_lease_in_order(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(7)])
     leases = bench.reserve()
     outcomes = [DELIVERED, RETRYABLE, PERMANENT, NO_OP, INTERRUPTED, DELIVERED, UNKNOWN]
@@ -302,7 +304,7 @@ def test_one_bad_success_in_a_batch_does_not_undo_the_others(bench: Bench) -> No
     assert [len(bench.attempts(lease.seq)) for lease in leases] == [1, 1, 1]
 
 
-def test_close_records_the_receiver_duplicate_flag(bench: Bench) -> None:
+def test_attempt_records_that_the_receiver_reported_a_duplicate(bench: Bench) -> None:
     job = bench.enqueue()
     bench.close(bench.lease(), replace(DELIVERED, category=Category.RECEIVER_DUPLICATE, flags=Flag.RECEIVER_DUPLICATE))
     (attempt,) = bench.attempts(job.seq)
@@ -332,7 +334,7 @@ def test_response_excerpt_is_stored_when_present(bench: Bench, outcome: Outcome)
 
 
 @pytest.mark.promise("postgres-fenced")
-def test_the_same_lease_twice_in_a_batch_is_closed_once(bench: Bench) -> None:
+def test_outcome_repeated_in_one_batch_is_recorded_once(bench: Bench) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     assert bench.close_all([(lease, DELIVERED)] * 3) == [
@@ -369,7 +371,7 @@ def test_cancelled_waiting_work_never_starts(bench: Bench) -> None:
         (INTERRUPTED, Disposition.CANCELLED),
     ],
 )
-def test_cancelling_leased_work_is_a_request_and_delivered_wins(
+def test_cancelling_a_running_job_takes_effect_only_if_its_attempt_does_not_succeed(
     bench: Bench, outcome: Outcome, expected_state: Disposition
 ) -> None:
     job = bench.enqueue()
@@ -385,7 +387,7 @@ def test_cancelling_leased_work_is_a_request_and_delivered_wins(
 
 @pytest.mark.promise("cancel-leased-delivered-wins")
 @pytest.mark.parametrize("outcome", [DELIVERED, NO_OP])
-def test_a_success_wins_over_a_cancellation_when_it_is_late_too(bench: Bench, outcome: Outcome) -> None:
+def test_success_after_lease_expiry_still_overrides_a_cancellation_request(bench: Bench, outcome: Outcome) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     bench.cancel(job.seq)

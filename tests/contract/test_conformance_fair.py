@@ -73,7 +73,7 @@ def test_round_robin_continues_from_the_previous_claim(queue: QueueHarness, size
 
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.full_except("postgres")
-def test_a_tenant_of_many_destinations_does_not_starve_one_with_one(queue: QueueHarness) -> None:
+def test_tenant_with_many_destinations_does_not_starve_a_tenant_with_one(queue: QueueHarness) -> None:
     """O-57: it gets its share as one tenant, however many destinations it has."""
     queue.add_each({"tenant": "big", "destination": f"d{number}"} for number in range(1000))
     queue.add(200, tenant="small")
@@ -87,7 +87,9 @@ def test_a_tenant_of_many_destinations_does_not_starve_one_with_one(queue: Queue
 @pytest.mark.parametrize("claimers", [1, 4])
 @pytest.mark.parametrize("sizes", [(1,), (2, 3), (4, 1, 9, 6, 2), (16,), (40, 64)])
 @pytest.mark.full_except("sqlite-sizes1-1", "postgres-sizes4-1")
-def test_weights_are_served_within_5_percent(queue: QueueHarness, sizes: tuple[int, ...], claimers: int) -> None:
+def test_tenants_are_served_in_proportion_to_their_weights_within_5_percent(
+    queue: QueueHarness, sizes: tuple[int, ...], claimers: int
+) -> None:
     """3:1:1, by tenants of one destination and of several."""
     queue.gate(GateKind.TENANT, "a", weight=3)
     total = 200 if claimers == 1 else 300  # what a claim gives too much or too little is within 5% of so many
@@ -111,7 +113,7 @@ def test_weights_are_served_within_5_percent(queue: QueueHarness, sizes: tuple[i
 
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.full_except("sqlite")
-def test_an_idle_tenant_banks_no_credit(queue: QueueHarness) -> None:
+def test_idle_tenant_gets_no_extra_capacity_when_it_returns(queue: QueueHarness) -> None:
     queue.add(5, tenant="a")
     queue.add(300, tenant="b")
     queue.add(300, tenant="c")
@@ -143,7 +145,7 @@ def test_each_of_many_tenants_gets_one_lease_at_any_claim_size(
 
 
 @pytest.mark.promise("contract-on-postgresql")
-def test_undue_or_expired_queue_heads_do_not_block_due_work(queue: QueueHarness) -> None:
+def test_delayed_or_expired_jobs_at_the_queue_head_do_not_block_due_jobs(queue: QueueHarness) -> None:
     """One of each: what stands first in a flow is not due, or too old, and what comes after it is."""
     queue.add(100, handler="elsewhere")  # without a backlog, PostgreSQL needs no round robin
     early = queue.add_each({"tenant": f"t{n}", "priority": 0, "delay_us": MINUTE} for n in range(4))
@@ -164,7 +166,7 @@ def test_undue_or_expired_queue_heads_do_not_block_due_work(queue: QueueHarness)
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("size", [1, 2, 5])
 @pytest.mark.full_except("sqlite")
-def test_the_flows_of_a_tenant_take_turns(queue: QueueHarness, size: int) -> None:
+def test_destinations_of_one_tenant_are_served_round_robin(queue: QueueHarness, size: int) -> None:
     for number in range(6):
         queue.add(20, destination=f"d{number}")
     served = [lease for _ in range(30 // size) for lease in queue.take(size)]
@@ -187,7 +189,7 @@ def test_each_handler_has_its_own_round_robin(queue: QueueHarness) -> None:
 @pytest.mark.promise("claim-order", "order-inside-a-flow")
 @pytest.mark.parametrize("size", [1, 4])
 @pytest.mark.full_except("sqlite")
-def test_a_flow_is_served_by_priority_then_by_age(queue: QueueHarness, size: int) -> None:
+def test_jobs_of_one_tenant_are_claimed_by_priority_then_by_age(queue: QueueHarness, size: int) -> None:
     harness = queue.desk
     low, normal = queue.add(3, priority=3), queue.add(3, priority=2)
     harness.pass_time(SECOND)
@@ -214,7 +216,7 @@ def test_delayed_work_comes_in_order_once_it_is_due(queue: QueueHarness) -> None
 
 
 @pytest.mark.promise("order-inside-a-flow")
-def test_a_retry_sleeps_until_it_is_due_and_then_takes_its_turn(queue: QueueHarness) -> None:
+def test_retry_is_not_claimed_until_it_is_due(queue: QueueHarness) -> None:
     (seq,) = queue.add(1)
     lease = queue.claim(1).leases[0]
     queue.desk.end(lease, BUSY)
@@ -229,7 +231,7 @@ def test_a_retry_sleeps_until_it_is_due_and_then_takes_its_turn(queue: QueueHarn
 
 @pytest.mark.promise("retry-not-early", "contract-on-postgresql")
 @pytest.mark.full_except("sqlite")
-def test_queued_work_that_is_not_due_is_put_to_sleep_and_blocks_nothing(queue: QueueHarness) -> None:
+def test_queued_job_that_is_not_yet_due_is_set_aside_and_blocks_nothing(queue: QueueHarness) -> None:
     """As an older release leaves it."""
     later = queue.add_each({"delay_us": MINUTE, "destination": f"d{n}", "priority": 0} for n in range(100))
     queue.change_state(later, stage=0)
@@ -262,7 +264,7 @@ def test_deliveries_from_an_older_release_count_as_one_extra_tenant(queue: Queue
     assert verify(queue.desk.ledger).problems == ()
 
 
-def test_verify_checks_that_share_is_derived_from_the_tenant(queue: QueueHarness) -> None:
+def test_integrity_check_detects_a_tenant_hash_that_does_not_match_the_tenant(queue: QueueHarness) -> None:
     seq_a, seq_b = queue.add(1, tenant="a")[0], queue.add(1, tenant="b")[0]
     assert queue.column("share", [seq_a, seq_b]) == [identity.compute_share_id("a"), identity.compute_share_id("b")]
     queue.change_state([seq_b], share=identity.compute_share_id("a"))
@@ -290,7 +292,7 @@ def lane_counts(queue: QueueHarness, leases: list[Lease]) -> Counter[int]:
 
 
 @pytest.mark.promise("retry-share")
-def test_each_lane_gets_its_quota_when_all_have_work(queue: QueueHarness) -> None:
+def test_first_attempts_retries_and_replays_each_get_their_claim_quota(queue: QueueHarness) -> None:
     for lane in (0, 1, 2):
         for tenant in "ab":
             enqueue_in_lane(queue, lane, 20, tenant=tenant)
@@ -310,7 +312,7 @@ def test_each_lane_gets_its_quota_when_all_have_work(queue: QueueHarness) -> Non
         ((2,), {2: 8}),
     ],
 )
-def test_unused_lane_quota_goes_to_other_lanes(
+def test_unused_quota_is_shared_among_first_attempts_retries_and_replays(
     queue: QueueHarness, lanes: tuple[int, ...], expected: dict[int, int]
 ) -> None:
     for lane in lanes:
@@ -328,7 +330,7 @@ def test_retries_fill_a_claim_when_fresh_work_is_scarce(queue: QueueHarness) -> 
     assert lane_counts(queue, queue.take(LaneDemand(6, 1, 1))) == {0: 2, 1: 6}
 
 
-def test_lane_quotas_apply_across_all_handlers(queue: QueueHarness) -> None:
+def test_quotas_for_first_attempts_and_retries_apply_across_all_handlers(queue: QueueHarness) -> None:
     """The first handler's fresh work does not use up what is meant for the second one's retries."""
     enqueue_in_lane(queue, 0, 40, handler="other")
     enqueue_in_lane(queue, 1, 20, handler="other")
@@ -347,7 +349,7 @@ def test_retries_fill_a_claim_when_fresh_work_is_paused(queue: QueueHarness) -> 
 
 
 @pytest.mark.promise("retry-share")
-def test_leases_from_a_second_pass_over_a_lane_count_as_attempts(queue: QueueHarness) -> None:
+def test_retries_that_fill_unused_claim_capacity_count_as_attempts(queue: QueueHarness) -> None:
     """Retries had their number first; there is less fresh work than there are places, so they get the rest."""
     retries, fresh = enqueue_in_lane(queue, 1, 20), enqueue_in_lane(queue, 0, 2)
     leases = queue.claim(LaneDemand(6, 2)).leases
@@ -373,7 +375,9 @@ def test_fresh_work_of_any_handler_comes_before_retries_of_another(queue: QueueH
 @pytest.mark.promise("retry-share")
 @pytest.mark.parametrize("limit", [{"rate": "10/s", "burst": 1}, {"concurrency": 3}, {"rate": "100/s", "burst": 10}])
 @pytest.mark.full_except("sqlite-limit0")
-def test_first_attempts_keep_their_share_under_a_limit(queue: QueueHarness, limit: dict[str, object]) -> None:
+def test_first_attempts_keep_their_portion_of_capacity_under_a_limit(
+    queue: QueueHarness, limit: dict[str, object]
+) -> None:
     """A claim gets what the gate lets through, and whoever is asked for first has all of it."""
     enqueue_in_lane(queue, 1, 150)
     enqueue_in_lane(queue, 2, 150)
@@ -416,7 +420,7 @@ def test_handlers_take_turns_however_many_are_idle(queue: QueueHarness, idle: in
 
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.full_except("sqlite")
-def test_a_claim_is_full_while_anything_is_due(queue: QueueHarness, seed: int) -> None:
+def test_claim_returns_the_requested_count_while_enough_jobs_are_due(queue: QueueHarness, seed: int) -> None:
     rng = random.Random(seed)
     fields_by_lane: dict[int, list[dict[str, object]]] = {0: [], 1: [], 2: []}
     for number in range(rng.randrange(1, 90)):

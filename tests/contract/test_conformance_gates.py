@@ -70,7 +70,7 @@ def queue(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[QueueHarne
         ),
     ],
 )
-def test_closed_gate_blocks_only_matching_deliveries(
+def test_pause_throttle_or_open_breaker_blocks_only_matching_deliveries(
     queue: QueueHarness, kind: GateKind, name: str, claimable: list[str], until_column: str
 ) -> None:
     harness = queue.desk
@@ -104,7 +104,7 @@ def test_indefinite_pause_sets_no_next_poll_time(queue: QueueHarness) -> None:
     assert queue.column("attempt", [1, 2, 3]) == [0, 0, 0], "waiting costs no attempt"
 
 
-def test_next_poll_time_is_the_earliest_gate_opening(queue: QueueHarness) -> None:
+def test_next_poll_time_is_when_the_earliest_blocked_delivery_can_start(queue: QueueHarness) -> None:
     for number in range(4):
         queue.add(2, tenant=f"t{number}")
     queue.block(GateKind.TENANT, "t0", START + 50 * SECOND)
@@ -119,7 +119,7 @@ def test_next_poll_time_is_the_earliest_gate_opening(queue: QueueHarness) -> Non
 
 
 @pytest.mark.promise("blocked-flows-parked")
-def test_closed_flows_never_fill_a_claim(queue: QueueHarness) -> None:
+def test_large_paused_backlog_does_not_keep_other_jobs_from_being_claimed(queue: QueueHarness) -> None:
     """500 paused tenants and a paused destination with a big backlog, and a few others."""
     queue.add_each({"tenant": f"p{number}", "destination": "closed"} for number in range(500))
     queue.add(300, tenant="whale", destination="closed")
@@ -133,7 +133,7 @@ def test_closed_flows_never_fill_a_claim(queue: QueueHarness) -> None:
 @pytest.mark.promise("blocked-flows-parked")
 @pytest.mark.parametrize("claim_size", [1, 10])
 @pytest.mark.full_except("sqlite")
-def test_paused_flows_do_not_hide_a_tenants_open_flows(queue: QueueHarness, claim_size: int) -> None:
+def test_paused_destinations_do_not_hide_a_tenants_active_destinations(queue: QueueHarness, claim_size: int) -> None:
     names = [f"d{number}" for number in range(400)]
     queue.add_each({"destination": name} for name in names)
     queue.gates(GateKind.DESTINATION, {n: {"paused_until": FOREVER} for n in names if n not in ("d201", "d301")})
@@ -147,7 +147,7 @@ def test_paused_flows_do_not_hide_a_tenants_open_flows(queue: QueueHarness, clai
 
 @pytest.mark.promise("blocked-flows-parked")
 @pytest.mark.full_except("sqlite")
-def test_large_tenant_does_not_starve_an_open_flow_behind_paused_flows(queue: QueueHarness) -> None:
+def test_large_tenant_does_not_starve_an_active_destination_among_paused_ones(queue: QueueHarness) -> None:
     names = [f"d{number}" for number in range(200)]
     queue.add_each({"tenant": "small", "destination": name} for name in names)
     queue.gates(GateKind.DESTINATION, {name: {"paused_until": FOREVER} for name in names if name != "d120"})
@@ -158,7 +158,7 @@ def test_large_tenant_does_not_starve_an_open_flow_behind_paused_flows(queue: Qu
 
 @pytest.mark.promise("blocked-flows-parked")
 @pytest.mark.full_except("sqlite")
-def test_claims_terminate_with_the_next_poll_time_when_all_flows_are_blocked(queue: QueueHarness) -> None:
+def test_claim_loop_ends_with_a_next_poll_time_when_every_destination_is_blocked(queue: QueueHarness) -> None:
     queue.add_each({"tenant": f"t{number % 350}", "destination": f"d{number}"} for number in range(700))
     queue.gates(GateKind.DESTINATION, {f"d{n}": {"blocked_until": START + MINUTE + n} for n in range(700)})
     leases, claim_count = claim_until_complete(queue.claim, 8)
@@ -191,7 +191,7 @@ def assert_within_rate(starts: list[int], burst: int, interval_us: float) -> Non
 @pytest.mark.promise("rate-within-its-burst")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-0", "postgres-2")
-def test_a_rate_holds_for_any_number_of_workers(queue: QueueHarness, seed: int) -> None:
+def test_rate_limit_holds_for_any_number_of_workers(queue: QueueHarness, seed: int) -> None:
     """GCRA: whoever asks, whenever, from whichever process, and whatever became of the attempts."""
     harness, rng = queue.desk, random.Random(seed)
     for number in range(4):
@@ -249,7 +249,9 @@ def test_rate_tokens_are_not_refunded(queue: QueueHarness) -> None:
 @pytest.mark.parametrize("claim_size", [5, 50])
 @pytest.mark.parametrize("kind", [GateKind.ALL, GateKind.HANDLER, GateKind.DESTINATION])
 @pytest.mark.full_except("sqlite-0-5")
-def test_tenants_under_one_rate_take_turns_at_its_tokens(queue: QueueHarness, kind: GateKind, claim_size: int) -> None:
+def test_tenants_under_a_shared_rate_limit_are_served_equally(
+    queue: QueueHarness, kind: GateKind, claim_size: int
+) -> None:
     for number in range(12):
         queue.add(10, tenant=f"t{number}", destination="d")
     name = {GateKind.ALL: "", GateKind.HANDLER: "job", GateKind.DESTINATION: "d"}[kind]
@@ -264,7 +266,7 @@ def test_tenants_under_one_rate_take_turns_at_its_tokens(queue: QueueHarness, ki
 
 @pytest.mark.promise("weights-are-served")
 @pytest.mark.full_except("sqlite")
-def test_weights_hold_under_one_rate(queue: QueueHarness) -> None:
+def test_tenant_weights_apply_under_a_shared_rate_limit(queue: QueueHarness) -> None:
     for name in "abc":
         queue.add(150, tenant=name)
     queue.limit(GateKind.TENANT, "a", weight=3)
@@ -290,7 +292,7 @@ def test_rate_limited_destination_does_not_block_other_work(queue: QueueHarness)
     assert sum(counts.values()) == 60, "the rest is filled with what may start"
 
 
-def test_the_tightest_of_several_gates_counts(queue: QueueHarness) -> None:
+def test_strictest_of_several_matching_rate_limits_applies(queue: QueueHarness) -> None:
     queue.add(50, destination="d")
     queue.limit(GateKind.ALL, rate="100/s", burst=30)
     queue.limit(GateKind.TENANT, "acme", rate="100/s", burst=7)
@@ -332,7 +334,7 @@ def test_half_open_breaker_allows_exactly_one_probe(queue: QueueHarness) -> None
 
 
 @pytest.mark.promise("breaker")
-def test_a_probe_that_is_lost_is_followed_by_another(queue: QueueHarness) -> None:
+def test_breaker_allows_a_new_probe_after_the_previous_probes_lease_expires(queue: QueueHarness) -> None:
     queue.add(5, destination="d")
     open_breaker(queue, START)
     (first,) = queue.claim().leases
@@ -358,7 +360,7 @@ def test_extended_probe_lease_prevents_a_second_probe(queue: QueueHarness) -> No
 # --- what must be attempted alone
 
 
-def test_solo_deliveries_are_claimed_separately(queue: QueueHarness) -> None:
+def test_deliveries_that_need_an_isolated_process_are_claimed_separately(queue: QueueHarness) -> None:
     harness = queue.desk
     regular_seqs = queue.add(3)
     solo_seqs = []
@@ -381,7 +383,7 @@ def test_solo_deliveries_are_claimed_separately(queue: QueueHarness) -> None:
 # --- the policy of a later generation
 
 
-def test_a_lease_carries_its_generations_policy(queue: QueueHarness) -> None:
+def test_lease_of_a_replayed_delivery_carries_the_replays_retry_policy(queue: QueueHarness) -> None:
     harness = queue.desk
     (seq,) = queue.add(1)
     harness.end(queue.claim().leases[0], REFUSED)
@@ -432,7 +434,7 @@ IN_FORCE = st.dictionaries(
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(work=WORK, force=IN_FORCE, wants=st.lists(st.integers(1, 20), min_size=1, max_size=4), number=st.integers(1, 5))
 @pytest.mark.full
-def test_claim_takes_exactly_what_the_gates_allow(
+def test_claim_takes_exactly_as_many_jobs_as_limits_and_pauses_allow(
     queue: QueueHarness, work: list[Any], force: dict[Any, str], wants: list[int], number: int
 ) -> None:
     harness = queue.desk

@@ -27,7 +27,7 @@ def test_enqueuing_the_same_work_twice_reports_a_duplicate(bench: Bench) -> None
 
 
 @pytest.mark.promise("identity-conflict", "contract-on-postgresql")
-def test_another_payload_under_the_same_identity_is_a_conflict_and_changes_nothing(bench: Bench) -> None:
+def test_same_key_with_a_different_payload_is_a_conflict_and_changes_nothing(bench: Bench) -> None:
     first = bench.enqueue(payload=b"one", policy=PATIENT)
     before = bench.everything(first.seq)
     second = bench.enqueue(payload=b"two", priority=0, delay_us=HOUR)
@@ -42,7 +42,7 @@ def test_another_payload_under_the_same_identity_is_a_conflict_and_changes_nothi
 
 @pytest.mark.promise("identity-one-delivery", "delivered-is-final")
 @pytest.mark.parametrize("outcome", [DELIVERED, PERMANENT])
-def test_a_duplicate_of_finished_work_revives_nothing(bench: Bench, outcome: object) -> None:
+def test_enqueuing_a_duplicate_of_a_finished_job_does_not_run_it_again(bench: Bench, outcome: object) -> None:
     job = bench.enqueue()
     bench.close(bench.lease(), outcome)  # type: ignore[arg-type]
     before = bench.everything(job.seq)
@@ -112,7 +112,7 @@ def test_an_events_payload_is_stored_once_and_reaches_each_delivery_byte_for_byt
 
 
 @pytest.mark.promise("fanout-frozen")
-def test_fan_out_is_frozen_at_the_first_publish(bench: Bench) -> None:
+def test_republishing_an_event_does_not_change_its_recipients(bench: Bench) -> None:
     first = bench.publish(event(), ["dst_1", "dst_2"])
     assert [delivery.decided for delivery in first.deliveries] == [AcceptResult.CREATED] * 2
     second = bench.publish(event(), ["dst_2", "dst_3"])
@@ -126,7 +126,7 @@ def test_fan_out_is_frozen_at_the_first_publish(bench: Bench) -> None:
 
 
 @pytest.mark.promise("fanout-frozen")
-def test_empty_fan_out_is_also_frozen(bench: Bench) -> None:
+def test_event_first_published_without_recipients_gains_none_when_republished(bench: Bench) -> None:
     assert bench.publish(event()).decided is AcceptResult.CREATED
     second = bench.publish(event(), ["dst_1"])
     assert second.decided is AcceptResult.DUPLICATE
@@ -177,7 +177,7 @@ def test_new_work_is_waiting_with_an_unused_retry_budget(bench: Bench) -> None:
 
 
 @pytest.mark.promise("budget-age")
-def test_the_age_budget_runs_from_when_the_work_is_due(bench: Bench) -> None:
+def test_max_age_is_measured_from_when_the_job_is_first_due(bench: Bench) -> None:
     later = bench.state(bench.enqueue("later", delay_us=6 * HOUR).seq)
     assert (later.available_at, later.deadline_at) == (START + 6 * HOUR, START + 6 * HOUR + DAY)
     fixed = bench.state(bench.enqueue("fixed", available_at=START + 9).seq)

@@ -30,7 +30,9 @@ ANY = [DELIVERED, NO_OP, RETRYABLE, PERMANENT, UNKNOWN, INTERRUPTED, OWN_FAULT]
 
 @pytest.mark.promise("late-before-reaper", "contract-on-postgresql")
 @pytest.mark.parametrize("outcome", [DELIVERED, RETRYABLE, PERMANENT, UNKNOWN])
-def test_a_close_after_expiry_and_before_the_reaper_is_valid_and_flagged_late(bench: Bench, outcome: Outcome) -> None:
+def test_outcome_after_lease_expiry_but_before_recovery_is_accepted_and_flagged_late(
+    bench: Bench, outcome: Outcome
+) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     bench.advance(LEASE)
@@ -41,7 +43,7 @@ def test_a_close_after_expiry_and_before_the_reaper_is_valid_and_flagged_late(be
 
 
 @pytest.mark.promise("late-before-reaper")
-def test_a_close_in_the_last_microsecond_is_not_late(bench: Bench) -> None:
+def test_outcome_in_the_last_microsecond_of_a_lease_is_not_flagged_late(bench: Bench) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     bench.advance(LEASE - 1)
@@ -79,7 +81,7 @@ def test_reporting_the_same_outcome_again_is_idempotent_under_a_later_lease(benc
 
 
 @pytest.mark.promise("late-delivered-waiting")
-def test_a_late_delivered_under_the_latest_fence_is_accepted_while_the_row_waits(bench: Bench) -> None:
+def test_success_from_an_expired_lease_is_accepted_if_no_retry_has_started(bench: Bench) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
@@ -94,7 +96,7 @@ def test_a_late_delivered_under_the_latest_fence_is_accepted_while_the_row_waits
 
 
 @pytest.mark.promise("late-same-outcome")
-def test_repeating_an_accepted_late_success_is_idempotent(bench: Bench) -> None:
+def test_reporting_a_success_twice_after_lease_expiry_is_idempotent(bench: Bench) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
@@ -105,7 +107,7 @@ def test_repeating_an_accepted_late_success_is_idempotent(bench: Bench) -> None:
 
 
 @pytest.mark.promise("late-delivered-waiting")
-def test_late_no_op_is_accepted_as_a_no_op(bench: Bench) -> None:
+def test_no_op_outcome_from_an_expired_lease_is_accepted(bench: Bench) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
@@ -115,7 +117,7 @@ def test_late_no_op_is_accepted_as_a_no_op(bench: Bench) -> None:
 
 @pytest.mark.promise("deferred-current-fence")
 @pytest.mark.parametrize("outcome", [RETRYABLE, PERMANENT, INTERRUPTED, OWN_FAULT])
-def test_late_failure_is_recorded_without_changing_state(bench: Bench, outcome: Outcome) -> None:
+def test_failure_from_an_expired_lease_is_recorded_without_changing_state(bench: Bench, outcome: Outcome) -> None:
     """The reaper has decided: no second retry, no refund, no dead letter."""
     job = bench.enqueue()
     lease = bench.lease()
@@ -146,7 +148,7 @@ def test_stale_fencing_token_does_not_change_state(bench: Bench, outcome: Outcom
 
 
 @pytest.mark.promise("late-old-fence")
-def test_stale_success_is_only_recorded_while_the_delivery_waits(bench: Bench) -> None:
+def test_success_from_a_superseded_lease_is_logged_but_does_not_finish_the_delivery(bench: Bench) -> None:
     job = bench.enqueue()
     old_lease = bench.lease()
     bench.lose(old_lease)
@@ -159,7 +161,7 @@ def test_stale_success_is_only_recorded_while_the_delivery_waits(bench: Bench) -
 
 @pytest.mark.promise("deferred-current-fence", "late-old-fence")
 @pytest.mark.parametrize("fence", [-1, 0, 2, 99])
-def test_fencing_token_that_was_never_issued_closes_nothing(bench: Bench, fence: int) -> None:
+def test_outcome_with_a_fencing_token_that_was_never_issued_changes_nothing(bench: Bench, fence: int) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     state = bench.state(job.seq)
@@ -171,7 +173,9 @@ def test_fencing_token_that_was_never_issued_closes_nothing(bench: Bench, fence:
 
 @pytest.mark.promise("late-on-dead")
 @pytest.mark.parametrize("outcome", [PERMANENT, UNKNOWN])
-def test_late_success_on_a_dead_delivery_is_recorded_without_reviving_it(bench: Bench, outcome: Outcome) -> None:
+def test_success_after_lease_expiry_is_recorded_but_does_not_revive_a_dead_letter(
+    bench: Bench, outcome: Outcome
+) -> None:
     job = bench.enqueue(policy=replace(PATIENT, on_unknown=OnUnknown.HOLD))
     lease = bench.lease()
     bench.close(lease, outcome)
@@ -185,7 +189,7 @@ def test_late_success_on_a_dead_delivery_is_recorded_without_reviving_it(bench: 
 
 
 @pytest.mark.promise("late-on-dead")
-def test_late_success_after_a_lost_last_attempt_is_only_recorded(bench: Bench) -> None:
+def test_success_after_the_last_lease_was_lost_leaves_the_delivery_dead_lettered(bench: Bench) -> None:
     job = bench.enqueue(policy=replace(PATIENT, max_attempts=1))
     lease = bench.lease()
     bench.lose(lease)
@@ -208,7 +212,7 @@ def test_later_reports_do_not_change_a_delivered_state(bench: Bench) -> None:
 
 
 @pytest.mark.promise("reaper-fenced", "extend-fenced")
-def test_extending_keeps_a_lease_that_is_held(bench: Bench) -> None:
+def test_extended_lease_does_not_expire_at_its_original_time(bench: Bench) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     bench.advance(LEASE - SECOND)
@@ -228,7 +232,7 @@ def test_a_lease_is_never_shortened(bench: Bench) -> None:
 
 
 @pytest.mark.promise("extend-fenced", "postgres-fenced")
-def test_a_lease_is_extended_only_under_its_fence_and_by_its_holder(bench: Bench) -> None:
+def test_lease_is_extended_only_by_its_holder_with_the_current_fencing_token(bench: Bench) -> None:
     bench.enqueue()
     lease = bench.lease()
     before = bench.state(lease.seq)

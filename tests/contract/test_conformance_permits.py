@@ -68,7 +68,7 @@ def test_claim_below_the_limit_reports_no_throttling(queue: QueueHarness) -> Non
     assert (len(claimed.leases), claimed.closed, claimed.full, claimed.look_at) == (3, False, False, None)
 
 
-def test_two_limits_hold_together(queue: QueueHarness) -> None:
+def test_tenant_and_destination_concurrency_limits_both_apply(queue: QueueHarness) -> None:
     for tenant in "ab":
         for destination in ("x", "y"):
             queue.add(10, tenant=tenant, destination=destination)
@@ -81,7 +81,7 @@ def test_two_limits_hold_together(queue: QueueHarness) -> None:
 
 
 @pytest.mark.promise("concurrency-never-one-over")
-def test_expired_lease_loses_its_permit_to_the_next_claim(queue: QueueHarness) -> None:
+def test_expired_lease_loses_its_concurrency_slot_to_the_next_claim(queue: QueueHarness) -> None:
     harness = queue.desk
     queue.add(5, destination="d")
     queue.limit(GateKind.DESTINATION, "d", concurrency=1)
@@ -99,7 +99,7 @@ def test_expired_lease_loses_its_permit_to_the_next_claim(queue: QueueHarness) -
     assert queue.claim().leases == [], "and the end of the late one frees no place"
 
 
-def test_expired_lease_that_kept_its_permit_can_be_extended(queue: QueueHarness) -> None:
+def test_expired_lease_can_be_extended_if_its_concurrency_slot_was_not_reassigned(queue: QueueHarness) -> None:
     harness = queue.desk
     queue.add(5, destination="d")
     queue.limit(GateKind.DESTINATION, "d", concurrency=1)
@@ -110,7 +110,7 @@ def test_expired_lease_that_kept_its_permit_can_be_extended(queue: QueueHarness)
     assert count_running(queue, destination="d") == 1
 
 
-def test_expired_permit_is_reassigned_only_at_the_limit(queue: QueueHarness) -> None:
+def test_concurrency_slot_of_an_expired_lease_is_reassigned_only_at_the_limit(queue: QueueHarness) -> None:
     harness = queue.desk
     queue.add(5, destination="d")
     queue.limit(GateKind.DESTINATION, "d", concurrency=50)
@@ -120,7 +120,7 @@ def test_expired_permit_is_reassigned_only_at_the_limit(queue: QueueHarness) -> 
     assert queue.extend(expired_lease) == set()
 
 
-def test_delivery_that_lost_its_permit_gets_one_with_its_next_lease(queue: QueueHarness) -> None:
+def test_delivery_that_lost_its_concurrency_slot_gets_one_with_its_next_lease(queue: QueueHarness) -> None:
     harness = queue.desk
     (seq,) = queue.add(1, destination="d")
     queue.limit(GateKind.DESTINATION, "d", concurrency=1)
@@ -138,7 +138,7 @@ def test_delivery_that_lost_its_permit_gets_one_with_its_next_lease(queue: Queue
     assert queue.extend(next_lease) == set(), "nobody has taken it over"
 
 
-def test_leases_without_a_limit_have_no_permits(queue: QueueHarness) -> None:
+def test_no_concurrency_slot_rows_are_stored_without_a_concurrency_limit(queue: QueueHarness) -> None:
     queue.add(5)
     queue.limit(GateKind.TENANT, "acme", rate="100/s")
     queue.claim(5)
@@ -146,7 +146,7 @@ def test_leases_without_a_limit_have_no_permits(queue: QueueHarness) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_permits_of_ended_leases_do_not_pile_up(queue: QueueHarness) -> None:
+def test_concurrency_slot_rows_of_finished_leases_do_not_accumulate(queue: QueueHarness) -> None:
     queue.add(200)
     queue.limit(GateKind.TENANT, "acme", concurrency=10)
     for _ in range(40):

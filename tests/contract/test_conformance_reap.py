@@ -28,7 +28,7 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 
 
 @pytest.mark.promise("reaper-records-worker-lost")
-def test_an_expired_lease_is_recorded_as_unknown_worker_lost_and_retried(bench: Bench) -> None:
+def test_expired_lease_is_recorded_as_an_unknown_outcome_and_retried(bench: Bench) -> None:
     job = bench.enqueue()
     bench.lease()
     bench.advance(LEASE - 1)
@@ -57,7 +57,7 @@ def test_an_expired_lease_is_recorded_as_unknown_worker_lost_and_retried(bench: 
 
 
 @pytest.mark.promise("worker-short-lives")
-def test_lease_is_reaped_only_if_a_worker_was_present_after_it_expired(bench: Bench) -> None:
+def test_lease_is_declared_lost_only_if_a_worker_was_alive_after_it_expired(bench: Bench) -> None:
     job = bench.enqueue()
     bench.lease()
     bench.advance(LEASE + SECOND)
@@ -72,7 +72,7 @@ def test_lease_is_reaped_only_if_a_worker_was_present_after_it_expired(bench: Be
 
 
 @pytest.mark.promise("reaper-records-worker-lost")
-def test_a_lost_worker_is_retried_by_the_same_policy_as_an_error(bench: Bench) -> None:
+def test_attempt_lost_to_a_worker_crash_gets_the_same_backoff_as_an_error(bench: Bench) -> None:
     jittered_policy = replace(PATIENT, jitter=Jitter.EQUAL)
     lost, failed = bench.enqueue("lost", policy=jittered_policy), bench.enqueue("failed", policy=jittered_policy)
     first, second = bench.reserve()
@@ -85,7 +85,7 @@ def test_a_lost_worker_is_retried_by_the_same_policy_as_an_error(bench: Bench) -
 
 
 @pytest.mark.promise("budget-survives-lease-expiry")
-def test_lost_workers_use_up_exactly_the_budget_and_no_more(bench: Bench) -> None:
+def test_repeated_worker_crashes_use_exactly_max_attempts(bench: Bench) -> None:
     """O-01: each start was charged before it began; there is no fourth."""
     job = bench.enqueue()
     for number in (1, 2, 3):
@@ -103,7 +103,7 @@ def test_lost_workers_use_up_exactly_the_budget_and_no_more(bench: Bench) -> Non
 
 
 @pytest.mark.promise("dead-uses-no-capacity")
-def test_a_lost_last_attempt_blocks_nothing_behind_it(bench: Bench) -> None:
+def test_crash_on_the_last_attempt_does_not_block_later_jobs(bench: Bench) -> None:
     """O-36: the exhausted item leaves, and what came after it is served."""
     bench.enqueue("poison", policy=replace(PATIENT, max_attempts=1))
     behind = bench.enqueue("behind", destination="dst_1")
@@ -127,7 +127,7 @@ def test_each_lease_expires_after_its_own_duration(bench: Bench) -> None:
 
 @pytest.mark.promise("reaper-fenced")
 @pytest.mark.parametrize("outcome", [DELIVERED, RETRYABLE, PERMANENT])
-def test_reaper_ignores_an_attempt_that_was_closed_first(bench: Bench, outcome: Outcome) -> None:
+def test_lease_recovery_skips_an_attempt_whose_outcome_is_already_recorded(bench: Bench, outcome: Outcome) -> None:
     """O-33."""
     job = bench.enqueue()
     lease = bench.lease()
@@ -139,7 +139,7 @@ def test_reaper_ignores_an_attempt_that_was_closed_first(bench: Bench, outcome: 
 
 
 @pytest.mark.promise("reaper-fenced")
-def test_close_after_reaping_is_fenced_unless_it_is_a_success(bench: Bench) -> None:
+def test_only_a_success_changes_state_after_the_lease_was_declared_lost(bench: Bench) -> None:
     """O-33, the other way round."""
     job = bench.enqueue()
     lease = bench.lease()
@@ -152,7 +152,7 @@ def test_close_after_reaping_is_fenced_unless_it_is_a_success(bench: Bench) -> N
 
 @pytest.mark.promise("reaper-fenced", "postgres-fenced")
 @pytest.mark.full_except("sqlite")
-def test_concurrent_reap_and_close_record_one_attempt(bench: Bench) -> None:
+def test_lease_recovery_racing_with_an_outcome_records_one_attempt(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(40)])
     leases = bench.reserve(40)
     other_host = bench.host()
@@ -169,7 +169,7 @@ def test_concurrent_reap_and_close_record_one_attempt(bench: Bench) -> None:
 
 @pytest.mark.promise("reaper-fenced", "ledger-conformance", "postgres-fenced")
 @pytest.mark.full_except("sqlite")
-def test_two_reapers_at_once_end_each_lease_once(bench: Bench) -> None:
+def test_concurrent_workers_recover_each_expired_lease_once(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(30)])
     leases = bench.reserve(30)
     hosts = [bench, bench.host(), bench.host()]
@@ -179,7 +179,7 @@ def test_two_reapers_at_once_end_each_lease_once(bench: Bench) -> None:
     assert all(len(bench.attempts(lease.seq)) == 1 for lease in leases)
 
 
-def test_reap_is_bounded_and_reports_remaining_work(bench: Bench) -> None:
+def test_expired_leases_are_recovered_in_bounded_batches(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(5)])
     bench.reserve()
     bench.advance(LEASE)
@@ -191,7 +191,7 @@ def test_reap_is_bounded_and_reports_remaining_work(bench: Bench) -> None:
     ]
 
 
-def test_the_oldest_lease_is_reaped_first(bench: Bench) -> None:
+def test_oldest_expired_lease_is_recovered_first(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(3)])
     lengths = [3 * SECOND, SECOND, 2 * SECOND]
     leases = [bench.reserve(1, lease_us=length)[0] for length in lengths]
@@ -225,7 +225,7 @@ def test_restarted_worker_does_not_inherit_leases(bench: Bench) -> None:
 
 
 @pytest.mark.promise("budget-age")
-def test_waiting_work_past_its_deadline_is_dead_with_its_last_category(bench: Bench) -> None:
+def test_job_past_max_age_is_dead_lettered_with_its_last_failure_category(bench: Bench) -> None:
     job = bench.enqueue()
     bench.close(bench.lease(), replace(RETRYABLE, retry_after_us=DAY - SECOND))
     bench.advance(DAY - 1)
@@ -252,7 +252,7 @@ def test_unclaimed_work_is_dead_lettered_at_max_age(bench: Bench) -> None:
 
 
 @pytest.mark.promise("job-unknown-handler-run")
-def test_work_that_no_worker_has_a_handler_for_is_unknown_handler(bench: Bench) -> None:
+def test_job_with_no_handler_on_any_worker_expires_as_unknown_handler(bench: Bench) -> None:
     job = bench.enqueue(handler="nobody")
     bench.advance(DAY)
     bench.reap()
@@ -260,7 +260,7 @@ def test_work_that_no_worker_has_a_handler_for_is_unknown_handler(bench: Bench) 
 
 
 @pytest.mark.promise("envelope-unknown-version-ages")
-def test_work_that_no_worker_can_decode_is_undecodable(bench: Bench) -> None:
+def test_job_with_an_unsupported_payload_version_expires_as_undecodable(bench: Bench) -> None:
     job = bench.enqueue(envelope_version=2)
     bench.advance(DAY)
     assert bench.reserve() == []
@@ -280,7 +280,7 @@ def test_work_that_a_live_worker_can_decode_is_not_marked_undecodable(bench: Ben
 
 
 @pytest.mark.promise("worker-registry")
-def test_stale_or_retired_workers_do_not_count_as_decoders(bench: Bench) -> None:
+def test_stale_or_stopped_workers_do_not_count_as_supporting_a_payload_version(bench: Bench) -> None:
     newer_worker = bench.join(routes=[("job", 2)])
     job, other_job = (bench.enqueue(key, envelope_version=2) for key in "ab")
     bench.tamper(other_job.seq, deadline_at=START + 2 * DAY)
@@ -295,7 +295,7 @@ def test_stale_or_retired_workers_do_not_count_as_decoders(bench: Bench) -> None
 
 
 @pytest.mark.promise("disabled-held")
-def test_held_work_ages_too(bench: Bench) -> None:
+def test_held_delivery_is_dead_lettered_at_max_age(bench: Bench) -> None:
     job = bench.enqueue(handler="webhook")
     bench.hold("dst_1")
     assert bench.state(job.seq).hold == HELD
@@ -307,7 +307,7 @@ def test_held_work_ages_too(bench: Bench) -> None:
     assert bench.state(job.seq).hold == 0
 
 
-def test_leased_work_past_its_deadline_is_left_to_its_lease(bench: Bench) -> None:
+def test_running_job_can_still_succeed_after_its_max_age(bench: Bench) -> None:
     job = bench.enqueue(policy=replace(PATIENT, max_age=SECOND))
     lease = bench.lease()
     bench.advance(2 * SECOND)
@@ -317,7 +317,7 @@ def test_leased_work_past_its_deadline_is_left_to_its_lease(bench: Bench) -> Non
     assert bench.standing(job.seq) is Disposition.DELIVERED
 
 
-def test_a_lease_that_outlives_the_deadline_ends_as_age_exhausted(bench: Bench) -> None:
+def test_lease_lost_after_max_age_dead_letters_the_job_as_expired(bench: Bench) -> None:
     job = bench.enqueue(policy=replace(PATIENT, max_age=SECOND))
     bench.lose(bench.lease())
     dead_letter = bench.dead_letter(job.seq)
@@ -325,7 +325,7 @@ def test_a_lease_that_outlives_the_deadline_ends_as_age_exhausted(bench: Bench) 
 
 
 @pytest.mark.parametrize("outcome", [DELIVERED, PERMANENT])
-def test_finished_work_never_ages(bench: Bench, outcome: Outcome) -> None:
+def test_finished_job_is_not_expired_at_max_age(bench: Bench, outcome: Outcome) -> None:
     job = bench.enqueue()
     bench.close(bench.lease(), outcome)
     before = bench.everything(job.seq)
@@ -337,7 +337,7 @@ def test_finished_work_never_ages(bench: Bench, outcome: Outcome) -> None:
 
 @pytest.mark.promise("budget-survives-lease-expiry", "deferred-current-fence")
 @pytest.mark.parametrize("outcome", [INTERRUPTED, OWN_FAULT, UNKNOWN])
-def test_attempt_of_a_lost_worker_is_never_refunded(bench: Bench, outcome: Outcome) -> None:
+def test_attempt_of_a_crashed_worker_always_counts_against_the_retry_budget(bench: Bench, outcome: Outcome) -> None:
     """The reaper charges; a late word that nothing had started takes nothing back."""
     job = bench.enqueue()
     lease = bench.lease()

@@ -110,7 +110,7 @@ def delivery_in_state(shared_ledger: Factory, tmp_path_factory: pytest.TempPathF
         pytest.param(Disposition.DEAD, {"last_category": None}, id="dead-touched"),
     ],
 )
-def test_an_illegal_change_of_a_delivery_is_refused(
+def test_database_rejects_an_illegal_delivery_state_change(
     delivery_in_state: DeliveryFactory, disposition: Disposition, change: dict[str, int | None]
 ) -> None:
     bench, seq = delivery_in_state(disposition)
@@ -152,7 +152,7 @@ def test_dead_delivery_can_only_move_to_waiting(delivery_in_state: DeliveryFacto
 
 
 @pytest.mark.promise("dead-is-final")
-def test_new_generation_revives_a_dead_delivery_with_its_own_budget(bench: Bench) -> None:
+def test_replay_gives_a_dead_delivery_a_new_retry_budget(bench: Bench) -> None:
     seq = create_in_state(bench, Disposition.DEAD)
     bench.force(seq, disposition=WAITING, generation=1, attempt=0, max_attempts=1, lane=2)
     lease = bench.lease()
@@ -184,7 +184,7 @@ def populate_append_only_tables(bench: Bench) -> None:
 
 @pytest.mark.promise("ledger-append-only")
 @pytest.mark.parametrize("table", ENTRIES)
-def test_an_entry_cannot_be_rewritten(bench: Bench, table: str) -> None:
+def test_history_tables_reject_updates(bench: Bench, table: str) -> None:
     populate_append_only_tables(bench)
     with pytest.raises(Refused):
         bench.run(bench.ledger.rewrite(table, ENTRIES[table]))
@@ -193,7 +193,7 @@ def test_an_entry_cannot_be_rewritten(bench: Bench, table: str) -> None:
 @pytest.mark.promise("identity-tombstone", "ledger-append-only")
 @pytest.mark.parametrize("table", [*ENTRIES, "delivery_state"])
 @pytest.mark.full_except("sqlite", "postgres-delivery")
-def test_an_entry_cannot_be_deleted(bench: Bench, table: str) -> None:
+def test_history_tables_reject_deletes(bench: Bench, table: str) -> None:
     populate_append_only_tables(bench)
     before = bench.rows(table)
     with pytest.raises(Refused):
@@ -207,7 +207,7 @@ def test_an_entry_cannot_be_deleted(bench: Bench, table: str) -> None:
     ["generation", "handler", "tenant", "destination", "category", "attempts", "first_at", "last_at", "ambiguous",
      "policy_version", "died_at"],
 )  # fmt: skip
-def test_a_dead_letters_evidence_cannot_be_changed(delivery_in_state: DeliveryFactory, column: str) -> None:
+def test_dead_letter_failure_details_cannot_be_updated(delivery_in_state: DeliveryFactory, column: str) -> None:
     bench, _ = delivery_in_state(Disposition.DEAD)
     with pytest.raises(Refused):
         bench.run(bench.ledger.rewrite("dead_letter", column))

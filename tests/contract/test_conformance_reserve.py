@@ -14,7 +14,7 @@ from redrive.domain.units import DAY, HOUR, SECOND
 
 
 @pytest.mark.promise("budget-charged-at-reservation", "ledger-conformance", "contract-on-postgresql")
-def test_reservation_counts_the_attempt_and_increments_the_fencing_token(bench: Bench) -> None:
+def test_claim_counts_the_attempt_and_increments_the_fencing_token(bench: Bench) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     state = bench.state(job.seq)
@@ -40,7 +40,7 @@ def test_a_lease_carries_all_that_its_handler_needs(bench: Bench) -> None:
 
 
 @pytest.mark.promise("retry-not-early")
-def test_nothing_is_reserved_before_it_is_due(bench: Bench) -> None:
+def test_job_is_not_claimed_before_it_is_due(bench: Bench) -> None:
     bench.enqueue(delay_us=HOUR)
     bench.advance(HOUR - 1)
     assert bench.reserve() == []
@@ -49,7 +49,7 @@ def test_nothing_is_reserved_before_it_is_due(bench: Bench) -> None:
 
 
 @pytest.mark.promise("retry-not-early")
-def test_a_delay_longer_than_a_lease_is_one_reservation_when_due(bench: Bench) -> None:
+def test_job_delayed_longer_than_a_lease_is_claimed_once_when_due(bench: Bench) -> None:
     """O-31: the wait is a due time on the ledger; no lease runs during it."""
     job = bench.enqueue(delay_us=6 * HOUR)
     for _ in range(6):
@@ -106,7 +106,7 @@ def test_leased_delivery_is_not_claimed_again(bench: Bench) -> None:
 
 
 @pytest.mark.promise("disabled-parked")
-def test_held_work_fills_no_claim_and_goes_on_when_released(bench: Bench) -> None:
+def test_held_delivery_is_not_claimed_until_it_is_released(bench: Bench) -> None:
     source = event()
     bench.publish(source, ["dst_1", "dst_2"])
     bench.hold("dst_1")
@@ -123,7 +123,7 @@ def test_held_work_fills_no_claim_and_goes_on_when_released(bench: Bench) -> Non
 
 
 @pytest.mark.promise("budget-age")
-def test_no_attempt_starts_at_or_past_the_deadline(bench: Bench) -> None:
+def test_no_attempt_starts_at_or_after_max_age(bench: Bench) -> None:
     bench.enqueue_all([work("a"), work("b")])
     bench.advance(DAY - 1)
     assert len(bench.reserve(1)) == 1
@@ -189,7 +189,7 @@ def test_next_due_is_the_earliest_waiting_time_across_priorities(bench: Bench) -
     assert bench.next_due(JOB, ("other", 1)) == START + SECOND
 
 
-def test_outstanding_counts_leased_and_unheld_waiting_work(bench: Bench) -> None:
+def test_only_running_and_unheld_waiting_jobs_count_as_outstanding(bench: Bench) -> None:
     def outstanding() -> bool:
         return bench.run(bench.ledger.outstanding([JOB]))
 

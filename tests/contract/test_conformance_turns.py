@@ -41,7 +41,9 @@ def two_flows_each(queue: QueueHarness, count: int, *, of_each: int = 1) -> None
 
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("claim_size", [1, 4])
-def test_expired_flow_does_not_hide_the_tenants_other_flows(queue: QueueHarness, claim_size: int) -> None:
+def test_expired_jobs_of_one_destination_do_not_hide_the_tenants_other_jobs(
+    queue: QueueHarness, claim_size: int
+) -> None:
     two_flows_each(queue, claim_size)
     heads = first_flows(queue.desk)
     old = [seq for seq, flow in queue.desk.ask("SELECT seq, flow FROM @delivery_state") if flow in heads]
@@ -52,7 +54,7 @@ def test_expired_flow_does_not_hide_the_tenants_other_flows(queue: QueueHarness,
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("claim_size", [1, 4])
 @pytest.mark.full_except("1")
-def test_locked_flow_does_not_hide_the_tenants_other_flows(database: str, claim_size: int) -> None:
+def test_locked_jobs_of_one_destination_do_not_hide_the_tenants_other_jobs(database: str, claim_size: int) -> None:
     with closing(LedgerHarness(f"{database}?notify=off")) as harness, psycopg.connect(database) as holder:
         queue = QueueHarness(harness)
         two_flows_each(queue, claim_size)
@@ -64,7 +66,7 @@ def test_locked_flow_does_not_hide_the_tenants_other_flows(database: str, claim_
 
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.full_except("postgres")
-def test_the_flows_of_many_tenants_take_turns(queue: QueueHarness) -> None:
+def test_destinations_of_many_tenants_are_served_round_robin(queue: QueueHarness) -> None:
     two_flows_each(queue, 200, of_each=4)
     served: Counter[str] = Counter()
     for _ in range(6):
@@ -120,7 +122,7 @@ def test_spare_capacity_is_shared_evenly_among_backlogged_tenants(queue: QueueHa
 
 @pytest.mark.promise("retry-share")
 @pytest.mark.full_except("sqlite")
-def test_second_pass_over_a_lane_continues_the_round_robin(queue: QueueHarness) -> None:
+def test_retries_that_fill_spare_capacity_keep_the_round_robin_order(queue: QueueHarness) -> None:
     names = "abcdefgh"
     queue.change_state([seq for name in names for seq in queue.add(20, tenant=name)], lane=1)
     served: Counter[str] = Counter()
@@ -134,7 +136,7 @@ def test_second_pass_over_a_lane_continues_the_round_robin(queue: QueueHarness) 
 @pytest.mark.promise("retry-share")
 @pytest.mark.parametrize("own_flow", [False, True])
 @pytest.mark.parametrize(("fresh", "retries", "first"), [(2, 1, 1), (1, 2, 1), (1, 5, 3), (40, 12, 4)])
-def test_second_pass_over_a_lane_returns_no_duplicates(
+def test_filling_spare_capacity_with_retries_claims_no_job_twice(
     queue: QueueHarness, fresh: int, retries: int, first: int, own_flow: bool
 ) -> None:
     """Retries have their number, and then what fresh work leaves of the claim."""
@@ -151,7 +153,7 @@ def test_second_pass_over_a_lane_returns_no_duplicates(
 @pytest.mark.parametrize("flows", [1, 3])
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.full_except("sqlite-0-1")
-def test_tenants_with_a_backlog_are_never_more_than_one_apart(queue: QueueHarness, seed: int, flows: int) -> None:
+def test_claim_counts_of_backlogged_tenants_differ_by_at_most_one(queue: QueueHarness, seed: int, flows: int) -> None:
     rng = random.Random(seed)
     count = (3, 17, 90, 140)[seed]
     queue.add_each(

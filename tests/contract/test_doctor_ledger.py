@@ -53,7 +53,7 @@ def triggered_rules(app: Redrive) -> list[list[Rule]]:
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.full_except("sqlite")
-def test_ordinary_work_has_no_findings(app: Redrive) -> None:
+def test_doctor_reports_nothing_for_a_normal_workload(app: Redrive) -> None:
     assert triggered_rules(app) == []
     for number in range(30):
         app.enqueue("pay", {"order": number, "late": number % 3 == 0, "fails": number == 7}, key=f"order-{number}")
@@ -79,7 +79,7 @@ def test_rate_limited_retries_are_not_reported_as_a_loop(where: Path | str) -> N
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("unique", [False, True])
 @pytest.mark.full_except("sqlite-True")
-def test_work_that_is_enqueued_anew_under_another_key_is_found(app: Redrive, unique: bool) -> None:
+def test_doctor_reports_a_job_that_is_reenqueued_under_new_keys(app: Redrive, unique: bool) -> None:
     for number in range(6):
         app.enqueue("pay", {"order": 42, "fails": True}, key=UNIQUE if unique else f"order-42-{time.time()}")
         app.enqueue("pay", {"order": number}, key=f"order-{number}")
@@ -92,7 +92,7 @@ def test_work_that_is_enqueued_anew_under_another_key_is_found(app: Redrive, uni
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.full_except("sqlite")
-def test_a_replay_of_a_replay_is_found(app: Redrive) -> None:
+def test_doctor_reports_a_replay_of_a_replay(app: Redrive) -> None:
     job = app.enqueue("pay", {"fails": True}, key="a")
     app.run(until_idle=True)
     for time_ in range(2):
@@ -123,7 +123,7 @@ def doctor_findings(harness: LedgerHarness) -> list[tuple[Rule, str, str]]:
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 @pytest.mark.full_except("sqlite")
-def test_retries_that_never_or_only_just_succeed_are_found(where: Path | str) -> None:
+def test_doctor_reports_retries_that_never_succeed_or_need_the_last_attempt(where: Path | str) -> None:
     with opened(where) as harness:
         for number in range(5):
             harness.kill([BUSY, BUSY, OK], harness.enqueue(f"just-{number}", destination="slow").seq)
@@ -145,7 +145,7 @@ def test_retries_that_never_or_only_just_succeed_are_found(where: Path | str) ->
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 @pytest.mark.full_except("sqlite")
-def test_two_producers_or_schedules_of_the_same_work_are_found(where: Path | str) -> None:
+def test_doctor_reports_duplicate_producers_and_schedules(where: Path | str) -> None:
     with opened(where) as harness:
         for name in ("nightly", "nightly-old"):
             harness.change(
@@ -192,7 +192,7 @@ def test_two_producers_or_schedules_of_the_same_work_are_found(where: Path | str
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.full_except("sqlite")
-def test_work_that_no_worker_can_handle_is_found(app: Redrive) -> None:
+def test_doctor_reports_jobs_that_no_worker_can_handle(app: Redrive) -> None:
     app.enqueue("pay", {}, key="a")
     (suspect,) = examine_ledger(app.ledger).suspects
     assert [finding.rule for finding in suspect.findings] == [Rule.NO_WORKER]
@@ -279,7 +279,9 @@ def test_expired_plan_finding_counts_only_remaining_dead_letters(where: Path | s
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
-def test_doctor_reads_attempts_of_every_generation(where: Path | str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_doctor_reads_attempts_from_before_and_after_replays(
+    where: Path | str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """As after two large redrives."""
     monkeypatch.setattr(ledger, "MAX_EXAMINED", 2)
     with opened(where) as harness:

@@ -61,7 +61,7 @@ class AmbiguousChurn(Churn):
 
 @pytest.mark.promise("effect-judged")
 @pytest.mark.full
-def test_lists_filters_and_histories_agree(harness: LedgerHarness) -> None:
+def test_lists_filters_and_histories_agree_on_which_deliveries_may_have_taken_effect(harness: LedgerHarness) -> None:
     """A search selects by a clause in SQL what the rule says of each delivery that it finds."""
     churn = AmbiguousChurn(harness, 34)
     for _ in range(300):
@@ -150,7 +150,7 @@ def test_replay_treats_a_raised_exception_as_ambiguous(
 
 
 @pytest.mark.promise("effect-judged", "replay-leaves-out")
-def test_replay_after_http_500_is_marked_ambiguous_for_confirmation(harness: LedgerHarness) -> None:
+def test_replay_after_http_500_checks_for_side_effects_first(harness: LedgerHarness) -> None:
     """Retries go by what the receiver wanted; a redrive goes by what it may have done before."""
     seq = harness.enqueue("a", policy=replace(POLICY, max_attempts=2, on_unknown=OnUnknown.CONFIRM)).seq
     harness.attempt(FAILED, seq)
@@ -166,7 +166,7 @@ def test_replay_after_http_500_is_marked_ambiguous_for_confirmation(harness: Led
 
 
 @pytest.mark.promise("effect-judged")
-def test_deferral_clears_the_last_error_but_stays_ambiguous(harness: LedgerHarness) -> None:
+def test_requeue_clears_the_last_error_but_keeps_the_possible_side_effect_flag(harness: LedgerHarness) -> None:
     seq = harness.enqueue("k").seq
     harness.attempt(RAISED)
     harness.attempt(Outcome(OutcomeKind.DEFERRED, Category.THROTTLED))
@@ -212,7 +212,7 @@ def test_each_dead_letter_is_logged_after_commit(
 
 @pytest.mark.promise("effect-judged")
 @pytest.mark.full_except("sqlite")
-def test_in_doubt_counts_waiting_deliveries_that_may_have_taken_effect(
+def test_count_of_possible_side_effects_includes_only_matching_waiting_deliveries(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Asleep, in line and after a redrive; not what an operator holds, was refused or is new, nor another's."""

@@ -117,7 +117,7 @@ def test_failing_canary_halts_a_resend(scenario: ConsoleRig) -> None:
     assert len(scenario.app.operations.dead_letters(DeadLetterFilter(redrive=plan)).items) == 2
 
 
-def test_older_workers_cannot_skip_or_repeat_items(scenario: ConsoleRig) -> None:
+def test_database_stops_older_workers_from_skipping_or_repeating_resend_items(scenario: ConsoleRig) -> None:
     publish_and_deliver(scenario, 3)
     scenario.app.releases.step(start_plan(scenario, CRM))
     for change in ("'skipped', why = 'purged' WHERE state = 'to_go'", "'to_go' WHERE state = 'under_way'"):
@@ -148,7 +148,7 @@ def test_backfill_sends_each_missed_event_once(scenario: ConsoleRig) -> None:
     assert scenario.app.plans.preview(BACKFILL).selected == 0
 
 
-def test_retention_keeps_the_payload_of_a_queued_copy_and_the_rest_is_skipped(scenario: ConsoleRig) -> None:
+def test_retention_keeps_payloads_of_queued_resends_and_purged_events_are_skipped(scenario: ConsoleRig) -> None:
     publish_and_deliver(scenario, 3)
     scenario.desk.pass_time(100 * 24 * HOUR)
     plan = start_plan(scenario, CRM)
@@ -164,7 +164,7 @@ def test_retention_keeps_the_payload_of_a_queued_copy_and_the_rest_is_skipped(sc
 @pytest.mark.parametrize(
     "fields", [{}, {"destination": " "}, {"tenant": "a", "backfill": True}, {"deliveries": ("x",), "since": 0}]
 )
-def test_vague_selection_is_rejected(fields: dict[str, Any]) -> None:
+def test_resend_with_an_underspecified_filter_is_rejected(fields: dict[str, Any]) -> None:
     with pytest.raises(InvalidInput):
         Resend(**fields)
 
@@ -210,7 +210,7 @@ def test_workers_finish_an_interrupted_removal(scenario: ConsoleRig, monkeypatch
 
 
 @sqlite_only
-def test_roles_and_tenants_apply_in_the_library_and_the_client(scenario: ConsoleRig, address: str) -> None:
+def test_resend_and_destination_removal_enforce_roles_and_tenants(scenario: ConsoleRig, address: str) -> None:
     (original,), crm = publish_and_deliver(scenario, 1), scenario.ids["crm"]
     for role, tenant in ((Role.VIEWER, "acme"), (Role.ADMIN, "other")):
         actor = Actor("eve", role, tenants=frozenset({tenant}))
@@ -285,7 +285,7 @@ def test_blocked_destination_is_named_and_does_not_stall_the_others(scenario: Co
     assert scenario.app.plans.show(plan).delivered == 24
 
 
-def test_replay_passes_more_blocked_items_than_one_step_reads(
+def test_replay_gets_past_more_than_a_page_of_blocked_deliveries(
     scenario: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(obstacles, "_PAGE", 2)
@@ -307,7 +307,9 @@ def test_replay_passes_more_blocked_items_than_one_step_reads(
 
 
 @sqlite_only
-def test_tenant_token_learns_that_a_shared_replay_was_not_halted(scenario: ConsoleRig, address: str) -> None:
+def test_halt_all_with_a_tenant_token_reports_a_multi_tenant_replay_it_cannot_halt(
+    scenario: ConsoleRig, address: str
+) -> None:
     scenario.destination("bank", "zoe")
     own_delivery, *shared = scenario.publish(2) + scenario.publish(1, "zoe")
     scenario.work(INVALID)

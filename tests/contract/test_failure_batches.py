@@ -46,7 +46,7 @@ def record(bench, closings):
     return bench.run(bench.ledger.close_attempts(bench.worker, closings))
 
 
-def test_bulk_and_single_outcomes_leave_the_same_history(bench):
+def test_batched_and_individual_outcome_writes_produce_the_same_history(bench):
     rng = random.Random(7)
     seqs = [job.seq for job in bench.enqueue_all([work(str(n), policy=POLICIES[n // 2 % 3]) for n in range(180)])]
     twins = dict(zip(seqs[::2], seqs[1::2], strict=True))
@@ -72,7 +72,7 @@ def test_bulk_and_single_outcomes_leave_the_same_history(bench):
     assert causes == {"permanent", "ambiguous", "attempts_exhausted", "age_exhausted"}
 
 
-def test_ordinary_failures_are_not_recorded_singly(bench, monkeypatch):
+def test_ordinary_failures_are_written_in_one_batch(bench, monkeypatch):
     bench.enqueue_all([work(str(n)) for n in range(3)])
     first, retried, rejected = bench.reserve(3)
     bench.close(first, RAISED)  # loads the policy

@@ -98,7 +98,7 @@ def test_console_leads_to_the_failing_line_and_replays_only_that_group(scenario:
     assert {dead_letter.delivery for dead_letter in scenario.app.operations.dead_letters().items} == set(ids[2:])
 
 
-def test_filters_select_exactly_each_group(scenario: ConsoleRig, api: str) -> None:
+def test_dead_letter_filters_select_exactly_the_members_of_each_error_group(scenario: ConsoleRig, api: str) -> None:
     ids = deploy(scenario, ORDERS)
     with Client(api, scenario.token("ada")) as client:
         operations = client.operations
@@ -179,7 +179,7 @@ def test_payload_needs_the_operator_role_and_each_view_is_audited(scenario: Cons
 
 
 @pytest.mark.promise("idempotent-handler")
-def test_idempotent_declaration_covers_only_its_own_attempts_and_can_be_withdrawn(scenario: ConsoleRig) -> None:
+def test_marking_a_handler_idempotent_affects_only_later_attempts_and_is_reversible(scenario: ConsoleRig) -> None:
     def ambiguous_ids() -> set[str]:
         ids = {
             dead_letter.delivery
@@ -205,7 +205,7 @@ def test_idempotent_declaration_covers_only_its_own_attempts_and_can_be_withdraw
         deploy(scenario, [], idempotent="no")
 
 
-def test_lost_response_differs_from_an_error_response(scenario: ConsoleRig) -> None:
+def test_missing_response_and_error_response_are_shown_as_different_duplicate_risks(scenario: ConsoleRig) -> None:
     scenario.destination("crm", policy=Policy(max_attempts=2))
     (lost,) = scenario.publish()
     scenario.work(UNSURE)
@@ -229,7 +229,7 @@ def test_lost_response_differs_from_an_error_response(scenario: ConsoleRig) -> N
     assert "processed twice" not in filtered_preview
 
 
-def test_retry_preview_warns_as_a_replay_does(scenario: ConsoleRig, api: str) -> None:
+def test_bulk_retry_preview_warns_about_possible_duplicates(scenario: ConsoleRig, api: str) -> None:
     slow_policy = Policy(max_attempts=3, max_age=24 * HOUR, base=8 * HOUR, cap=8 * HOUR)
     ids = {
         "exception": deploy(scenario, [{}], policy=slow_policy),
@@ -249,7 +249,7 @@ def test_retry_preview_warns_as_a_replay_does(scenario: ConsoleRig, api: str) ->
 
 
 @pytest.mark.promise("count-throttled")
-def test_throttled_requests_are_shown_and_can_be_capped(scenario: ConsoleRig) -> None:
+def test_rate_limited_requests_are_shown_and_can_count_against_max_attempts(scenario: ConsoleRig) -> None:
     scenario.destination("default", policy=Policy(max_attempts=3))
     metered = scenario.destination("capped", policy=Policy(max_attempts=3))
     settings_digest = scenario.app.destinations.get(metered).settings.digest()
@@ -269,7 +269,9 @@ def test_throttled_requests_are_shown_and_can_be_capped(scenario: ConsoleRig) ->
 
 
 @pytest.mark.full_except("sqlite")
-def test_count_throttled_is_accepted_by_the_client_and_cli(scenario: ConsoleRig, api: str) -> None:
+def test_client_and_cli_accept_the_option_to_count_throttled_requests_as_attempts(
+    scenario: ConsoleRig, api: str
+) -> None:
     capped = Policy(count_throttled=True)
     scenario.app.handler("invoice", policy=capped)(invoice)
     with Client(api, scenario.token("ada")) as client:
@@ -281,5 +283,5 @@ def test_count_throttled_is_accepted_by_the_client_and_cli(scenario: ConsoleRig,
     assert scenario.app.destinations.get(crm).settings.policy.count_throttled
 
 
-def test_default_policy_versions_are_those_of_earlier_releases() -> None:
+def test_default_retry_policy_hashes_match_earlier_releases() -> None:
     assert (Policy().version, WEBHOOKS.version) == (7880047832668983803, 2973221980644504153)

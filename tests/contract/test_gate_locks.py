@@ -52,7 +52,7 @@ def wait_for_blocked_lock(conn: psycopg.Connection[Any]) -> None:
 @pytest.mark.promise("reports-lock-as-claims-do")
 @pytest.mark.parametrize("make_change", [blocking, reporting])
 @pytest.mark.full_except("blocking")
-def test_changing_several_gates_locks_them_in_claim_order(
+def test_updating_several_limit_rows_locks_them_in_the_same_order_as_claims(
     queue: QueueHarness, database: str, make_change: Callable[[QueueHarness], Callable[[], Any]]
 ) -> None:
     """In any other they would wait for each other. One that waits for the first gate holds no other."""
@@ -74,7 +74,9 @@ def test_changing_several_gates_locks_them_in_claim_order(
 
 
 @pytest.mark.promise("reports-lock-as-claims-do")
-def test_blocking_several_new_destinations_inserts_gates_in_a_fixed_order(queue: QueueHarness, database: str) -> None:
+def test_throttling_several_new_destinations_inserts_limit_rows_in_a_fixed_order(
+    queue: QueueHarness, database: str
+) -> None:
     """What a transaction inserts, others may have to wait for too."""
     change = blocking(queue, NAMES)
     insert = "INSERT INTO redrive.gate (kind, name) VALUES (2, %s) ON CONFLICT DO NOTHING"

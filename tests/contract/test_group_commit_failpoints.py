@@ -9,7 +9,7 @@ from redrive import Redrive
 from redrive.ledger.sqlite import writer
 
 
-def test_an_empty_poll_reaches_no_failpoint_when_it_shares_a_commit(tmp_path, monkeypatch):
+def test_empty_poll_triggers_no_failpoint_when_batched_into_another_commit(tmp_path, monkeypatch):
     reached, started, queued = [], threading.Event(), threading.Event()
 
     async def commit_together(run):

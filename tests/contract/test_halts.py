@@ -187,7 +187,7 @@ def test_halt_takes_effect_on_return_despite_concurrent_claims(harness: LedgerHa
     "harness", ["postgres"], indirect=True
 )  # on SQLite such a transaction has the ledger to itself
 @pytest.mark.full_except("halted-postgres")
-def test_uncommitted_close_in_a_handler_does_not_delay_a_halt(harness: LedgerHarness, stop: Stop) -> None:
+def test_open_handler_transaction_does_not_delay_halting_a_replay(harness: LedgerHarness, stop: Stop) -> None:
     create_dead_letters(harness, "a", "b", "c")
     view = start_replay(harness)
     (lease,) = harness.reserve(1)
@@ -263,7 +263,9 @@ def test_remainder_of_an_ended_replay_can_be_replayed_by_another_plan(harness: L
 
 @pytest.mark.promise("replay-report-adds-up")
 @pytest.mark.full_except("sqlite", "postgres-halted")
-def test_deliveries_replayed_by_another_plan_after_a_halt_count_only_there(harness: LedgerHarness, stop: Stop) -> None:
+def test_deliveries_taken_over_from_a_halted_replay_count_only_in_the_new_one(
+    harness: LedgerHarness, stop: Stop
+) -> None:
     """Also where the first release learns only afterwards that a worker had given it back."""
     create_dead_letters(harness, "a", "b", "c")
     first = start_replay(harness)
@@ -317,7 +319,7 @@ def test_resumed_replay_starts_with_a_canary_at_the_new_rate(harness: LedgerHarn
 
 @pytest.mark.promise("redrive-canary")
 @pytest.mark.full_except("sqlite")
-def test_resumed_replay_is_judged_only_by_deliveries_sent_after_resuming(harness: LedgerHarness) -> None:
+def test_resumed_replay_computes_its_failure_rate_only_from_new_deliveries(harness: LedgerHarness) -> None:
     """What had begun before the halt neither halts it, nor lets the others follow, nor keeps them back."""
     create_dead_letters(harness, *(f"k{n}" for n in range(12)))
     releases = Releases(harness.ledger)
@@ -371,7 +373,7 @@ def test_delivery_that_expires_during_a_pause_is_skipped_not_failed(harness: Led
 
 
 @pytest.mark.full_except("sqlite-ended")
-def test_only_attempted_replays_count_towards_the_generation_limit(harness: LedgerHarness, stop: Stop) -> None:
+def test_only_attempted_replays_count_towards_the_replay_limit(harness: LedgerHarness, stop: Stop) -> None:
     (delivery,) = create_dead_letters(harness, "a")
     plans, releases = Plans(harness.ledger), Releases(harness.ledger)
     for _ in range(MAX_GENERATIONS):
@@ -385,7 +387,7 @@ def test_only_attempted_replays_count_towards_the_generation_limit(harness: Ledg
     assert_consistent(harness)
 
 
-def test_ending_a_replay_preserves_the_original_dead_letter_evidence(harness: LedgerHarness) -> None:
+def test_ending_a_replay_keeps_the_failure_details_of_unsent_dead_letters(harness: LedgerHarness) -> None:
     """The same dead letter: what it was answered with, and what has changed since it died."""
     create_dead_letters(harness, "a", "b")
     harness.pass_time(SECOND)
@@ -438,7 +440,7 @@ def test_plan_ignores_a_new_dead_letter_that_reuses_a_planned_row_id(harness: Le
     assert harness.reserve(10) == []
 
 
-def test_stale_preview_cannot_release_deliveries_of_a_halted_replay(harness: LedgerHarness) -> None:
+def test_plan_from_a_stale_preview_cannot_send_deliveries_of_a_halted_replay(harness: LedgerHarness) -> None:
     """Ben was asked before Ann released the same, and says yes after she has halted it."""
     create_dead_letters(harness, "a", "b")
     plans, releases = Plans(harness.ledger), Releases(harness.ledger)

@@ -30,7 +30,7 @@ def count_held(app: Redrive) -> int:
 
 @pytest.mark.parametrize("first", ["disable", "enable"])
 @pytest.mark.full_except("disable")
-def test_enable_or_disable_stops_when_it_is_reversed_concurrently(
+def test_enabling_or_disabling_a_destination_stops_when_reversed_concurrently(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, first: str
 ) -> None:
     """The later decision stands for every delivery, whichever of the two is still at its chunks."""
@@ -64,7 +64,9 @@ def test_enable_or_disable_stops_when_it_is_reversed_concurrently(
         assert app.operations.verify().ok
 
 
-def test_interrupted_disable_is_finished_by_reconcile(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reconciliation_holds_the_remaining_deliveries_after_an_interrupted_disable(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(switching, "CHUNK_SIZE", 10)
     with create_app(tmp_path) as app:
         destination = app.destinations.add("d", DestinationSettings(url="https://example.com/x", event_types=("*",)))
@@ -93,7 +95,7 @@ def test_a_conflict_on_an_event_without_deliveries_is_counted(tmp_path: Path) ->
         assert (status.rejections, str(status.conflicts)) == ({"conflict": 2}, "1"), "listed with its delivery"
 
 
-def test_confirming_no_effect_clears_the_ambiguous_flag(tmp_path: Path) -> None:
+def test_delivery_is_no_longer_ambiguous_once_a_check_finds_no_side_effect(tmp_path: Path) -> None:
     with opened(tmp_path / "l.db") as harness:
         assert POLICY.max_attempts > 2
         assert harness.now == START

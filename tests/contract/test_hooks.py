@@ -99,7 +99,7 @@ def test_faulty_middleware_keeps_the_handlers_outcome(app, fault):
     assert letter.last_location.endswith("in work")
 
 
-def test_middleware_can_reject_a_job_or_signal_an_outcome(app):
+def test_middleware_can_reject_a_job_or_change_its_outcome(app):
     @app.hooks.around_job
     def guard(ctx, payload):
         if payload == "forbidden":
@@ -138,7 +138,7 @@ def test_a_timeout_unwinds_middleware_and_remains_a_timeout(app):
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_enqueue_middleware_edits_rejects_and_observes(app, is_async):
+def test_enqueue_middleware_can_edit_reject_and_observe_jobs(app, is_async):
     enqueued_jobs = []
 
     def enqueue(key):
@@ -160,7 +160,7 @@ def test_enqueue_middleware_edits_rejects_and_observes(app, is_async):
     assert [view.tenant for view in app.operations.search().items] == ["acme"]
 
 
-def test_unusable_functions_are_refused_at_registration(app):
+def test_invalid_hook_functions_are_rejected_at_registration(app):
     async def async_generator(ctx, payload):
         yield
 
@@ -269,7 +269,7 @@ def test_a_failing_start_hook_prevents_claims(app):
 
 
 @both_ledgers
-def test_a_saturated_pool_claims_no_other_handler(app, caplog):
+def test_busy_worker_never_claims_jobs_outside_its_handler_filter(app, caplog):
     @app.handler("reports.slow")
     async def slow(ctx, payload):
         await asyncio.sleep(0.6)  # long enough for the worker to offer its spare slots
@@ -284,7 +284,7 @@ def test_a_saturated_pool_claims_no_other_handler(app, caplog):
     assert not caplog.records
 
 
-def test_a_pool_enqueues_the_scheduled_runs_of_other_pools(tmp_path):
+def test_worker_enqueues_scheduled_runs_for_handlers_that_it_excludes(tmp_path):
     now, runs = 1_800_000_030_000_000, []
     with Redrive(f"sqlite:///{tmp_path}/l.db", clock=lambda: now) as app:
         app.init()

@@ -94,7 +94,7 @@ def imports(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Imports]
         assert report.ok, report.problems
 
 
-def test_imported_letters_are_in_doubt_unless_the_consumer_is_idempotent(imports: Imports) -> None:
+def test_imported_dead_letters_may_have_taken_effect_unless_the_consumer_is_idempotent(imports: Imports) -> None:
     app = imports.app
     imports.register("orders", idempotent=False)
     imports.store(message(task="shop.charge", id="1"), message(x_first_death_reason="maxlen"))
@@ -112,7 +112,7 @@ def test_imported_letters_are_in_doubt_unless_the_consumer_is_idempotent(imports
         app.dead_letters.correct(imports.newest(), {}, reason="typo", doubts_settled=True)
 
 
-def test_identical_messages_are_all_kept_and_only_redeliveries_are_possible_copies(imports: Imports) -> None:
+def test_identical_messages_are_all_imported_and_only_redeliveries_flagged_as_duplicates(imports: Imports) -> None:
     redelivery = message(redelivered=True, x_delivery_count=3)
     assert imports.store(redelivery, redelivery) == {"imported": 2}
     assert imports.store(message()) == {"imported": 1}
@@ -127,7 +127,7 @@ def test_a_message_with_an_id_is_stored_once(imports: Imports) -> None:
     assert imports.store(message(), kind="sqs") == {"already_imported": 1}
 
 
-def test_plans_leave_out_expired_tasks_and_unconfigured_origins(imports: Imports) -> None:
+def test_replay_excludes_expired_tasks_and_messages_from_unconfigured_queues(imports: Imports) -> None:
     imports.store(
         message(task="t", id="1", expires="2020-01-01T00:00:00+00:00"),
         message(task="t\x00" * 500, id="2", expires="9999-12-31T00:00:00"),
@@ -141,7 +141,7 @@ def test_plans_leave_out_expired_tasks_and_unconfigured_origins(imports: Imports
 
 
 @pytest.mark.promise("import-replay-watched")
-def test_canary_waits_for_the_watch_period_and_an_empty_dead_letter_queue(imports: Imports) -> None:
+def test_canary_passes_only_after_its_wait_period_and_an_empty_dead_letter_queue(imports: Imports) -> None:
     imports.store(*map(message, range(5)))
     replay = imports.start()
     assert imports.advance(replay).released == 2
@@ -158,13 +158,13 @@ def test_canary_waits_for_the_watch_period_and_an_empty_dead_letter_queue(import
     assert {item.why for item in imports.app.plans.items(replay)[0]} == {"not_seen_again"}
 
 
-def test_watched_messages_do_not_use_up_the_limit_on_unfinished_deliveries() -> None:
+def test_replayed_messages_awaiting_confirmation_do_not_count_against_the_in_flight_limit() -> None:
     progress = ReplayProgress(selected=1000, released=620, skipped=0, delivered=20, failed=0)
     assert [releasable_count(progress, progress, 20, Rate.parse("10/s"), 0, watched) for watched in (0, 600)] == [0, 10]
 
 
 @pytest.mark.full_except("sqlite")
-def test_one_early_failure_among_many_watched_messages_does_not_halt(imports: Imports) -> None:
+def test_one_early_failure_among_many_unconfirmed_messages_does_not_halt_a_replay(imports: Imports) -> None:
     imports.store(*map(message, range(45)))
     replay = imports.start(canary=1, rate="40/s")
     imports.advance(replay)
@@ -194,7 +194,7 @@ def test_a_message_that_keeps_failing_reaches_the_replay_cap(imports: Imports, l
     assert imports.app.plans.preview(ORDERS).left_out == {"generations_spent": 1}
 
 
-def test_a_failed_canary_halts_the_replay_and_restarting_our_workers_is_no_fix(imports: Imports) -> None:
+def test_failed_canary_halts_the_replay_and_a_worker_restart_does_not_count_as_a_fix(imports: Imports) -> None:
     imports.store(*map(message, range(5)))
     replay = imports.start()
     imports.advance(replay)
@@ -207,14 +207,14 @@ def test_a_failed_canary_halts_the_replay_and_restarting_our_workers_is_no_fix(i
     assert (preview.returning, preview.without_change(restart_counts=True)) == (2, ["orders"])
 
 
-def test_a_message_that_cannot_be_published_fails_at_once_and_stays_in_doubt(imports: Imports) -> None:
+def test_failed_republish_of_an_imported_message_keeps_its_possible_side_effect_flag(imports: Imports) -> None:
     imports.store(message())
     assert imports.advance(imports.start(), REFUSED).failed == 1
     imports.register("orders", idempotent=False)
     assert imports.app.plans.preview(ORDERS).left_out == {"in_doubt": 1}
 
 
-def test_lineage_lasts_as_long_as_the_tombstone(imports: Imports) -> None:
+def test_replay_count_of_an_imported_message_is_kept_as_long_as_its_idempotency_key(imports: Imports) -> None:
     harness, rules = imports.desk, RetentionRules.parse({"delivered": "30d", "identity": "60d"})
     imports.store(message())
     sent_as = imports.newest()

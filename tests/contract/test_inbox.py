@@ -65,7 +65,7 @@ def stored_ids(engine: sa.Engine) -> list[str]:
 
 
 @pytest.mark.promise("receiver-acts-once")
-def test_a_message_is_new_until_a_transaction_that_saw_it_commits(engine: sa.Engine) -> None:
+def test_message_id_counts_as_seen_only_after_its_transaction_commits(engine: sa.Engine) -> None:
     inbox = Inbox()
     with engine.connect() as connection:
         assert inbox.record_if_new(connection, "dlv_1")
@@ -108,7 +108,7 @@ def test_concurrent_duplicate_waits_for_the_first_transaction(engine: sa.Engine,
 
 
 @pytest.mark.promise("receiver-acts-once")
-def test_only_one_of_many_concurrent_duplicates_is_first(engine: sa.Engine) -> None:
+def test_only_one_of_many_concurrent_duplicates_is_treated_as_new(engine: sa.Engine) -> None:
     inbox = Inbox()
 
     def receive(number: int) -> bool:
@@ -120,7 +120,7 @@ def test_only_one_of_many_concurrent_duplicates_is_first(engine: sa.Engine) -> N
 
 
 @pytest.mark.promise("receiver-any-connection")
-def test_async_connections_and_sessions(url: str) -> None:
+def test_inbox_deduplicates_through_async_connections_and_sessions(url: str) -> None:
     async def main() -> None:
         engine, inbox = create_async_engine(url_with_driver(url, 1)), Inbox()
         try:

@@ -74,7 +74,7 @@ def test_discarded_dead_letter_is_never_replayed_and_records_the_actor(harness: 
 
 
 @pytest.mark.promise("dead-discard")
-def test_discard_with_applied_marks_the_effect_as_applied(harness: LedgerHarness) -> None:
+def test_discarding_a_dead_letter_can_record_that_it_took_effect(harness: LedgerHarness) -> None:
     delivery_id = create_dead_letter(harness, "a", UNSURE)
     operations = Operations(harness.ledger)
     assert operations.show(delivery_id).effect == "in_doubt"
@@ -91,7 +91,7 @@ def test_discard_with_applied_marks_the_effect_as_applied(harness: LedgerHarness
 
 
 @pytest.mark.promise("dead-correct")
-def test_a_corrected_job_is_new_work_and_closes_the_old(harness: LedgerHarness) -> None:
+def test_correcting_a_dead_letter_creates_a_new_job_and_resolves_the_original(harness: LedgerHarness) -> None:
     original_id = create_dead_letter(harness, "a")
     harness.pass_time(SECOND)
     corrected_id = dead_letter_api(harness).correct(original_id, {"n": 2}, reason="the amount was text", actor="ann")
@@ -108,7 +108,7 @@ def test_a_corrected_job_is_new_work_and_closes_the_old(harness: LedgerHarness) 
 
 
 @pytest.mark.promise("dead-correct")
-def test_correcting_an_ambiguous_dead_letter_requires_doubts_settled(harness: LedgerHarness) -> None:
+def test_correcting_a_dead_letter_that_may_have_taken_effect_requires_an_override(harness: LedgerHarness) -> None:
     delivery_id = create_dead_letter(harness, "a", UNSURE)
     with pytest.raises(Conflict, match="may have taken effect") as raised:
         dead_letter_api(harness).correct(delivery_id, 2, reason="the amount was text")

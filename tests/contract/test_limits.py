@@ -153,7 +153,7 @@ def test_setting_an_unchanged_limit_is_not_audited(harness: LedgerHarness, limit
     assert len(audit_entries(harness)) == 1
 
 
-def test_clearing_a_limit_deletes_its_gate_and_permits(job_queue: QueueHarness, limits: Limits) -> None:
+def test_clearing_a_limit_deletes_its_row_and_concurrency_slots(job_queue: QueueHarness, limits: Limits) -> None:
     job_queue.add(3)
     limits.set(ACME, concurrency=5, rate="10/s", burst=10)
     job_queue.claim(3)
@@ -189,13 +189,13 @@ def test_invalid_limit_is_rejected_and_changes_nothing(harness: LedgerHarness, l
         assert audit_entries(harness) == [], (gate, options)
 
 
-def test_every_kind_of_gate_has_a_rate_and_a_concurrency(harness: LedgerHarness, limits: Limits) -> None:
+def test_rate_and_concurrency_limits_can_be_set_on_every_kind_of_scope(harness: LedgerHarness, limits: Limits) -> None:
     for kind in GateKind:
         limits.set(Gate(kind, "" if kind is GateKind.ALL else "x"), rate="5/s", concurrency=3)
     assert [view.kind for view in limits.list()] == ["all", "handler", "destination", "tenant", "credential"]
 
 
-def test_the_longest_names_are_kept_and_audited(harness: LedgerHarness, limits: Limits) -> None:
+def test_limit_on_a_maximum_length_name_is_stored_and_audited(harness: LedgerHarness, limits: Limits) -> None:
     gate = Gate(GateKind.DESTINATION, "d" * 200)
     limits.set(gate, concurrency=1)
     assert get_gate(harness, gate).concurrency == 1
@@ -205,7 +205,7 @@ def test_the_longest_names_are_kept_and_audited(harness: LedgerHarness, limits: 
 @pytest.mark.parametrize(
     ("rate", "burst"), [("1/31d", 11), ("1000000/ms", 1_000_000), ("1000000/ms", None), ("1/31d", None)]
 )
-def test_the_largest_buckets_do_not_overflow(
+def test_maximum_rate_and_burst_values_do_not_overflow(
     job_queue: QueueHarness, limits: Limits, rate: str, burst: int | None
 ) -> None:
     gate_view = limits.set(ACME, rate=rate, burst=burst)
@@ -280,7 +280,7 @@ def test_configured_destination_name_resolves_to_ids_in_every_tenant(harness: Le
     assert limits.list() == []
 
 
-def test_apply_clears_removed_configured_limits_but_keeps_operator_limits(harness: LedgerHarness) -> None:
+def test_limits_removed_from_the_config_are_cleared_but_operator_limits_stay(harness: LedgerHarness) -> None:
     Limits(harness.ledger, {ACME: Limit(FIVE_PER_SECOND), HANDLER: Limit(concurrency=3)}).apply()
     Limits(harness.ledger).set(DEST, concurrency=1)
     Limits(harness.ledger, {HANDLER: Limit(concurrency=4)}).apply()
@@ -295,7 +295,7 @@ def test_operator_can_clear_a_limit_left_by_another_configuration(harness: Ledge
     assert find_gate(harness, ACME) is None
 
 
-def test_invalid_configured_limit_aborts_the_whole_apply(harness: LedgerHarness) -> None:
+def test_one_invalid_configured_limit_prevents_all_from_being_applied(harness: LedgerHarness) -> None:
     with pytest.raises(InvalidInput, match="weight can"):
         Limits(harness.ledger, {ACME: Limit(FIVE_PER_SECOND), HANDLER: Limit(weight=2)}).apply()
     assert Limits(harness.ledger).list() == []
@@ -421,14 +421,16 @@ def test_existing_leases_count_against_a_new_limit(job_queue: QueueHarness, limi
 
 
 @pytest.mark.parametrize("gate", [ALL, HANDLER, DEST, ACME], ids=str)
-def test_only_a_gates_own_leases_count(job_queue: QueueHarness, limits: Limits, gate: Gate) -> None:
+def test_concurrency_usage_counts_only_leases_in_the_limits_scope(
+    job_queue: QueueHarness, limits: Limits, gate: Gate
+) -> None:
     job_queue.add(2)
     job_queue.add(2, tenant="other", destination="other", handler="other")
     job_queue.claim(10, routes=[JOB, ("other", 1)])
     assert limits.set(gate, concurrency=9).in_use == (4 if gate is ALL else 2)
 
 
-def test_a_credentials_leases_count_whatever_their_destination(harness: LedgerHarness, limits: Limits) -> None:
+def test_credential_limit_counts_leases_of_all_its_destinations(harness: LedgerHarness, limits: Limits) -> None:
     harness.publish("e", ["d1", "d2", "d3"])
 
     def register(tx: Any, now: int) -> None:
@@ -451,7 +453,7 @@ def test_a_credentials_leases_count_whatever_their_destination(harness: LedgerHa
     assert harness.ledger.read_sync(lambda tx: gates.gates_for_delivery(tx, harness.now, "webhook", "d2", "acme")) == []
 
 
-def test_gates_matching_a_delivery_are_ordered_by_kind(harness: LedgerHarness, limits: Limits) -> None:
+def test_limits_matching_a_delivery_are_listed_in_scope_order(harness: LedgerHarness, limits: Limits) -> None:
     for gate in (ACME, DEST, ALL, HANDLER, Gate(GateKind.TENANT, "other")):
         limits.set(gate, rate="5/s")
     matching_gates = harness.ledger.read_sync(
@@ -460,7 +462,9 @@ def test_gates_matching_a_delivery_are_ordered_by_kind(harness: LedgerHarness, l
     assert [view.gate for view in matching_gates] == [ALL, HANDLER, DEST, ACME]
 
 
-def test_expired_lease_is_lost_once_its_permit_is_reassigned(job_queue: QueueHarness, limits: Limits) -> None:
+def test_expired_lease_cannot_be_extended_once_its_concurrency_slot_is_reassigned(
+    job_queue: QueueHarness, limits: Limits
+) -> None:
     harness = job_queue.desk
     job_queue.add(4)
     limits.set(ACME, concurrency=1)
@@ -475,7 +479,7 @@ def test_expired_lease_is_lost_once_its_permit_is_reassigned(job_queue: QueueHar
     assert job_queue.claim(4).leases == [], "the late end of a lost lease frees nobody else's place"
 
 
-def test_expired_lease_that_is_extended_in_time_keeps_its_permit(job_queue: QueueHarness, limits: Limits) -> None:
+def test_expired_lease_extended_in_time_keeps_its_concurrency_slot(job_queue: QueueHarness, limits: Limits) -> None:
     job_queue.add(4)
     limits.set(ACME, concurrency=1)
     (lease,) = job_queue.claim(4).leases
@@ -486,7 +490,7 @@ def test_expired_lease_that_is_extended_in_time_keeps_its_permit(job_queue: Queu
 
 
 @pytest.mark.parametrize("extended_first", [True, False])
-def test_lease_that_expired_before_the_limit_was_set_does_not_exceed_it(
+def test_lease_that_expired_before_a_concurrency_limit_was_set_cannot_exceed_it(
     job_queue: QueueHarness, limits: Limits, extended_first: bool
 ) -> None:
     """It may still be extended, as long as nobody has got its place; and then it counts."""
@@ -504,7 +508,7 @@ def test_lease_that_expired_before_the_limit_was_set_does_not_exceed_it(
     assert count_leases(harness) == 1
 
 
-def test_retry_reuses_the_deliverys_permit(job_queue: QueueHarness, limits: Limits) -> None:
+def test_retry_reuses_the_deliverys_concurrency_slot_row(job_queue: QueueHarness, limits: Limits) -> None:
     job_queue.add(1)
     limits.set(ACME, concurrency=1)
     for _ in range(3):
@@ -577,7 +581,9 @@ def test_concurrent_claims_never_exceed_the_limit(job_queue: QueueHarness, limit
 
 
 @pytest.mark.full
-def test_every_lease_has_a_permit_while_flows_empty_and_refill(job_queue: QueueHarness, limits: Limits) -> None:
+def test_every_lease_counts_against_the_concurrency_limit_as_queues_empty_and_refill(
+    job_queue: QueueHarness, limits: Limits
+) -> None:
     """What comes into a flow that a claim has just seen run dry is under its gates, too."""
     harness = job_queue.desk
     limits.set(DEST, concurrency=4)
@@ -610,7 +616,7 @@ def test_every_lease_has_a_permit_while_flows_empty_and_refill(job_queue: QueueH
 
 
 @pytest.mark.parametrize("job_queue", ["postgres"], indirect=True)
-def test_empty_flow_gets_no_quota(job_queue: QueueHarness, limits: Limits) -> None:
+def test_empty_queue_gets_no_part_of_a_claim(job_queue: QueueHarness, limits: Limits) -> None:
     """PostgreSQL looks flows up, and takes from them, in two statements: between those something may come into one."""
     harness = job_queue.desk
     limits.set(ACME, concurrency=4)
@@ -666,7 +672,7 @@ def test_limit_set_during_claims_applies_once_set_returns(
 # --- rates
 
 
-def test_only_a_changed_rate_refills_the_bucket(job_queue: QueueHarness, limits: Limits) -> None:
+def test_token_bucket_is_refilled_only_when_the_rate_limit_changes(job_queue: QueueHarness, limits: Limits) -> None:
     job_queue.add(40)
     limits.set(ACME, rate="5/s", burst=4)
     assert len(job_queue.take(10)) == 4
@@ -706,7 +712,7 @@ def test_a_fleet_wide_rate_bounds_every_window_for_several_processes(job_queue: 
 # --- blocks, and rows in which nothing is in force
 
 
-def test_operator_can_unblock_a_gate(job_queue: QueueHarness, limits: Limits) -> None:
+def test_operator_can_unblock_a_destination_throttled_by_429(job_queue: QueueHarness, limits: Limits) -> None:
     harness = job_queue.desk
     job_queue.add(1)
     transact(harness, lambda tx, now: gates.block(tx, now, DEST, now + MINUTE, "http_429"))
@@ -730,7 +736,9 @@ def test_operator_can_unblock_a_gate(job_queue: QueueHarness, limits: Limits) ->
         limits.unblock(DEST, reason="")
 
 
-def test_unblocking_leaves_the_limit_and_clearing_leaves_the_block(harness: LedgerHarness, limits: Limits) -> None:
+def test_lifting_a_429_backoff_and_clearing_a_rate_limit_are_independent(
+    harness: LedgerHarness, limits: Limits
+) -> None:
     limits.set(DEST, rate="5/s")
     transact(harness, lambda tx, now: gates.block(tx, now, DEST, now + MINUTE, "http_429"))
     limits.unblock(DEST, reason="over")
@@ -740,7 +748,7 @@ def test_unblocking_leaves_the_limit_and_clearing_leaves_the_block(harness: Ledg
     assert (get_gate(harness, DEST).rate, get_gate(harness, DEST).blocked_until_at) == (None, START + MINUTE)
 
 
-def test_tidy_deletes_only_inactive_gate_rows(harness: LedgerHarness, limits: Limits) -> None:
+def test_cleanup_deletes_only_inactive_limit_rows(harness: LedgerHarness, limits: Limits) -> None:
     limits.set(ACME, weight=2)
     transact(harness, lambda tx, now: gates.block(tx, now, DEST, now + SECOND, "http_429"))
     transact(harness, lambda tx, now: gates.block(tx, now, HANDLER, now + MINUTE, "http_429"))

@@ -131,7 +131,7 @@ def test_registered_destination_is_labelled_by_name_and_tenant(harness: LedgerHa
 
 @pytest.mark.promise("metrics-bounded")
 @pytest.mark.full_except("sqlite")
-def test_destinations_beyond_a_bound_are_counted_together(
+def test_destinations_beyond_the_label_limit_are_counted_as_other(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(counters, "MAX_DESTINATIONS", 3)
@@ -146,7 +146,9 @@ def test_destinations_beyond_a_bound_are_counted_together(
 
 
 @pytest.mark.promise("metrics-bounded")
-def test_destination_idle_for_a_week_frees_its_label(harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_destination_idle_for_a_week_frees_its_metric_label(
+    harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(counters, "MAX_DESTINATIONS", 1)
     run_delivery(harness, OK, destination="old")
     harness.now = START + counters.RETENTION_US - MINUTE
@@ -161,7 +163,7 @@ def test_destination_idle_for_a_week_frees_its_label(harness: LedgerHarness, mon
 
 
 @pytest.mark.promise("metrics-outcomes")
-def test_durations_fall_into_buckets(harness: LedgerHarness) -> None:
+def test_attempt_durations_are_counted_in_histogram_buckets(harness: LedgerHarness) -> None:
     for duration_us in (50_000, 50_001, 2 * SECOND, 3600 * SECOND):
         run_delivery(harness, BUSY, took=duration_us)
     page, name = scrape(harness), "redrive_attempt_duration_seconds"
@@ -171,7 +173,7 @@ def test_durations_fall_into_buckets(harness: LedgerHarness) -> None:
 
 
 @pytest.mark.promise("metrics-outcomes")
-def test_completion_is_the_time_from_due_to_delivered_over_every_attempt(harness: LedgerHarness) -> None:
+def test_completion_time_metric_spans_from_due_time_to_success_across_retries(harness: LedgerHarness) -> None:
     job = harness.enqueue("late", delay_us=HOUR, policy=replace(POLICY, max_age=DAY))
     harness.pass_time(HOUR)
     harness.attempt(BUSY, job.seq)
@@ -185,7 +187,7 @@ def test_completion_is_the_time_from_due_to_delivered_over_every_attempt(harness
 
 
 @pytest.mark.promise("metrics-outcomes")
-def test_lost_attempt_is_counted_by_the_reaping_worker(harness: LedgerHarness) -> None:
+def test_lost_attempt_is_counted_by_the_worker_that_recovers_its_lease(harness: LedgerHarness) -> None:
     harness.enqueue("a", destination="acme")
     harness.reserve()
     harness.pass_time(31 * SECOND)
@@ -201,7 +203,7 @@ def test_lost_attempt_is_counted_by_the_reaping_worker(harness: LedgerHarness) -
 
 
 @pytest.mark.promise("metrics-decisions")
-def test_enqueues_are_counted_by_decision(fresh_harness: LedgerHarness) -> None:
+def test_enqueues_are_counted_as_created_duplicate_conflict_or_rejected(fresh_harness: LedgerHarness) -> None:
     harness = fresh_harness
     for key in ("a", "b", "a", "a"):
         harness.enqueue(key)
@@ -223,7 +225,7 @@ def test_enqueues_are_counted_by_decision(fresh_harness: LedgerHarness) -> None:
 
 
 @pytest.mark.promise("metrics-live")
-def test_gauges_separate_waiting_from_leased_and_age_only_due_work(harness: LedgerHarness) -> None:
+def test_gauges_separate_waiting_from_running_and_oldest_age_covers_only_due_jobs(harness: LedgerHarness) -> None:
     page = scrape(harness)
     assert page("redrive_oldest_due_age_seconds") == page("redrive_deliveries") == 0
     harness.enqueue("running")

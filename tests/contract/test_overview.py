@@ -137,7 +137,7 @@ def test_history_shows_when_a_destination_began_failing(harness: LedgerHarness) 
 
 
 @pytest.mark.full_except("sqlite")
-def test_destination_responses_are_reported_behind_a_backlog(harness: LedgerHarness) -> None:
+def test_overview_shows_a_destinations_errors_even_behind_a_large_backlog(harness: LedgerHarness) -> None:
     for number in range(6):
         harness.attempt(BUSY, harness.enqueue(f"tried {number}").seq)
     for number in range(55):

@@ -36,7 +36,7 @@ def enqueue_loops(app: Redrive) -> dict[str, int]:
     }
 
 
-def test_the_timeline_and_doctor_show_a_loop_through_two_handlers(app: Redrive) -> None:
+def test_timeline_and_doctor_show_two_handlers_that_enqueue_each_other_forever(app: Redrive) -> None:
     chain: list[str] = []
 
     @app.handler("ping")
@@ -58,7 +58,7 @@ def test_the_timeline_and_doctor_show_a_loop_through_two_handlers(app: Redrive) 
     assert enqueue_loops(app) == {"handler ping": 5}
 
 
-def test_a_fan_out_is_no_loop_and_hides_its_parent_from_other_tenants(app: Redrive) -> None:
+def test_fan_out_is_not_reported_as_a_loop_and_hides_its_parent_from_other_tenants(app: Redrive) -> None:
     children: list[str] = []
 
     @app.handler("job")
@@ -78,7 +78,7 @@ def test_a_fan_out_is_no_loop_and_hides_its_parent_from_other_tenants(app: Redri
     assert parent not in repr(scoped)
 
 
-def test_changing_payloads_need_a_longer_chain() -> None:
+def test_enqueue_loop_with_changing_payloads_is_reported_only_for_longer_chains() -> None:
     links = [JobLink((n + 1).to_bytes(16), n.to_bytes(16), "page", bytes([n])) for n in range(ANY_PAYLOAD)]
     assert list(find_loops(links[1:])) == []
     assert [loop[:2] for loop in find_loops(links)] == [("page", ANY_PAYLOAD)]

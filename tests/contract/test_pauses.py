@@ -281,7 +281,7 @@ def test_a_credential_scope_is_paused_for_all_its_destinations(harness: PauseHar
 
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.full_except("sqlite")
-def test_deliveries_age_during_a_pause_by_default(harness: PauseHarness) -> None:
+def test_deliveries_can_reach_max_age_during_a_pause_by_default(harness: PauseHarness) -> None:
     seq = harness.enqueue("a").seq
     harness.pause(TENANT)
     harness.pass_time(HOUR)
@@ -293,7 +293,9 @@ def test_deliveries_age_during_a_pause_by_default(harness: PauseHarness) -> None
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.parametrize("reap_count", [0, 1, 7])
 @pytest.mark.full_except("sqlite")
-def test_stop_age_pause_preserves_the_remaining_age(harness: PauseHarness, reap_count: int) -> None:
+def test_pause_that_freezes_expiry_preserves_the_time_left_until_max_age(
+    harness: PauseHarness, reap_count: int
+) -> None:
     before = harness.enqueue("a").seq
     harness.pass_time(20 * MINUTE)
     harness.pause(TENANT, stop_age=True)
@@ -317,7 +319,7 @@ def test_stop_age_pause_preserves_the_remaining_age(harness: PauseHarness, reap_
     assert harness.state(during)["disposition"] == Disposition.WAITING
 
 
-def test_age_that_expired_before_the_pause_is_not_extended(harness: PauseHarness) -> None:
+def test_pause_does_not_revive_a_delivery_already_past_max_age(harness: PauseHarness) -> None:
     seq = harness.enqueue("a").seq
     harness.pass_time(HOUR)
     harness.pause(TENANT, stop_age=True)
@@ -328,7 +330,7 @@ def test_age_that_expired_before_the_pause_is_not_extended(harness: PauseHarness
 
 
 @pytest.mark.promise("pause-age-fixed")
-def test_overlapping_pauses_extend_the_age_once(harness: PauseHarness) -> None:
+def test_overlapping_pauses_extend_the_expiry_deadline_once(harness: PauseHarness) -> None:
     seq = harness.enqueue("a").seq
     harness.pause(TENANT, stop_age=True)
     harness.pass_time(30 * MINUTE)
@@ -345,7 +347,7 @@ def test_overlapping_pauses_extend_the_age_once(harness: PauseHarness) -> None:
 
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.parametrize("gap", [0, 10 * MINUTE])
-def test_late_age_extension_counts_only_up_to_the_end_of_the_pause(harness: PauseHarness, gap: int) -> None:
+def test_expiry_deadline_is_extended_only_up_to_the_end_of_the_pause(harness: PauseHarness, gap: int) -> None:
     """The first ends by the clock and is given back later, when another has begun."""
     seq = harness.enqueue("a").seq
     harness.pause(TENANT, stop_age=True, for_us=30 * MINUTE)
@@ -362,7 +364,7 @@ def test_late_age_extension_counts_only_up_to_the_end_of_the_pause(harness: Paus
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.full_except("sqlite-1")
-def test_age_counts_only_time_outside_stop_age_pauses(harness: PauseHarness, seed: int) -> None:
+def test_time_in_pauses_that_freeze_expiry_does_not_count_towards_max_age(harness: PauseHarness, seed: int) -> None:
     """At random, against a count of minutes: what dies, when, and what is left of the rest."""
     rng = random.Random(seed)
     gates = [ALL, HANDLER, DESTINATION, TENANT, OTHER]
@@ -401,7 +403,7 @@ def test_age_counts_only_time_outside_stop_age_pauses(harness: PauseHarness, see
     }
 
 
-def test_a_replaced_pause_counts_once(harness: PauseHarness) -> None:
+def test_replaced_pause_extends_the_expiry_deadline_once(harness: PauseHarness) -> None:
     seq = harness.enqueue("a").seq
     harness.pause(TENANT, stop_age=True)
     harness.pass_time(3 * HOUR)
@@ -414,7 +416,7 @@ def test_a_replaced_pause_counts_once(harness: PauseHarness) -> None:
     assert harness.left(seq) == HOUR
 
 
-def test_nothing_expires_before_an_ended_pause_has_extended_ages(harness: PauseHarness) -> None:
+def test_delivery_does_not_expire_before_an_ended_pause_extends_its_deadline(harness: PauseHarness) -> None:
     seq = harness.enqueue("a").seq
     harness.pause(TENANT, stop_age=True, for_us=5 * HOUR)
     harness.pass_time(5 * HOUR + MINUTE)
@@ -427,7 +429,7 @@ def test_nothing_expires_before_an_ended_pause_has_extended_ages(harness: PauseH
 
 @pytest.mark.parametrize("gate", [ALL, TENANT, DESTINATION, HANDLER], ids=lambda gate: gate.kind.label)
 @pytest.mark.full_except("sqlite")
-def test_cleanup_finishes_age_extensions_after_an_interrupted_resume(
+def test_cleanup_finishes_extending_deadlines_after_an_interrupted_resume(
     harness: PauseHarness, gate: Gate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pauses, "CHUNK_SIZE", 3)
@@ -463,7 +465,7 @@ def test_cleanup_finishes_age_extensions_after_an_interrupted_resume(
     assert not clean_up(harness.ledger)
 
 
-def test_delivery_claimed_before_its_age_extension_still_gets_it(harness: PauseHarness) -> None:
+def test_delivery_claimed_right_after_a_pause_still_gets_its_deadline_extension(harness: PauseHarness) -> None:
     """A claim may come between the end of a pause and the giving back; what comes of it is as if it had not."""
     policy = Policy(max_attempts=3, max_age=HOUR, base=20 * MINUTE, cap=HOUR, jitter=Jitter.NONE)
     short, long = harness.enqueue("a", policy=policy).seq, harness.enqueue("b", policy=LONG).seq
@@ -481,7 +483,7 @@ def test_delivery_claimed_before_its_age_extension_still_gets_it(harness: PauseH
     assert (harness.left(short), harness.left(long)) == (HOUR, HOUR)
 
 
-def test_age_of_a_running_delivery_is_not_extended(harness: PauseHarness) -> None:
+def test_pause_does_not_extend_the_deadline_of_a_running_delivery(harness: PauseHarness) -> None:
     seq = harness.enqueue("a").seq
     (lease,) = harness.reserve(lease_us=50 * MINUTE)
     harness.pause(TENANT, stop_age=True)
@@ -491,7 +493,7 @@ def test_age_of_a_running_delivery_is_not_extended(harness: PauseHarness) -> Non
     harness.end(lease, OK)
 
 
-def test_a_later_generation_has_an_age_of_its_own(harness: PauseHarness) -> None:
+def test_replayed_delivery_gets_a_fresh_max_age_unaffected_by_earlier_pauses(harness: PauseHarness) -> None:
     seq = harness.enqueue("a").seq
     harness.pause(TENANT, stop_age=True)
     harness.pass_time(10 * MINUTE)
@@ -508,7 +510,7 @@ def test_a_later_generation_has_an_age_of_its_own(harness: PauseHarness) -> None
     harness.attempt(OK)
 
 
-def test_verify_derives_the_deadline_from_age_extensions(harness: PauseHarness) -> None:
+def test_integrity_check_compares_the_deadline_with_recorded_extensions(harness: PauseHarness) -> None:
     seq = harness.enqueue("a").seq
     harness.pause(TENANT, stop_age=True)
     harness.pass_time(10 * MINUTE)
@@ -624,7 +626,9 @@ def disable(harness: PauseHarness, destination: str, enabled: bool) -> None:
 @pytest.mark.promise("one-delivery-held")
 @pytest.mark.parametrize("order", ["held_then_disabled", "disabled_then_held"])
 @pytest.mark.full_except("sqlite")
-def test_destination_hold_and_operator_hold_are_independent(harness: PauseHarness, order: str) -> None:
+def test_delivery_held_by_an_operator_and_a_disabled_destination_needs_both_lifted(
+    harness: PauseHarness, order: str
+) -> None:
     held = harness.webhook("e1", "d1")
     name = harness.name(held)
     other_seq = harness.webhook("e2", "d1")

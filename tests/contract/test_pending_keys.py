@@ -73,7 +73,7 @@ def test_a_duplicate_reports_the_state_of_the_existing_job(app: Redrive, harness
 
 @pytest.mark.promise("pending-key-reruns")
 @pytest.mark.parametrize("options", OPTIONS)
-def test_an_enqueue_during_a_run_causes_another_run(
+def test_enqueuing_a_key_while_its_job_runs_creates_one_more_job(
     app: Redrive, harness: LedgerHarness, options: dict[str, Any]
 ) -> None:
     first = app.enqueue("job", key=1, **options)
@@ -89,7 +89,7 @@ def test_an_enqueue_during_a_run_causes_another_run(
 
 @pytest.mark.promise("pending-key-budget")
 @pytest.mark.parametrize("options", REPLACING)
-def test_new_payloads_do_not_reset_the_budget_or_backoff(
+def test_replacing_a_pending_payload_does_not_reset_attempts_or_backoff(
     app: Redrive, harness: LedgerHarness, options: dict[str, Any]
 ) -> None:
     job = app.enqueue("job", 0, key=1, **options)
@@ -106,7 +106,7 @@ def test_new_payloads_do_not_reset_the_budget_or_backoff(
     assert job.delivery_id in app.operations.timeline(previous.delivery_id)[-1].text
 
 
-def test_a_retry_absorbs_enqueues_while_a_newer_job_runs(app: Redrive, harness: LedgerHarness) -> None:
+def test_enqueue_merges_into_a_pending_retry_while_a_newer_job_runs(app: Redrive, harness: LedgerHarness) -> None:
     first = app.enqueue("job", key=1, if_pending="keep")
     (lease,) = harness.reserve()
     app.enqueue("job", key=1, if_pending="keep")
@@ -120,7 +120,7 @@ def test_a_retry_absorbs_enqueues_while_a_newer_job_runs(app: Redrive, harness: 
 @pytest.mark.parametrize(
     ("max_wait", "limit"), [(None, 20 * MINUTE), ("5m", 5 * MINUTE), ("9d", HOUR // 2 + 2 * MINUTE)]
 )
-def test_constant_enqueues_do_not_starve_a_job(
+def test_debounced_job_runs_by_its_max_wait_despite_constant_enqueues(
     app: Redrive, harness: LedgerHarness, max_wait: str | None, limit: int
 ) -> None:
     for call in range(40):
@@ -132,7 +132,7 @@ def test_constant_enqueues_do_not_starve_a_job(
     assert [lease.payload for lease in harness.reserve()] == [b"%d" % (call // 3)]
 
 
-def test_the_timeline_has_one_entry_for_all_postponements(app: Redrive, harness: LedgerHarness) -> None:
+def test_repeated_debounce_delays_share_one_timeline_entry(app: Redrive, harness: LedgerHarness) -> None:
     for _ in range(4):
         job = app.enqueue("job", key=1, debounce=5)
         harness.pass_time(SECOND)
@@ -141,7 +141,7 @@ def test_the_timeline_has_one_entry_for_all_postponements(app: Redrive, harness:
     ] == [3]
 
 
-def test_rescheduling_keeps_the_remaining_age(app: Redrive, harness: LedgerHarness) -> None:
+def test_rescheduling_a_job_preserves_its_time_left_until_max_age(app: Redrive, harness: LedgerHarness) -> None:
     job = app.enqueue("job", key=1, if_pending="reschedule")
     harness.pass_time(10 * MINUTE)
     assert app.enqueue("job", key=1, if_pending="reschedule", delay="7d").delivery_id == job.delivery_id
@@ -162,7 +162,7 @@ def test_new_work_is_not_merged_into_an_expiring_job(app: Redrive, harness: Ledg
     assert app.enqueue("job", key=1, if_pending="keep").created
 
 
-def test_keep_rejects_a_new_payload_and_the_whole_batch(app: Redrive, harness: LedgerHarness) -> None:
+def test_different_payload_for_a_kept_pending_key_rejects_the_whole_batch(app: Redrive, harness: LedgerHarness) -> None:
     batch = [JobSpec("job", 1, key, if_pending="keep") for key in (1, 2, 1)] + [JobSpec("job", 1, 1)]
     assert [job.created for job in app.enqueue_many(batch)] == [True, True, False, True]
     for conflicting in (JobSpec("job", 2, 1, if_pending="keep"), JobSpec("job", 2, 1)):
@@ -171,7 +171,7 @@ def test_keep_rejects_a_new_payload_and_the_whole_batch(app: Redrive, harness: L
     assert [lease.payload for lease in harness.reserve(9)] == [b"1"] * 3
 
 
-def test_a_full_queue_accepts_a_replacement(app: Redrive) -> None:
+def test_full_queue_still_allows_replacing_a_pending_job(app: Redrive) -> None:
     app.limits.set(Gate(GateKind.HANDLER, "job"), max_waiting=1)
     app.enqueue("job", 1, key=1, if_pending="replace")
     assert app.enqueue("job", 2, key=1, if_pending="replace").replaced
@@ -179,7 +179,7 @@ def test_a_full_queue_accepts_a_replacement(app: Redrive) -> None:
         app.enqueue("job", 1, key=2, if_pending="replace")
 
 
-def test_a_replacement_stays_held(app: Redrive, harness: LedgerHarness) -> None:
+def test_job_that_replaces_a_held_job_is_also_held(app: Redrive, harness: LedgerHarness) -> None:
     app.operations.pausing.hold(app.enqueue("job", 1, key=1, if_pending="replace").delivery_id, reason="review")
     job = app.enqueue("job", 2, key=1, if_pending="replace")
     assert harness.reserve() == []
@@ -208,7 +208,7 @@ def test_concurrent_batches_leave_one_job_per_key(app: Redrive, harness: LedgerH
     assert len(waiting_jobs(harness)) == 3
 
 
-def test_doctor_accepts_a_recurring_key(app: Redrive, harness: LedgerHarness) -> None:
+def test_doctor_does_not_report_a_recurring_key_as_a_loop(app: Redrive, harness: LedgerHarness) -> None:
     for _ in range(8):
         app.enqueue_many([JobSpec("job", {"user": 1}, 1, if_pending="keep")] * 2)
         harness.kill([BUSY, OK])

@@ -63,7 +63,9 @@ def record_destination_test(harness: LedgerHarness, *, ok: bool) -> None:
 
 @pytest.mark.promise("redrive-bounds")
 @pytest.mark.full_except("sqlite")
-def test_destination_change_counts_as_evidence_until_a_test_fails(harness: LedgerHarness, app: Redrive) -> None:
+def test_destination_change_counts_as_a_fix_for_replay_until_a_test_request_fails(
+    harness: LedgerHarness, app: Redrive
+) -> None:
     harness.attempt(REFUSED, harness.publish("a", ["billing"])[0])
     harness.change("UPDATE @destination SET settings = ?", DestinationSettings("https://example.com/").to_json())
     plans = Plans(harness.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
@@ -88,7 +90,9 @@ def test_destination_change_counts_as_evidence_until_a_test_fails(harness: Ledge
 
 
 @pytest.mark.promise("redrive-by-people")
-def test_change_evidence_must_be_newer_than_the_plans_own_dead_letters(harness: LedgerHarness, app: Redrive) -> None:
+def test_fix_must_be_newer_than_the_replays_own_failures_to_allow_resuming(
+    harness: LedgerHarness, app: Redrive
+) -> None:
     """What has died since is not looked at: there may be a million of it."""
     plans, releases = Plans(harness.ledger), Releases(harness.ledger)
     for key in ("a", "b"):
@@ -113,7 +117,7 @@ def test_change_evidence_must_be_newer_than_the_plans_own_dead_letters(harness: 
 
 
 @pytest.mark.promise("api-tenants", "console-tenants")
-def test_plan_digest_is_derived_from_delivery_ids_and_generations(harness: LedgerHarness) -> None:
+def test_plan_digest_is_derived_from_delivery_ids_and_replay_counts(harness: LedgerHarness) -> None:
     """Numbers of dead letters count up over everybody's work, and a digest of them can be guessed."""
     dead_ids = create_dead_letters(harness, "a", "b")
     digest = Plans(harness.ledger).preview(Selection(deliveries=dead_ids)).digest
@@ -139,7 +143,7 @@ def test_plan_shows_which_receivers_deduplicate(harness: LedgerHarness) -> None:
 
 @pytest.mark.promise("replay-leaves-out")
 @pytest.mark.full_except("sqlite")
-def test_url_change_resets_evidence_that_the_receiver_deduplicates(harness: LedgerHarness, app: Redrive) -> None:
+def test_url_change_resets_whether_the_receiver_is_known_to_deduplicate(harness: LedgerHarness, app: Redrive) -> None:
     harness.attempt(SEEN, harness.publish("a", ["billing"])[0])
     harness.attempt(UNSURE, harness.publish("b", ["billing"], policy=replace(POLICY, max_attempts=1))[0])
     settings = DestinationSettings("https://example.com/")
@@ -162,7 +166,9 @@ def test_url_change_resets_evidence_that_the_receiver_deduplicates(harness: Ledg
 
 @pytest.mark.promise("redrive-bounds")
 @pytest.mark.full_except("sqlite")
-def test_one_tenants_destination_change_is_not_evidence_for_another(harness: LedgerHarness, app: Redrive) -> None:
+def test_one_tenants_destination_change_does_not_count_as_a_fix_for_another(
+    harness: LedgerHarness, app: Redrive
+) -> None:
     """Though both call their destination the same."""
     settings = DestinationSettings("https://example.com/")
     for tenant in ("acme", "zoe"):
@@ -179,7 +185,9 @@ def test_one_tenants_destination_change_is_not_evidence_for_another(harness: Led
 
 @pytest.mark.promise("redrive-bounds")
 @pytest.mark.full_except("sqlite")
-def test_destination_change_is_evidence_despite_later_failures_elsewhere(harness: LedgerHarness, app: Redrive) -> None:
+def test_destination_change_counts_as_a_fix_despite_later_failures_elsewhere(
+    harness: LedgerHarness, app: Redrive
+) -> None:
     settings = DestinationSettings("https://example.com/")
     fixed, failing = (app.destinations.add(name, settings, tenant="acme") for name in ("mended", "failing"))
     create_dead_letters(harness, "a", handler="webhook", destination=fixed.destination_id)
@@ -190,7 +198,7 @@ def test_destination_change_is_evidence_despite_later_failures_elsewhere(harness
     assert Plans(harness.ledger).preview(Selection()).without_change(restart_counts=True) == ["failing"]
 
 
-def test_diff_works_for_a_plan_of_explicit_deliveries(harness: LedgerHarness) -> None:
+def test_replay_plan_for_explicit_ids_reports_changes_since_its_creation(harness: LedgerHarness) -> None:
     first, second, _ = create_dead_letters(harness, "a", "b", "c")
     plans = Plans(harness.ledger)
     plan = plans.create(selection_of(first, second), reason="mended", pacing=FAST)
@@ -202,7 +210,7 @@ def test_diff_works_for_a_plan_of_explicit_deliveries(harness: LedgerHarness) ->
 
 
 @pytest.mark.promise("api-tenants")
-def test_partially_created_plan_is_invisible(harness: LedgerHarness) -> None:
+def test_partially_created_replay_plan_is_not_visible(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a")
     plans, zac = Plans(harness.ledger), Actor("zac", Role.OPERATOR, tenants=frozenset({"zoe"}))
     abandoned = to_text("rdr", bytes(16))
@@ -219,7 +227,7 @@ def test_partially_created_plan_is_invisible(harness: LedgerHarness) -> None:
 
 
 @pytest.mark.promise("replay-leaves-out")
-def test_cancelled_delivery_is_left_out_of_a_plan(harness: LedgerHarness) -> None:
+def test_cancelled_delivery_is_excluded_from_a_replay_plan(harness: LedgerHarness) -> None:
     cancelled = delivery_id_text(harness.enqueue("a").delivery_id)
     Operations(harness.ledger).cancel(cancelled, reason="not wanted")
     (dead,) = create_dead_letters(harness, "b")

@@ -50,7 +50,7 @@ def random_value(rng: random.Random, depth: int = 0) -> Any:
 
 
 @pytest.mark.promise("sql-identity")
-def test_canonical_json(sql: Sql) -> None:
+def test_sql_canonical_json_matches_python_for_random_values(sql: Sql) -> None:
     rng = random.Random(3)
     texts = [some_json(rng, random_value(rng)) for _ in range(2000)]
     expected = [canonical_json(json.loads(text)).decode() for text in texts]
@@ -66,7 +66,7 @@ def halfway_decimal(rng: random.Random) -> str:
 
 @pytest.mark.promise("sql-identity")
 @pytest.mark.full
-def test_floats(sql: Sql) -> None:
+def test_sql_canonical_json_formats_floats_like_python(sql: Sql) -> None:
     rng = random.Random(4)
     texts = [repr(random_float(rng)) for _ in range(3000)] + [halfway_decimal(rng) for _ in range(3000)]
     for exponent in range(-1074, 1024):
@@ -93,7 +93,7 @@ def test_floats(sql: Sql) -> None:
 
 
 @pytest.mark.promise("sql-identity")
-def test_keys_of_objects_are_ordered_by_code_point(sql: Sql) -> None:
+def test_sql_canonical_json_sorts_object_keys_by_code_point(sql: Sql) -> None:
     keys = [
         "\x00",
         "\x00\x00",
@@ -132,12 +132,12 @@ def test_keys_of_objects_are_ordered_by_code_point(sql: Sql) -> None:
         ('{"a":' * 65 + "1" + "}" * 65, "deeper than 64"),
     ],
 )
-def test_payloads_that_are_refused(sql: Sql, text: str, expected_error: str) -> None:
+def test_sql_canonical_json_rejects_invalid_payloads(sql: Sql, text: str, expected_error: str) -> None:
     assert expected_error in error_message(sql, "@canonical_json(%s)", text)
 
 
 @pytest.mark.promise("sql-bad-input")
-def test_payloads_at_the_limits(sql: Sql) -> None:
+def test_sql_canonical_json_accepts_payloads_at_the_depth_and_number_limits(sql: Sql) -> None:
     for text in ("[" * 64 + "]" * 64, "9" * 2466, '"\\\\ud800"', '"\\ud83d\\udce6"', '"\\\\\\ud83d\\udce6"'):
         assert select_one(sql, "@canonical_json(%s)", text) == canonical_json(json.loads(text)).decode()
     assert select_one(sql, "@canonical_json(NULL)") == "null"

@@ -69,7 +69,7 @@ def test_an_idle_worker_holds_one_connection(admin, database, notify):
         until(lambda: count_connections(admin) == 1)
 
 
-def test_a_notification_that_arrives_during_a_borrowed_statement_is_heard(admin, database):
+def test_notification_is_received_while_the_listen_connection_runs_a_query(admin, database):
     with closing(PostgresLedger(database, "test")) as ledger:
         notified = start_listening(ledger)
         ledger.read_sync(lambda tx: (tx.rows("SELECT 1"), admin.execute("NOTIFY redrive")))
@@ -91,7 +91,7 @@ def test_a_slow_statement_does_not_block_others_and_the_pool_shrinks_again(admin
         until(lambda: backend_pid(ledger) == shared and count_connections(admin) == 1)
 
 
-def test_a_borrower_recovers_when_the_listen_connection_is_lost(admin, database):
+def test_queries_and_notifications_recover_after_the_listen_connection_is_killed(admin, database):
     with closing(PostgresLedger(database, "test")) as ledger:
         notified = start_listening(ledger)
         lost_pid = backend_pid(ledger)

@@ -28,7 +28,7 @@ def queue(database: str) -> Iterator[QueueHarness]:
     ["blocked_until = %(later)s", "paused_until = %(later)s", "breaker = 1, breaker_until = %(later)s"],
 )
 @pytest.mark.parametrize("limit", [{"rate": "100/s"}, {"concurrency": 10}])
-def test_claim_respects_a_gate_that_closed_while_it_waited_for_the_lock(
+def test_claim_respects_a_limit_or_pause_committed_while_it_waited_for_a_lock(
     queue: QueueHarness, database: str, assignments: str, limit: dict[str, object]
 ) -> None:
     queue.add(5)
@@ -43,7 +43,7 @@ def test_claim_respects_a_gate_that_closed_while_it_waited_for_the_lock(
 
 
 @pytest.mark.promise("gates-are-judged-under-their-lock")
-def test_concurrent_claims_at_an_expired_breaker_start_one_probe(queue: QueueHarness, database: str) -> None:
+def test_concurrent_claims_send_only_one_circuit_breaker_probe(queue: QueueHarness, database: str) -> None:
     queue.add(5)
     queue.gate(GateKind.DESTINATION, "acme", breaker=1, breaker_until=queue.desk.now - 1)
     with psycopg.connect(database) as other_conn, ThreadPoolExecutor(1) as pool:
@@ -70,7 +70,7 @@ def wait_for_a_lock(database: str) -> None:
 @pytest.mark.parametrize(
     "worker_change", ["slots = 0", 'routes = \'[["other", 1], ["job", 9]]\'', "stopped_at = 1", "seen_at = 1"]
 )
-def test_old_workers_claim_solo_deliveries_only_without_a_live_new_worker(
+def test_old_workers_claim_jobs_needing_isolation_only_if_no_new_worker_is_alive(
     queue: QueueHarness, worker_change: str
 ) -> None:
     """Nobody else: no live worker of a later release that has the handler."""

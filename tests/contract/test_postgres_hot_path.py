@@ -329,7 +329,7 @@ def test_throttled_notification_is_sent_later() -> None:
 
 
 @pytest.mark.promise("postgres-clock")
-def test_ledger_time_is_the_servers_clock_and_goes_on_within_a_transaction(database: str) -> None:
+def test_ledger_time_uses_the_server_clock_and_advances_within_a_transaction(database: str) -> None:
     with closing(LedgerHarness(f"{database}?notify=off")):
         pass
     url = PostgresUrl.parse(database)

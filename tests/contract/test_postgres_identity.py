@@ -72,7 +72,7 @@ def sql_part(part: Any) -> tuple[str, list[Any]]:
 
 @pytest.mark.promise("sql-identity")
 @pytest.mark.parametrize("name", CASES)
-def test_frozen_vector(sql: Sql, name: str) -> None:
+def test_sql_id_derivation_matches_the_golden_vectors(sql: Sql, name: str) -> None:
     vector = frozen()[name]
     parts = tuple(map(from_json, vector["parts"]))
     raw, number = bytes.fromhex(vector["id_hex"]), int(vector["number"])
@@ -107,7 +107,7 @@ def test_frozen_vector(sql: Sql, name: str) -> None:
 
 
 @pytest.mark.promise("sql-identity")
-def test_names_with_backslashes_and_other_scripts(sql: Sql) -> None:
+def test_sql_and_python_ids_match_for_names_with_backslashes_and_unicode(sql: Sql) -> None:
     for name in ("a\\b", "\\x41", "\\\\101", "caf\u00e9", "\U0001f4e6", "tab\there"):
         assert select_one(sql, "@delivery_id(%s, %s, @key_of('1'))", name, name) == identity.delivery_id(name, name, 1)
         assert select_one(sql, "@flow_of(%s, 3, %s, %s)", name, name, name) == identity.compute_flow_id(
@@ -117,7 +117,7 @@ def test_names_with_backslashes_and_other_scripts(sql: Sql) -> None:
 
 
 @pytest.mark.promise("sql-identity")
-def test_the_session_s_settings_do_not_matter(sql: Sql) -> None:
+def test_sql_ids_and_canonical_json_do_not_depend_on_session_settings(sql: Sql) -> None:
     expected = identity.delivery_id("a\\b", "t", "\x00\\"), canonical_json({"k": [0.1, 1e23, "\\\x00"]}).decode()
     text = json.dumps({"k": [0.1, 1e23, "\\\x00"]})
     with sql.transaction():
@@ -134,7 +134,7 @@ def test_the_session_s_settings_do_not_matter(sql: Sql) -> None:
 
 
 @pytest.mark.promise("sql-identity")
-def test_ids_as_text(sql: Sql) -> None:
+def test_sql_converts_ids_to_and_from_text_like_python(sql: Sql) -> None:
     rng = random.Random(1)
     ids = [bytes(16), b"\xff" * 16, *(rng.randbytes(16) for _ in range(500))]
     texts = [identity.to_text("evt", raw) for raw in ids]
@@ -175,7 +175,7 @@ def random_key(rng: random.Random, depth: int = 0) -> Any:
 
 
 @pytest.mark.promise("sql-identity")
-def test_keys_given_as_json(sql: Sql) -> None:
+def test_sql_encodes_json_idempotency_keys_like_python(sql: Sql) -> None:
     rng = random.Random(2)
     texts = [some_json(rng, random_key(rng)) for _ in range(3000)]
     accepted: dict[str, bytes] = {}
@@ -217,12 +217,12 @@ def test_keys_given_as_json(sql: Sql) -> None:
         ("[" * 200 + "1" + "]" * 200, "nested too deeply"),
     ],
 )
-def test_keys_that_are_refused(sql: Sql, key: str | None, expected_error: str) -> None:
+def test_sql_rejects_invalid_idempotency_keys(sql: Sql, key: str | None, expected_error: str) -> None:
     assert expected_error in error_message(sql, "@key_of(%s)", key)
 
 
 @pytest.mark.promise("sql-identity")
-def test_the_longest_key(sql: Sql) -> None:
+def test_sql_accepts_idempotency_keys_at_the_size_and_depth_limits(sql: Sql) -> None:
     assert len(select_one(sql, "@key_of(%s)", json.dumps("x" * 4078))) == identity.MAX_KEY_BYTES
     assert select_one(sql, "@key_of(%s)", str(2**256 - 1)) == identity.encode_key(2**256 - 1)
     deep = "[" * 100 + "1" + "]" * 100
@@ -250,7 +250,7 @@ def test_key_display_text_matches_python(sql: Sql) -> None:
 
 
 @pytest.mark.promise("sql-functions")
-def test_event_filters(sql: Sql) -> None:
+def test_sql_event_type_filters_match_like_python(sql: Sql) -> None:
     rng = random.Random(5)
     segments = ["a", "b", "A", "a_b", "axb", "-", "aa"]
     cases = []
@@ -288,7 +288,7 @@ def python_refuses(check: Callable[[object, str], object], value: str) -> bool:
     ],
 )
 @pytest.mark.full
-def test_name_validation_matches_python(sql: Sql, function: str, check: Callable[[object, str], object]) -> None:
+def test_sql_name_validation_matches_python(sql: Sql, function: str, check: Callable[[object, str], object]) -> None:
     points = [*range(1, 0x3100), 0xE000, 0xFEFF, 0xFFFF, 0x10000, 0x10FFFF]
     names = [form.format(chr(point)) for point in points for form in ("{}", "a{}b", "{}b", "b{}")]
     names += [
@@ -335,7 +335,7 @@ def random_policy(rng: random.Random) -> Policy:
 
 
 @pytest.mark.promise("sql-bad-input")
-def test_policy_parsing_matches_python(sql: Sql) -> None:
+def test_sql_retry_policy_parsing_matches_python(sql: Sql) -> None:
     rng = random.Random(6)
     policies = [JOBS, WEBHOOKS, *(random_policy(rng) for _ in range(300))]
     policies = [*policies, Policy(count_throttled=True)]
@@ -370,7 +370,7 @@ def test_policy_parsing_matches_python(sql: Sql) -> None:
         ('{"on_unknown": "ask"}', "on_unknown must be"),
     ],
 )
-def test_policies_that_are_refused(sql: Sql, spec: str, expected_error: str) -> None:
+def test_sql_rejects_invalid_retry_policies(sql: Sql, spec: str, expected_error: str) -> None:
     assert expected_error in error_message(sql, "@policy_of(%s, 'policy')", spec)
 
 

@@ -467,7 +467,7 @@ def test_functions_shared_by_two_releases_belong_to_the_newer_release(
 
 
 @pytest.mark.promise("postgres-functions")
-def test_every_function_can_be_made_with_its_body_checked(database: str) -> None:
+def test_every_sql_function_passes_postgres_body_validation(database: str) -> None:
     opening.create(database, ENVIRONMENT)
     base, other_functions = (text.replace("{schema}", "redrive") for text in install.functions())
     query(database, base.replace("SET LOCAL check_function_bodies = off;", "") + other_functions)
@@ -477,7 +477,7 @@ def test_every_function_can_be_made_with_its_body_checked(database: str) -> None
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_breaking_migration_waits_for_finish_and_both_releases_work(
+def test_breaking_migration_is_deferred_until_migrate_finish_so_both_versions_work(
     database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opening.create(database, ENVIRONMENT)
@@ -512,7 +512,7 @@ def test_an_old_release_refuses_a_newer_breaking_schema_unchanged(
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
-def test_running_release_notices_only_breaking_migrations(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_running_worker_is_affected_only_by_breaking_migrations(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     opening.create(database, ENVIRONMENT)
     parsed = PostgresUrl.parse(database)
     with closing(connect(parsed)) as conn:
@@ -531,7 +531,7 @@ def test_running_release_notices_only_breaking_migrations(database: str, monkeyp
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_the_second_phase_is_refused_while_older_workers_live(
+def test_breaking_migration_is_refused_while_older_workers_are_running(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     patch_migrations(monkeypatch, *ALL, ADDING)
@@ -556,7 +556,7 @@ def test_the_second_phase_is_refused_while_older_workers_live(
 @pytest.mark.promise("postgres-migrations")
 @pytest.mark.parametrize("state", ["nothing", "an empty schema", "the release before"])
 @pytest.mark.full_except("nothing")
-def test_the_printed_sql_does_what_the_command_does(
+def test_printed_migration_sql_produces_the_same_schema_as_migrate(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch, state: str
 ) -> None:
     other_database = postgres.url(postgres.create_database())
@@ -584,7 +584,7 @@ def test_the_printed_sql_does_what_the_command_does(
 
 
 @pytest.mark.promise("postgres-migrations")
-def test_the_printed_sql_run_twice_changes_nothing_more(postgres: PostgresServer, database: str) -> None:
+def test_running_the_printed_migration_sql_twice_fails_without_changes(postgres: PostgresServer, database: str) -> None:
     script = opening.migration_script(database, ENVIRONMENT)
     psql(postgres, database, script)
     before = dump(postgres, database)

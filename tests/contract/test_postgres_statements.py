@@ -282,7 +282,7 @@ def assert_no_scan(plan_nodes: list[dict[str, Any]], name: str) -> None:
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.parametrize("generic", [False, True], ids=["custom", "generic"])
 @pytest.mark.full_except("grown")
-def test_rows_are_found_by_key_whatever_the_statistics(
+def test_key_lookups_avoid_table_scans_whatever_the_planner_statistics(
     shape: tuple[str, psycopg.Connection[Any]], generic: bool
 ) -> None:
     state, conn = shape
@@ -297,7 +297,7 @@ def test_rows_are_found_by_key_whatever_the_statistics(
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.parametrize("generic", [False, True], ids=["custom", "generic"])
 @pytest.mark.full_except("grown")
-def test_live_work_is_found_by_its_indexes_whatever_the_statistics(
+def test_queries_on_unfinished_deliveries_use_indexes_whatever_the_planner_statistics(
     shape: tuple[str, psycopg.Connection[Any]], generic: bool
 ) -> None:
     state, conn = shape
@@ -415,7 +415,7 @@ def explain_query(conn: psycopg.Connection[Any], build_statement: Any) -> list[d
 
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.full_except("grown")
-def test_searches_start_from_their_index_whatever_the_statistics(
+def test_searches_use_the_expected_index_whatever_the_planner_statistics(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:
     _, conn = shape
@@ -489,7 +489,9 @@ def capture_plans(conn: psycopg.Connection[Any]) -> Iterator[list[dict[str, Any]
 
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.full_except("grown")
-def test_plans_inside_the_functions_hold_whatever_the_statistics(shape: tuple[str, psycopg.Connection[Any]]) -> None:
+def test_sql_functions_avoid_table_scans_whatever_the_planner_statistics(
+    shape: tuple[str, psycopg.Connection[Any]],
+) -> None:
     """Of every statement that a claim, a close and an extension run, as the server ran it."""
     state, conn = shape
     with capture_plans(conn) as plans:

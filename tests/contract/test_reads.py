@@ -350,7 +350,7 @@ def test_timeline_lists_the_full_history_in_order(harness: LedgerHarness) -> Non
 
 
 @pytest.mark.promise("timeline-complete")
-def test_an_open_reservation_is_on_the_timeline(harness: LedgerHarness) -> None:
+def test_timeline_shows_the_running_attempt_and_its_worker(harness: LedgerHarness) -> None:
     seq = harness.enqueue("a", delay_us=SECOND).seq
     assert entries(harness, seq)[0].text.endswith(f", due {format_iso(START + SECOND)}")
     harness.pass_time(SECOND)
@@ -364,7 +364,7 @@ def test_an_open_reservation_is_on_the_timeline(harness: LedgerHarness) -> None:
 
 
 @pytest.mark.promise("ledger-duplicates-listed", "timeline-complete")
-def test_repeats_are_listed_up_to_a_bound_then_counted(harness: LedgerHarness) -> None:
+def test_timeline_lists_duplicate_enqueues_up_to_a_limit_then_counts_them(harness: LedgerHarness) -> None:
     seq = harness.enqueue("a").seq
     for n in range(MAX_RECORDED_DUPLICATES):
         harness.pass_time(1)
@@ -380,7 +380,7 @@ def test_repeats_are_listed_up_to_a_bound_then_counted(harness: LedgerHarness) -
 
 
 @pytest.mark.promise("ledger-deferrals-coalesced", "timeline-complete")
-def test_consecutive_deferrals_are_one_timeline_entry_with_a_count(harness: LedgerHarness) -> None:
+def test_consecutive_requeues_without_an_attempt_are_one_timeline_entry(harness: LedgerHarness) -> None:
     seq = harness.enqueue("a").seq
     harness.kill([OWN_FAULT, OWN_FAULT, OWN_FAULT, SHUTDOWN, OWN_FAULT, BUSY, SHUTDOWN, SHUTDOWN])
     deferrals = [
@@ -400,7 +400,7 @@ def test_consecutive_deferrals_are_one_timeline_entry_with_a_count(harness: Ledg
 
 
 @pytest.mark.promise("timeline-complete")
-def test_timeline_shows_holds_cancellations_and_late_reports(harness: LedgerHarness) -> None:
+def test_timeline_shows_holds_cancellations_and_outcomes_reported_after_lease_expiry(harness: LedgerHarness) -> None:
     (held,) = harness.publish("e1", ["dst_1"])
     harness.hold("dst_1", True)
     harness.pass_time(SECOND)
@@ -529,7 +529,7 @@ def test_each_filter_returns_its_matches_newest_first(
     assert "".join(keys(shared_deliveries, **filters)) == expected_keys
 
 
-def test_every_field_of_a_filter_is_tried() -> None:
+def test_every_delivery_filter_field_has_a_test_case() -> None:
     assert {name for filters, _ in FILTERS for name in filters} == {f.name for f in fields(DeliveryFilter)}
 
 
@@ -540,7 +540,7 @@ def test_search_and_show_return_the_same_view(with_deliveries: LedgerHarness) ->
         assert with_deliveries.ledger.read_sync(lambda tx, s=seq: timeline.load_delivery(tx, s)) == item
 
 
-def test_live_deliveries_are_found_the_same_way_when_there_are_many(
+def test_search_for_unfinished_deliveries_gives_the_same_results_on_a_large_backlog(
     with_deliveries: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(builder, "LIVE_DRIVES", 1)
@@ -670,7 +670,7 @@ def test_common_searches_start_from_an_index(
 
 
 @only_sqlite
-def test_the_newest_deliveries_are_read_backwards_and_no_further(with_deliveries: LedgerHarness) -> None:
+def test_listing_the_newest_deliveries_uses_the_primary_key_without_sorting(with_deliveries: LedgerHarness) -> None:
     statement = with_deliveries.ledger.read_sync(lambda tx: search.delivery_statement(tx, DeliveryFilter(), 1000, 50))
     steps = query_plan(with_deliveries, statement)
     assert steps[0] == "SEARCH delivery USING INTEGER PRIMARY KEY (rowid<?)"
@@ -742,7 +742,7 @@ DEAD_FILTERS: list[tuple[dict[str, Any], int]] = [
 
 @pytest.mark.promise("cli-dead-count")
 @pytest.mark.parametrize(("filters", "count"), DEAD_FILTERS)
-def test_dead_letters_are_listed_and_counted_by_one_predicate(
+def test_dead_letter_list_and_count_agree_for_every_filter(
     shared_dead_letters: LedgerHarness, filters: dict[str, Any], count: int
 ) -> None:
     dead_letters = find_dead_letters(shared_dead_letters, **filters)
@@ -783,7 +783,7 @@ def test_dead_letter_count_matches_the_list_for_any_time_range(harness: LedgerHa
 
 
 @pytest.mark.full_except("postgres")
-def test_bounded_dead_letter_search_matches_the_full_search(shared_dead_letters: LedgerHarness) -> None:
+def test_dead_letter_search_with_a_scan_limit_pages_to_the_same_results(shared_dead_letters: LedgerHarness) -> None:
     for filters, count in [({}, 6), ({"tenant": "t1"}, 4), ({"ambiguous": True}, 1), ({"event_type": "order.sent"}, 1)]:
         dead_filter, dead_letters, after = DeadLetterFilter(**filters), list[DeadLetterView](), None
         while True:
@@ -805,7 +805,7 @@ def test_bounded_dead_letter_search_matches_the_full_search(shared_dead_letters:
     ).more
 
 
-def test_bounded_delivery_search_matches_the_full_search(shared_deliveries: LedgerHarness) -> None:
+def test_delivery_search_with_a_scan_limit_pages_to_the_same_results(shared_deliveries: LedgerHarness) -> None:
     for filters in ({}, {"tenant": "t2"}, {"destination": "other"}, {"dispositions": [Disposition.CANCELLED]}):
         delivery_filter, views, after = DeliveryFilter(**filters), list[DeliveryView](), None
         while True:
@@ -827,13 +827,13 @@ def test_dead_letter_filter_with_an_unknown_delivery_id_raises_not_found(shared_
         find_dead_letters(shared_dead_letters, deliveries=[JOB_A0, unknown_id])
 
 
-def test_every_field_of_a_dead_filter_is_tried() -> None:
+def test_every_dead_letter_filter_field_has_a_test_case() -> None:
     assert {name for filters, _ in DEAD_FILTERS for name in filters} == {f.name for f in fields(DeadLetterFilter)}
 
 
 @pytest.mark.promise("exhausted-dead-letter")
 @pytest.mark.full_except("sqlite")
-def test_a_dead_letter_carries_its_evidence(with_dead_letters: LedgerHarness) -> None:
+def test_dead_letter_view_includes_its_failure_details(with_dead_letters: LedgerHarness) -> None:
     newest, oldest = find_dead_letters(with_dead_letters)[0], find_dead_letters(with_dead_letters)[-1]
     assert (newest.generation, newest.category, newest.attempts) == (1, "gone", 1)
     assert newest.replay_id is not None
@@ -874,7 +874,7 @@ def test_a_dead_letter_carries_its_evidence(with_dead_letters: LedgerHarness) ->
 
 @pytest.mark.promise("search-keyset")
 @pytest.mark.full_except("sqlite")
-def test_dead_letters_page_by_key(with_dead_letters: LedgerHarness) -> None:
+def test_dead_letter_pagination_returns_each_item_once_newest_first(with_dead_letters: LedgerHarness) -> None:
     numbers: list[int] = []
     after = None
     for _ in range(10):
@@ -965,7 +965,7 @@ def test_status_counts_deliveries_workers_and_rejections(with_deliveries: Ledger
     assert status_view.unclaimed == ()
 
 
-def test_work_that_is_not_due_has_no_age(harness: LedgerHarness) -> None:
+def test_oldest_due_age_ignores_jobs_that_are_not_yet_due(harness: LedgerHarness) -> None:
     harness.enqueue("later", delay_us=HOUR)
     status_view = get_status(harness)
     assert (str(status_view.due), status_view.oldest_due_us) == ("0", None)
@@ -974,7 +974,7 @@ def test_work_that_is_not_due_has_no_age(harness: LedgerHarness) -> None:
     assert (str(status_view.due), status_view.oldest_due_us) == ("1", 3 * SECOND)
 
 
-def test_work_that_no_live_worker_can_execute_is_named(harness: LedgerHarness) -> None:
+def test_status_lists_waiting_jobs_that_no_live_worker_can_run(harness: LedgerHarness) -> None:
     harness.enqueue("a", envelope_version=2, delay_us=HOUR)
     harness.enqueue("b", envelope_version=2)
     harness.enqueue("c", handler="mail")
@@ -990,7 +990,9 @@ def test_work_that_no_live_worker_can_execute_is_named(harness: LedgerHarness) -
 
 
 @pytest.mark.full_except("sqlite")
-def test_counts_stop_at_a_cap_and_say_so(harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_status_counts_are_capped_and_marked_as_lower_bounds(
+    harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for n in range(12):
         harness.publish(f"e{n}", [f"d{n % 2}"])
         harness.kill([OK if n % 3 else REFUSED])
@@ -1035,7 +1037,7 @@ STATUS_STATEMENTS = {
 
 @only_sqlite
 @pytest.mark.parametrize("name", sorted(STATUS_STATEMENTS))
-def test_live_work_is_counted_by_its_indexes(harness: LedgerHarness, name: str) -> None:
+def test_status_counts_of_unfinished_deliveries_use_indexes(harness: LedgerHarness, name: str) -> None:
     values = (5,) * STATUS_STATEMENTS[name]
     with contextlib.closing(sqlite3.connect(harness.path)) as conn:
         steps = [row[3] for row in conn.execute(f"EXPLAIN QUERY PLAN {sqlite_text(name)}", values)]

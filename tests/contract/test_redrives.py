@@ -145,7 +145,7 @@ def test_items_of_other_replays_are_looked_up_by_the_delivery_index(harness: Led
 
 @pytest.mark.promise("replay-report-adds-up")
 @pytest.mark.full_except("sqlite")
-def test_a_report_accounts_for_all_that_was_planned(harness: LedgerHarness) -> None:
+def test_replay_report_accounts_for_every_planned_delivery(harness: LedgerHarness) -> None:
     deliveries = create_dead_letters(harness, *(f"k{n}" for n in range(6)))
     plans, releases = Plans(harness.ledger), Releases(harness.ledger)
     plan = plans.create(Selection(DeadLetterFilter(destination="job")), reason="mended", pacing=FAST)
@@ -178,7 +178,7 @@ def test_a_report_accounts_for_all_that_was_planned(harness: LedgerHarness) -> N
 
 
 @pytest.mark.promise("replay-leaves-out")
-def test_unsafe_deliveries_are_left_out_with_a_reason(harness: LedgerHarness) -> None:
+def test_replay_excludes_unsafe_deliveries_and_gives_the_reason(harness: LedgerHarness) -> None:
     (late,) = create_dead_letters(harness, "late")
     harness.change(
         "INSERT INTO @transition (seq, at, kind, generation, fence) VALUES (1, ?, 'evidence_delivered', 0, 1)",
@@ -199,7 +199,7 @@ def test_unsafe_deliveries_are_left_out_with_a_reason(harness: LedgerHarness) ->
 
 
 @pytest.mark.promise("replay-leaves-out")
-def test_deliveries_that_no_running_worker_handles_are_left_out(harness: LedgerHarness) -> None:
+def test_replay_excludes_deliveries_that_no_running_worker_handles(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a")
     harness.change("UPDATE @worker SET routes = ?", '[["job", 2]]')
     assert Plans(harness.ledger).preview(Selection()).left_out == {"no_worker": 1}
@@ -208,7 +208,7 @@ def test_deliveries_that_no_running_worker_handles_are_left_out(harness: LedgerH
 
 
 @pytest.mark.promise("replay-leaves-out")
-def test_a_disabled_destination_is_left_out_and_new_dead_letters_show_in_the_difference(harness: LedgerHarness) -> None:
+def test_plan_diff_shows_new_dead_letters_and_excludes_a_disabled_destination(harness: LedgerHarness) -> None:
     harness._subscribe("acme", ["billing"], "order.paid", POLICY, None)
     for key in ("a", "b"):
         harness.attempt(REFUSED, harness.publish(key, ["billing"])[0])
@@ -243,7 +243,7 @@ def test_replay_does_not_delay_or_affect_other_tenants_work(harness: LedgerHarne
 
 @pytest.mark.promise("replay-leaves-out")
 @pytest.mark.full_except("sqlite")
-def test_replays_of_a_delivery_are_limited_to_max_generations(harness: LedgerHarness) -> None:
+def test_only_an_admin_can_replay_a_delivery_beyond_the_replay_limit(harness: LedgerHarness) -> None:
     (delivery,) = create_dead_letters(harness, "a")
     for _ in range(MAX_GENERATIONS):
         start_replay(harness, selection_of(delivery))
@@ -256,7 +256,7 @@ def test_replays_of_a_delivery_are_limited_to_max_generations(harness: LedgerHar
     assert_consistent(harness)
 
 
-def test_unattempted_generations_do_not_count_towards_the_replay_limit(harness: LedgerHarness) -> None:
+def test_replays_that_expired_unattempted_do_not_count_towards_the_replay_limit(harness: LedgerHarness) -> None:
     (delivery,) = create_dead_letters(harness, "a")
     for _ in range(MAX_GENERATIONS):
         harness.redrive(1)
@@ -268,7 +268,7 @@ def test_unattempted_generations_do_not_count_towards_the_replay_limit(harness: 
 
 
 @pytest.mark.promise("replay-at-a-rate")
-def test_a_release_keeps_to_its_rate(harness: LedgerHarness) -> None:
+def test_replay_does_not_exceed_its_rate_limit(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(30)))
     plan = Plans(harness.ledger).create(Selection(), reason="mended", pacing=Pacing(rate=Rate(5, SECOND), canary=0))
     releases = Releases(harness.ledger)
@@ -283,7 +283,7 @@ def test_a_release_keeps_to_its_rate(harness: LedgerHarness) -> None:
 
 
 @pytest.mark.promise("redrive-canary")
-def test_remaining_deliveries_wait_for_the_canary(harness: LedgerHarness) -> None:
+def test_replay_sends_the_remaining_deliveries_only_after_the_canary_succeeds(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(6)))
     view = start_replay(harness, pacing=replace(FAST, canary=2))
     assert view.released == 2
@@ -391,7 +391,7 @@ def test_replay_can_be_halted_resumed_at_a_lower_rate_and_ended(harness: LedgerH
 
 
 @pytest.mark.full_except("sqlite")
-def test_unstarted_plan_expires(harness: LedgerHarness) -> None:
+def test_replay_plan_expires_if_it_is_not_started(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a", "b")
     plans, releases = Plans(harness.ledger), Releases(harness.ledger)
     expired_plan = plans.create(Selection(), reason="mended", pacing=FAST)
@@ -422,7 +422,7 @@ def test_plan_items_deleted_by_retention_are_skipped(harness: LedgerHarness) -> 
 
 @pytest.mark.promise("redrive-second-person")
 @pytest.mark.full_except("sqlite")
-def test_a_large_plan_needs_a_second_person(harness: LedgerHarness) -> None:
+def test_large_replay_requires_approval_by_a_second_user(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a", "b", "c")
     plans, releases = Plans(harness.ledger, RecoveryRules(approve_over=None)), Releases(harness.ledger)
     with pytest.raises(Forbidden, match="approval threshold"):
@@ -537,7 +537,7 @@ def test_replay_items_are_paged_after_retention_deletes_some(harness: LedgerHarn
 
 @pytest.mark.promise("redrive-by-people")
 @pytest.mark.full_except("sqlite")
-def test_unattended_second_replay_requires_evidence_of_a_change(harness: LedgerHarness) -> None:
+def test_automated_second_replay_requires_a_change_since_the_last_failure(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a", "b")
     start_replay(harness)
     for _ in range(2):
@@ -638,7 +638,7 @@ def test_plan_creation_enforces_role_and_tenant_limits(harness: LedgerHarness) -
     assert plans.create(acme, reason="mended", pacing=slow).selected == 2
 
 
-def test_missing_evidence_error_names_the_handler_without_a_destination(harness: LedgerHarness) -> None:
+def test_replay_refused_for_lack_of_a_fix_names_the_handler_if_there_is_no_destination(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a", destination="")
     plans = Plans(harness.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
     with pytest.raises(Conflict, match=r"no evidence.* handler job "):
@@ -646,7 +646,7 @@ def test_missing_evidence_error_names_the_handler_without_a_destination(harness:
 
 
 @pytest.mark.promise("redrive-bounds")
-def test_app_versions_show_whether_the_failing_code_still_runs(harness: LedgerHarness) -> None:
+def test_deploying_a_new_app_version_counts_as_a_fix_that_allows_a_replay(harness: LedgerHarness) -> None:
     harness.change("UPDATE @worker SET stopped_at = ?", harness.now)
     harness.worker = harness.register("w2", app_version="2026.11")
     create_dead_letters(harness, "a")
@@ -702,7 +702,7 @@ def test_unknown_name_is_refused_with_a_suggestion(harness: LedgerHarness) -> No
     assert plans.preview(Selection(DeadLetterFilter(tenant="zoe", handler="jobs")), actor=zac).selected == 0
 
 
-def test_workers_take_every_release_to_its_end(harness: LedgerHarness) -> None:
+def test_background_replay_loop_runs_a_started_replay_to_completion(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(5)))
     first = Plans(harness.ledger).create(Selection(), reason="mended", pacing=FAST)
     releases = Releases(harness.ledger)

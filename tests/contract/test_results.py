@@ -130,7 +130,7 @@ def test_outcome_and_result_commit_together_and_only_once(
     assert app.results.wait(job) == 1
 
 
-def test_a_late_success_keeps_its_result(scenario: ConsoleRig, app: Redrive) -> None:
+def test_success_after_lease_expiry_keeps_its_result(scenario: ConsoleRig, app: Redrive) -> None:
     app.handler("job")(print)
     job, held = enqueue(app), claim(app)
     expire(scenario)
@@ -158,7 +158,7 @@ def test_a_superseded_attempt_stores_neither_progress_nor_result(scenario: Conso
     assert app.results.wait(job) == "new"
 
 
-def test_close_in_stores_the_result_in_the_handlers_transaction(app: Redrive) -> None:
+def test_completing_a_job_in_the_handlers_transaction_stores_its_result(app: Redrive) -> None:
     url = sqlalchemy.make_url(app.url.replace("postgresql:", "postgresql+psycopg:")).set(query={})
 
     @app.handler("job", store_result=True)
@@ -284,7 +284,7 @@ def test_a_running_job_sees_its_cancellation(app: Redrive, is_async: bool) -> No
     assert (view.disposition, view.last_category) == ("cancelled", "retry_requested")
 
 
-def test_waiting_in_a_sandbox_runs_the_job_through_its_snoozes() -> None:
+def test_waiting_for_a_result_in_the_test_sandbox_fast_forwards_through_snoozes() -> None:
     app, returns = Redrive(), iter([Snooze("1h"), Snooze(0), "first", "second", "second"])
     app.handler("job", store_result=True, policy=Policy(max_attempts=1))(lambda ctx, payload: next(returns))
 

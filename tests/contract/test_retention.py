@@ -166,7 +166,9 @@ def test_live_deliveries_and_open_dead_letters_are_never_purged(ledger_harness: 
 
 
 @pytest.mark.promise("retention-by-disposition")
-def test_replayed_delivery_is_purged_whole_after_its_last_entry(ledger_harness: LedgerHarness) -> None:
+def test_replayed_delivery_is_purged_with_all_its_history_after_its_last_activity(
+    ledger_harness: LedgerHarness,
+) -> None:
     seq = ledger_harness.enqueue("k").seq
     ledger_harness.kill([BUSY, UNSURE, BUSY], seq)
     ledger_harness.pass_time(5 * DAY)
@@ -187,7 +189,7 @@ def test_replayed_delivery_is_purged_whole_after_its_last_entry(ledger_harness: 
 
 
 @pytest.mark.promise("identity-tombstone-horizon")
-def test_tombstone_deduplicates_and_lookups_mention_retention(ledger_harness: LedgerHarness) -> None:
+def test_purged_job_still_deduplicates_and_lookups_mention_retention(ledger_harness: LedgerHarness) -> None:
     first = ledger_harness.enqueue("k")
     ledger_harness.kill([OK], first.seq)
     ledger_harness.enqueue("other")
@@ -315,7 +317,7 @@ def test_events_without_deliveries_are_kept_for_at_least_a_day(ledger_harness: L
 
 
 @pytest.mark.promise("retention-events")
-def test_event_with_a_lower_number_and_a_later_time_is_not_skipped(database: str) -> None:
+def test_purge_does_not_skip_events_whose_ids_and_timestamps_are_out_of_order(database: str) -> None:
     """Of two that are published at once, the one with the lower number may have the later time."""
     with opened(f"{database}?notify=off") as ledger_harness:
         ledger_harness.pass_time(SECOND)
@@ -357,7 +359,9 @@ def test_rows_dated_in_the_future_do_not_block_purging_others(
 
 
 @pytest.mark.promise("identity-tombstone-horizon")
-def test_event_record_outlives_the_tombstones_of_its_deliveries(ledger_harness: LedgerHarness) -> None:
+def test_event_id_is_remembered_as_long_as_the_idempotency_keys_of_its_deliveries(
+    ledger_harness: LedgerHarness,
+) -> None:
     ledger_harness.publish("e1", ["dst_1", "dst_2"])
     ledger_harness.kill([OK, OK])
     ledger_harness.pass_time(DAY)
@@ -470,7 +474,7 @@ def test_repeated_purges_delete_exactly_the_expired_deliveries(
 
 @pytest.mark.promise("retention-in-chunks")
 @pytest.mark.full_except("sqlite")
-def test_purge_scans_only_spans_with_expired_rows(
+def test_purge_scans_only_id_ranges_that_contain_expired_rows(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(purging, "_SPAN", 4)
@@ -737,7 +741,7 @@ def test_rows_cannot_be_deleted_outside_a_purge_transaction(ledger_harness: Ledg
 
 
 @pytest.mark.promise("retention-spares-dead-letters")
-def test_purge_mode_permits_no_other_changes(ledger_harness: LedgerHarness) -> None:
+def test_purge_transaction_cannot_change_live_deliveries_or_open_dead_letters(ledger_harness: LedgerHarness) -> None:
     ledger_harness.enqueue("live", delay_us=DAY)
     ledger_harness.kill([REFUSED], ledger_harness.enqueue("dead", handler="dead").seq)
     ledger_harness.publish("e", [])
@@ -928,7 +932,7 @@ def test_scheduled_ledger_retention_is_reported_like_a_sweep(
 
 @pytest.mark.promise("retention-is-a-sweep")
 @pytest.mark.full_except("sqlite")
-def test_an_application_without_retention_leaves_the_run_to_one_that_has_it(ledger_harness: LedgerHarness) -> None:
+def test_scheduled_purge_is_left_to_a_worker_that_has_retention_rules(ledger_harness: LedgerHarness) -> None:
     finish_delivery(ledger_harness, "old", "delivered")
     ledger_harness.pass_time(2 * DAY)
     schedule = {"cron": "0 3 * * *", "handler": "sweep", "payload": {"policy": "ledger"}}
@@ -955,7 +959,7 @@ def test_an_application_without_retention_leaves_the_run_to_one_that_has_it(ledg
 
 
 @pytest.mark.promise("retention-in-chunks")
-def test_a_stopping_worker_ends_its_run_between_two_transactions(
+def test_worker_shutdown_stops_a_purge_between_two_transactions(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for n in range(3):
@@ -997,7 +1001,7 @@ def test_a_stopping_worker_ends_its_run_between_two_transactions(
 
 
 @pytest.mark.promise("retention-by-disposition")
-def test_rules_are_read_and_written_as_text_and_as_a_table() -> None:
+def test_retention_rules_round_trip_through_text_and_toml() -> None:
     rules = RetentionRules.parse({"delivered": "90d", "dead": "forever", "no_op": 90_000})
     assert (rules.delivered, rules.no_op, rules.dead, rules.cancelled) == (90 * DAY, 25 * HOUR, None, None)
     assert rules.identity == 365 * DAY
@@ -1022,7 +1026,7 @@ def test_rules_are_read_and_written_as_text_and_as_a_table() -> None:
         (5, "retention must be a table"),
     ],
 )
-def test_rules_that_make_no_sense_are_refused(raw: Any, message: str) -> None:
+def test_invalid_retention_rules_are_rejected(raw: Any, message: str) -> None:
     with pytest.raises(ConfigError, match=message) as caught:
         RetentionRules.parse(raw)
     assert "hunter2" not in str(caught.value)

@@ -82,7 +82,7 @@ def harness(request: pytest.FixtureRequest, tmp_path: Any) -> Iterator[ScheduleH
 
 
 @pytest.mark.promise("schedule-once")
-def test_each_due_time_is_one_delivery_named_by_its_nominal_instant(harness: ScheduleHarness) -> None:
+def test_each_due_time_creates_one_job_keyed_by_its_scheduled_time(harness: ScheduleHarness) -> None:
     harness.tick(HOURLY)
     assert harness.rows() == [], "nothing is due that came before the schedule"
     for _ in range(3):
@@ -97,7 +97,7 @@ def test_each_due_time_is_one_delivery_named_by_its_nominal_instant(harness: Sch
 
 @pytest.mark.promise("schedule-once")
 @pytest.mark.full_except("sqlite")
-def test_any_number_of_schedulers_at_once_make_one_delivery(harness: ScheduleHarness) -> None:
+def test_concurrent_schedulers_create_one_job_per_due_time(harness: ScheduleHarness) -> None:
     definitions = [build(f"s{n}", every="1m", handler="job", overlap="allow", catch_up="all") for n in range(3)]
     harness.tick(*definitions)
     ledgers = [open_ledger(harness.url, "test", harness.clock) for _ in range(4)]
@@ -145,7 +145,7 @@ def test_editing_a_schedule_records_past_due_times_without_running_them(harness:
     ids=["its application", "another application", "a worker that had hardly begun"],
 )
 @pytest.mark.full_except("sqlite")
-def test_restored_schedule_does_not_run_times_due_while_it_was_removed(
+def test_readded_schedule_does_not_run_times_that_were_due_while_it_was_removed(
     harness: ScheduleHarness, routes: str, life: int, before: str
 ) -> None:
     stop = "UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?"
@@ -167,7 +167,7 @@ def test_restored_schedule_does_not_run_times_due_while_it_was_removed(
 @pytest.mark.promise("schedule-edit", "schedule-pause")
 @pytest.mark.parametrize("restored_first", [True, False], ids=["put back, then resumed", "resumed, then put back"])
 @pytest.mark.full_except("sqlite")
-def test_restored_schedule_does_not_catch_up_after_a_pause(harness: ScheduleHarness, restored_first: bool) -> None:
+def test_readded_schedule_does_not_catch_up_after_a_pause(harness: ScheduleHarness, restored_first: bool) -> None:
     stop = "UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?"
     schedules = Schedules(harness.ledger, {"report": HOURLY})
     harness.tick(HOURLY)
@@ -207,7 +207,7 @@ def test_another_apps_cleanup_worker_does_not_count_as_removing_the_schedule(
     assert harness.rows() == ["09:00 run"]
 
 
-def test_o20_newest_live_worker_defines_the_timing_during_a_deploy(harness: ScheduleHarness) -> None:
+def test_newest_live_worker_defines_the_schedule_timing_during_a_deploy(harness: ScheduleHarness) -> None:
     frequent = build("report", every="10m", handler="job", overlap="allow")
     younger = harness.register("w2")
     timing = "SELECT timing, worker FROM @job_schedule"
@@ -239,7 +239,7 @@ def test_o20_newest_live_worker_defines_the_timing_during_a_deploy(harness: Sche
     ids=["latest", "all", "skip"],
 )
 @pytest.mark.full_except("postgres-latest", "sqlite-skip")
-def test_after_an_outage_every_due_time_has_its_row(
+def test_every_due_time_missed_in_an_outage_is_recorded_in_schedule_history(
     harness: ScheduleHarness, options: Any, expected: dict[str, int]
 ) -> None:
     minutely = build("report", cron="* * * * *", handler="job", **options)
@@ -284,7 +284,7 @@ def test_overlapping_run_is_skipped_or_allowed_as_configured(
 
 
 @pytest.mark.promise("schedule-overlap")
-def test_run_that_starts_a_sweep_lasts_until_the_sweep_finishes(harness: ScheduleHarness) -> None:
+def test_scheduled_run_counts_as_active_until_the_sweep_it_started_finishes(harness: ScheduleHarness) -> None:
     original_deliver = harness.deliver
     harness.deliver = lambda *due: original_deliver(*due)._replace(destination="notes")  # type: ignore[method-assign]
     hourly = build("notes", cron="0 * * * *", handler="sweep")
@@ -337,7 +337,7 @@ def test_paused_or_held_tenant_does_not_block_the_next_sweep(harness: ScheduleHa
     assert harness.rows() == ["09:00 run", "10:00 run"]
 
 
-def test_jitter_moves_the_start_and_not_the_due_time(harness: ScheduleHarness) -> None:
+def test_jitter_delays_the_start_but_keeps_the_scheduled_time(harness: ScheduleHarness) -> None:
     jittered = build("report", cron="0 * * * *", handler="job", jitter="10m")
     harness.tick(jittered)
     for _ in range(4):
@@ -485,7 +485,7 @@ def test_invalid_schedule_requests_are_rejected(harness: ScheduleHarness) -> Non
     assert harness.rows() == []
 
 
-def test_next_at_reports_when_a_worker_is_needed(harness: ScheduleHarness) -> None:
+def test_next_wakeup_time_reflects_due_paused_and_manually_triggered_schedules(harness: ScheduleHarness) -> None:
     def minutes_until_needed() -> int | None:
         next_time: int | None = harness.ledger.read_sync(lambda tx: next_wakeup_at(tx, harness.now))
         return None if next_time is None else (next_time - harness.now) // MINUTE
@@ -503,7 +503,7 @@ def test_next_at_reports_when_a_worker_is_needed(harness: ScheduleHarness) -> No
     assert minutes_until_needed() is None, "it runs"
 
 
-def test_missed_time_does_not_end_a_schedule_with_on_demand_workers(harness: ScheduleHarness) -> None:
+def test_schedule_keeps_requesting_on_demand_workers_after_a_missed_run(harness: ScheduleHarness) -> None:
     def next_needed_time() -> str | None:
         next_time: int | None = harness.ledger.read_sync(lambda tx: next_wakeup_at(tx, harness.now))
         return None if next_time is None else f"{datetime.fromtimestamp(next_time / 1e6, UTC):%H:%M}"
@@ -521,7 +521,7 @@ def test_missed_time_does_not_end_a_schedule_with_on_demand_workers(harness: Sch
     assert next_needed_time() is None, "its own works without it"
 
 
-def test_occurrences_are_purged_after_the_identity_retention_period(harness: ScheduleHarness) -> None:
+def test_schedule_history_is_purged_with_expired_idempotency_keys(harness: ScheduleHarness) -> None:
     harness.tick(HOURLY)
     harness.pass_time(30 * HOUR)
     harness.tick(HOURLY)

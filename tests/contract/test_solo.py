@@ -42,7 +42,7 @@ def lease_solo_after_loss(queue: QueueHarness) -> list[Lease]:
 
 
 @pytest.mark.promise("suspects-are-what-was-leased")
-def test_only_deliveries_leased_by_a_lost_worker_run_solo(queue: QueueHarness) -> None:
+def test_only_jobs_leased_by_a_crashed_worker_are_retried_in_isolation(queue: QueueHarness) -> None:
     lost = queue.add(3)
     assert [lease.seq for lease in claim(queue)] == lost
     other_seqs = queue.add(2)
@@ -58,7 +58,7 @@ def test_only_deliveries_leased_by_a_lost_worker_run_solo(queue: QueueHarness) -
 
 
 @pytest.mark.promise("suspects-are-what-was-leased")
-def test_solo_delivery_is_not_claimed_before_it_is_due(queue: QueueHarness) -> None:
+def test_isolated_retry_is_not_claimed_before_it_is_due(queue: QueueHarness) -> None:
     queue.add(1)
     assert len(claim(queue)) == 1
     queue.desk.pass_time(LEASE)
@@ -68,7 +68,7 @@ def test_solo_delivery_is_not_claimed_before_it_is_due(queue: QueueHarness) -> N
 
 
 @pytest.mark.promise("suspects-are-what-was-leased")
-def test_webhook_runs_solo_only_after_its_second_lost_lease(queue: QueueHarness) -> None:
+def test_webhook_is_isolated_only_after_its_second_worker_crash(queue: QueueHarness) -> None:
     (seq,) = queue.desk.publish("e1", ["d1"], policy=LONG_LIVED_POLICY)
     assert len(claim(queue)) == 1
     expire_leases(queue)
@@ -82,7 +82,7 @@ def test_webhook_runs_solo_only_after_its_second_lost_lease(queue: QueueHarness)
 
 
 @pytest.mark.promise("suspects-are-what-was-leased")
-def test_losses_of_an_earlier_generation_do_not_count(queue: QueueHarness) -> None:
+def test_worker_crashes_before_a_replay_do_not_cause_isolation_after_it(queue: QueueHarness) -> None:
     (seq,) = queue.desk.publish("e1", ["d1"], policy=replace(LONG_LIVED_POLICY, max_attempts=1))
     assert len(claim(queue)) == 1
     expire_leases(queue)
@@ -95,7 +95,7 @@ def test_losses_of_an_earlier_generation_do_not_count(queue: QueueHarness) -> No
 
 
 @pytest.mark.promise("suspects-are-what-was-leased")
-def test_lost_last_solo_attempt_becomes_a_dead_letter(queue: QueueHarness) -> None:
+def test_crash_on_the_last_isolated_attempt_dead_letters_the_job(queue: QueueHarness) -> None:
     """Nothing of it waits alone for ever."""
     (seq,) = queue.add(1, policy=replace(LONG_LIVED_POLICY, max_attempts=2))
     assert len(claim(queue)) == 1
@@ -109,7 +109,7 @@ def test_lost_last_solo_attempt_becomes_a_dead_letter(queue: QueueHarness) -> No
 
 
 @pytest.mark.promise("suspicion-ends-with-an-attempt")
-def test_completed_solo_attempt_clears_the_solo_stage(queue: QueueHarness) -> None:
+def test_job_leaves_isolation_after_an_attempt_ends_without_a_crash(queue: QueueHarness) -> None:
     (lease,) = lease_solo_after_loss(queue)
     queue.desk.end(lease, BUSY)
     queue.desk.pass_time(HOUR)
@@ -119,7 +119,7 @@ def test_completed_solo_attempt_clears_the_solo_stage(queue: QueueHarness) -> No
 
 
 @pytest.mark.promise("suspicion-ends-with-an-attempt")
-def test_lost_solo_attempt_is_retried_solo(queue: QueueHarness) -> None:
+def test_job_that_crashes_in_isolation_is_retried_in_isolation(queue: QueueHarness) -> None:
     lease_solo_after_loss(queue)
     expire_leases(queue)
     assert claim(queue) == []
@@ -129,7 +129,7 @@ def test_lost_solo_attempt_is_retried_solo(queue: QueueHarness) -> None:
 
 @pytest.mark.promise("suspicion-ends-with-an-attempt")
 @pytest.mark.parametrize("outcome", [SHUTDOWN, OWN_FAULT, THROTTLED], ids=lambda outcome: str(outcome.kind))
-def test_deferred_solo_attempt_stays_solo(queue: QueueHarness, outcome: Outcome) -> None:
+def test_isolated_job_requeued_before_starting_stays_isolated(queue: QueueHarness, outcome: Outcome) -> None:
     """A child that drains before it has begun has not tried the suspect: the next is alone too."""
     (lease,) = lease_solo_after_loss(queue)
     queue.desk.end(lease, outcome)
@@ -140,7 +140,7 @@ def test_deferred_solo_attempt_stays_solo(queue: QueueHarness, outcome: Outcome)
 
 
 @pytest.mark.promise("suspicion-ends-with-an-attempt")
-def test_interrupted_attempt_does_not_make_a_delivery_solo(queue: QueueHarness) -> None:
+def test_attempt_interrupted_by_shutdown_does_not_cause_isolation(queue: QueueHarness) -> None:
     queue.add(1)
     (lease,) = claim(queue)
     queue.desk.end(lease, SHUTDOWN)
@@ -150,7 +150,7 @@ def test_interrupted_attempt_does_not_make_a_delivery_solo(queue: QueueHarness) 
 
 
 @pytest.mark.promise("suspicion-ends-with-an-attempt")
-def test_holding_and_releasing_keeps_a_delivery_solo(queue: QueueHarness) -> None:
+def test_delivery_stays_isolated_after_being_held_and_released(queue: QueueHarness) -> None:
     (seq,) = queue.desk.publish("e1", ["d1"], policy=LONG_LIVED_POLICY)
     for _ in range(2):
         assert len(claim(queue)) == 1

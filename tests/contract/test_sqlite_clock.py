@@ -67,7 +67,7 @@ def test_skew_warning_repeats_after_the_skew_clears_and_returns(bench: Bench, ca
     assert len(caplog.records) == 2
 
 
-def test_an_estimate_takes_the_highest_of_wall_and_monotonic() -> None:
+def test_ledger_time_estimate_is_the_later_of_wall_clock_and_monotonic_time() -> None:
     now = {"wall": 100, "monotonic": 0}
     clock = LedgerClock(wall=lambda: now["wall"], monotonic=lambda: now["monotonic"])
     assert clock.estimate() == 100

@@ -202,7 +202,7 @@ def test_an_enqueue_on_a_full_disk_is_refused_whole_and_works_later(subject: Sql
 
 
 @pytest.mark.promise("attempt-not-written-not-sent", "ledger-full")
-def test_reservation_on_a_full_disk_uses_no_attempt(subject: SqliteSubject) -> None:
+def test_claim_on_a_full_disk_uses_no_attempt(subject: SqliteSubject) -> None:
     """O-50: nothing is handed out whose attempt could not be written."""
     accept(subject, *(f"k{n}" for n in range(700)))
     fill_up(subject)
@@ -218,7 +218,7 @@ def test_reservation_on_a_full_disk_uses_no_attempt(subject: SqliteSubject) -> N
 
 
 @pytest.mark.promise("ledger-full")
-def test_close_on_a_full_disk_can_be_retried(subject: SqliteSubject) -> None:
+def test_recording_outcomes_on_a_full_disk_can_be_retried(subject: SqliteSubject) -> None:
     accept(subject, *(f"k{n}" for n in range(300)))
     leases = reserve(subject, 300)
     fill_up(subject)

@@ -160,7 +160,7 @@ def test_another_environments_ledger_is_not_migrated(tmp_path: Path, monkeypatch
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_breaking_migration_waits_for_finish_and_both_releases_work(
+def test_breaking_migration_is_deferred_until_migrate_finish_so_both_versions_work(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     patch_migrations(monkeypatch, FIRST)
@@ -179,14 +179,16 @@ def test_breaking_migration_waits_for_finish_and_both_releases_work(
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_a_new_ledger_gets_both_phases_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_new_ledger_applies_additive_and_breaking_migrations_at_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT, LATER)
     assert create(url(tmp_path), ENVIRONMENT) == [FIRST, ADDING, CONTRACT, LATER]
     assert opening.pending_migrations(url(tmp_path)) == ((), ())
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_migration_after_an_unfinished_breaking_one_requires_finish(
+def test_migrations_after_a_pending_breaking_one_wait_for_migrate_finish(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     patch_migrations(monkeypatch, FIRST, ADDING)
@@ -200,7 +202,9 @@ def test_migration_after_an_unfinished_breaking_one_requires_finish(
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_the_second_phase_is_refused_while_older_workers_live(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_breaking_migration_is_refused_while_older_workers_are_running(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     patch_migrations(monkeypatch, FIRST, ADDING)
     create(url(tmp_path), ENVIRONMENT)
     insert_worker(tmp_path, __version__)
@@ -220,7 +224,7 @@ def test_the_second_phase_is_refused_while_older_workers_live(tmp_path: Path, mo
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_a_worker_of_the_same_release_does_not_stop_the_second_phase(
+def test_worker_of_the_current_version_does_not_block_a_breaking_migration(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     patch_migrations(monkeypatch, FIRST, ADDING)
@@ -231,7 +235,9 @@ def test_a_worker_of_the_same_release_does_not_stop_the_second_phase(
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
-def test_running_release_notices_only_breaking_migrations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_running_worker_is_affected_only_by_breaking_migrations(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     patch_migrations(monkeypatch, FIRST)
     create(url(tmp_path), ENVIRONMENT)
     with closing(connect(tmp_path / "ledger.db")) as conn:
@@ -249,7 +255,7 @@ def test_running_release_notices_only_breaking_migrations(tmp_path: Path, monkey
 
 
 @pytest.mark.parametrize("start", [(), (FIRST,), (FIRST, ADDING)], ids=["new", "first", "both"])
-def test_the_printed_sql_does_what_the_command_does(
+def test_printed_migration_sql_produces_the_same_schema_as_migrate(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, start: tuple[SchemaMigration, ...]
 ) -> None:
     for name in ("one", "two"):
@@ -293,7 +299,7 @@ def test_the_printed_sql_does_what_the_command_does(
         ("", "0.2.0", True),
     ],
 )
-def test_which_release_is_older(version: str, release: str, older: bool) -> None:
+def test_version_comparison_identifies_the_older_release(version: str, release: str, older: bool) -> None:
     assert ledger_migrate.is_older(version, release) is older
 
 

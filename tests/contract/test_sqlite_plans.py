@@ -134,7 +134,7 @@ SMALL = {"clock", "ledger", "worker", "rejection", "r", "sqlite_schema"}
 
 @pytest.mark.promise("hot-path-plans")
 @pytest.mark.full_except("grown")
-def test_no_hot_statement_scans_a_table_or_sorts(ledger_file: Path) -> None:
+def test_no_hot_path_query_scans_a_table_or_sorts(ledger_file: Path) -> None:
     names = hot_statement_names()
     assert {"reserve_select", "reserve_update", "state_close", "reap_leases", "reap_ages"} <= names
     for name in sorted(names):
@@ -206,7 +206,7 @@ def test_diagnostic_statements_use_indexes_and_bounded_sorts(ledger_file: Path) 
     ],
 )
 @pytest.mark.full_except("grown")
-def test_the_hot_statements_walk_their_indexes(ledger_file: Path, name: str, steps: list[str]) -> None:
+def test_hot_path_queries_use_their_expected_indexes(ledger_file: Path, name: str, steps: list[str]) -> None:
     actual_steps = plan(ledger_file, name)
     assert len(actual_steps) == len(steps), actual_steps
     for step, expected in zip(actual_steps, steps, strict=True):
@@ -215,14 +215,14 @@ def test_the_hot_statements_walk_their_indexes(ledger_file: Path, name: str, ste
 
 @pytest.mark.promise("hot-path-plans")
 @pytest.mark.full_except("grown")
-def test_reap_check_reads_only_expired_rows(ledger_file: Path) -> None:
+def test_expiry_check_reads_only_expired_rows_through_indexes(ledger_file: Path) -> None:
     query_plan = " ".join(plan(ledger_file, "reap_due"))
     assert "INDEX delivery_state_leased (leased_until<?)" in query_plan
     assert "INDEX delivery_state_deadline (deadline_at<?)" in query_plan
 
 
 @pytest.mark.full_except("grown")
-def test_backlog_summaries_seek_by_their_whole_key(ledger_file: Path) -> None:
+def test_backlog_summary_queries_seek_on_the_full_index_key(ledger_file: Path) -> None:
     assert "(route,lane,share,flow)>(?,?,?,?)" in " ".join(plan(ledger_file, "due_flows"))
     assert "delivery_state_deadline" not in " ".join(plan(ledger_file, "envelopes"))
 

@@ -72,7 +72,7 @@ def raw_connection(tmp_path: Path) -> Any:
 
 
 @pytest.mark.promise("worker-raising-row")
-def test_row_that_cannot_be_reaped_does_not_block_others(
+def test_expired_lease_that_cannot_be_recovered_does_not_block_others(
     subject: SqliteSubject, tmp_path: Path, time: ManualTime, caplog: pytest.LogCaptureFixture
 ) -> None:
     seqs = with_unreadable_policies(subject, tmp_path, time, 3)
@@ -118,7 +118,7 @@ def test_policy_cache_is_not_shared_between_ledgers(subject: SqliteSubject, tmp_
 
 
 @pytest.mark.promise("budget-check-constraint", "ledger-legal-dispositions")
-def test_the_check_holds_without_the_triggers(subject: SqliteSubject, tmp_path: Path) -> None:
+def test_check_constraints_enforce_the_attempt_limit_without_triggers(subject: SqliteSubject, tmp_path: Path) -> None:
     """The budget is a CHECK of the table, not only a rule of a trigger."""
     accept(subject, "a")
     reserve(subject)
@@ -134,7 +134,7 @@ def test_the_check_holds_without_the_triggers(subject: SqliteSubject, tmp_path: 
 
 @pytest.mark.promise("ledger-append-only")
 @pytest.mark.parametrize("table", ["attempt", "transition", "event", "identity", "delivery", "dead_letter"])
-def test_an_entry_cannot_be_replaced(subject: SqliteSubject, table: str) -> None:
+def test_history_rows_cannot_be_overwritten_with_insert_or_replace(subject: SqliteSubject, table: str) -> None:
     """INSERT OR REPLACE deletes what is in its way, and is refused as a delete is."""
     accept(subject, "a", "b")
     events: list[tuple[EventToInsert, list[NewDelivery]]] = [(event(), [])]
@@ -148,7 +148,7 @@ def test_an_entry_cannot_be_replaced(subject: SqliteSubject, table: str) -> None
 
 
 @pytest.mark.promise("budget-check-constraint")
-def test_a_budget_cannot_be_reset_by_replacing_the_row(subject: SqliteSubject) -> None:
+def test_attempt_count_cannot_be_reset_with_insert_or_replace(subject: SqliteSubject) -> None:
     accept(subject, "a")
     close(subject, [(reserve(subject)[0], RETRYABLE)])
     columns = "seq, route, flow, lane, priority, disposition, generation, attempt, max_attempts, deadline_at"

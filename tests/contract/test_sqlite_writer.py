@@ -70,7 +70,7 @@ def keys(subject: SqliteSubject) -> list[str]:
 
 
 @pytest.mark.promise("ledger-durable")
-def test_a_failing_operation_of_a_group_undoes_only_itself(subject: SqliteSubject) -> None:
+def test_failing_operation_in_a_group_commit_rolls_back_only_itself(subject: SqliteSubject) -> None:
     with one_group(subject) as traced:
         futures = [
             subject.writer.submit(failing(f"k{n}") if n in (0, 3) else accepting(f"k{n}"), "enqueue") for n in range(6)
@@ -84,7 +84,7 @@ def test_a_failing_operation_of_a_group_undoes_only_itself(subject: SqliteSubjec
     assert traced.count("COMMIT") == 2, "the one that opened the group, and all six together"
 
 
-def test_database_error_in_one_operation_does_not_affect_the_group(subject: SqliteSubject) -> None:
+def test_database_error_in_one_operation_does_not_affect_the_rest_of_a_group_commit(subject: SqliteSubject) -> None:
     with one_group(subject):
         empty_delete = subject.writer.submit(lambda tx, now: tx.run("DELETE FROM identity WHERE seq = 1"), "x")
         enqueued = subject.writer.submit(accepting("k"), "enqueue")
@@ -126,7 +126,7 @@ def test_a_result_is_handed_back_only_after_its_commit(subject: SqliteSubject) -
     assert first.result(10) == 1
 
 
-def test_a_group_that_cannot_commit_fails_for_each_of_its_operations(subject: SqliteSubject) -> None:
+def test_failed_group_commit_fails_every_operation_in_it(subject: SqliteSubject) -> None:
     def rolled_back(tx: RawTx, now: int) -> int:
         tx.conn.execute("ROLLBACK")  # as SQLite itself does when the disk fails
         raise sqlite3.OperationalError("disk I/O error")
@@ -204,7 +204,7 @@ def test_closed_event_loop_does_not_stop_the_writer(subject: SqliteSubject) -> N
 
 
 @pytest.mark.promise("ledger-durable")
-def test_the_file_is_written_with_the_promised_durability(subject: SqliteSubject) -> None:
+def test_writer_uses_wal_mode_with_full_synchronous_commits(subject: SqliteSubject) -> None:
     def settings(tx: RawTx, now: int) -> dict[str, object]:
         names = ("journal_mode", "synchronous", "mmap_size", "wal_autocheckpoint", "recursive_triggers")
         return {name: tx.rows(f"PRAGMA {name}")[0][0] if tx.rows(f"PRAGMA {name}") else 0 for name in names}
@@ -219,7 +219,7 @@ def test_the_file_is_written_with_the_promised_durability(subject: SqliteSubject
 
 
 @pytest.mark.promise("budget-charged-at-reservation")
-def test_a_reservation_charges_leases_and_fences_in_one_statement(subject: SqliteSubject) -> None:
+def test_claim_updates_all_its_deliveries_in_one_statement(subject: SqliteSubject) -> None:
     subject.transact_sync(
         lambda tx, now: enqueue.accept(tx, now, [work(f"k{n}") for n in range(5)], path="", producer="")
     )
@@ -252,7 +252,9 @@ def on_checkpoint(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch, call:
 
 
 @pytest.mark.promise("ledger-checkpoint")
-def test_nobody_commits_during_a_checkpoint(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_other_connections_cannot_commit_during_a_wal_checkpoint(
+    subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(writer, "_CHECKPOINT_BYTES", 64 * 1024)
     other_conn = sqlite3.connect(subject.path, timeout=0, isolation_level=None, check_same_thread=False)
     write_results = []

@@ -40,7 +40,7 @@ def due_and_startable(harness: LedgerHarness) -> tuple[Count, Count]:
     return view.due, view.startable
 
 
-def test_a_concurrency_limit_bounds_the_startable_deliveries(harness: LedgerHarness) -> None:
+def test_concurrency_limit_caps_the_count_of_deliveries_that_can_start(harness: LedgerHarness) -> None:
     enqueue(harness, 30)
     assert due_and_startable(harness) == (Count(30), Count(30))
     Limits(harness.ledger).set(Gate(GateKind.DESTINATION, "d0"), concurrency=2)
@@ -53,7 +53,7 @@ def test_a_concurrency_limit_bounds_the_startable_deliveries(harness: LedgerHarn
     assert due_and_startable(harness) == (Count(29), Count(1))
 
 
-def test_the_count_is_a_lower_bound_with_too_many_limits(
+def test_startable_count_is_a_lower_bound_when_there_are_too_many_limits_to_check(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     enqueue(harness, 30, destinations=3)

@@ -17,7 +17,9 @@ from redrive.worker.settings import WorkerSettings
 @pytest.mark.promise("worker-handler-timeout")
 @pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
 @pytest.mark.full_except("sqlite")
-def test_no_worker_retries_a_stuck_attempt(tmp_path: Path, request: pytest.FixtureRequest, dialect: str) -> None:
+def test_timed_out_handler_is_not_retried_while_it_is_still_running(
+    tmp_path: Path, request: pytest.FixtureRequest, dialect: str
+) -> None:
     url = f"sqlite:///{tmp_path}/ledger.db" if dialect == "sqlite" else request.getfixturevalue("database")
     settings = WorkerSettings(slots=2, lease_s=2, reap_s=0.1, poll_s=0.1)
     release = threading.Event()

@@ -78,7 +78,7 @@ def flaky_destination(deployment, policy=QUICK):
         send(deployment, *([BUSY] if number % 3 else [UNSURE, BUSY]), OK)
 
 
-def test_tune_finds_the_end_of_a_transient_tail_among_permanent_failures(deployment):
+def test_retry_tuning_recommends_enough_attempts_to_cover_transient_failures(deployment):
     run_jobs(deployment, [[1, 0, needed] for needed in [2] * 20 + [99] * 2 + [3] * 8 + [4] * 2])
     finding = run_tune(deployment, "--handler", "export")
     budget = finding["recommendation"]
@@ -90,7 +90,7 @@ def test_tune_finds_the_end_of_a_transient_tail_among_permanent_failures(deploym
     assert run_tune(deployment, "--target", "90")["recommendation"]["max_attempts"] == 3
 
 
-def test_permanent_failures_give_no_recommendation(deployment):
+def test_retry_tuning_makes_no_recommendation_from_permanent_failures(deployment):
     run_jobs(deployment, [[1, 0, 0]] * 3)
     finding = run_tune(deployment)
     assert (finding["verdict"], finding["change"], finding["totals"]["rejected_first"]) == (
@@ -101,7 +101,7 @@ def test_permanent_failures_give_no_recommendation(deployment):
 
 
 @pytest.mark.promise("tune-admits-uncertainty")
-def test_one_long_outage_is_one_observation(deployment):
+def test_retry_tuning_counts_one_long_outage_as_a_single_incident(deployment):
     run_jobs(deployment, [[1]] * 33, replace(STEADY, max_attempts=40), down_for=32 * STEP)
     finding = run_tune(deployment)
     assert (finding["verdict"], finding["incidents"], finding["failures"]["recovered"]) == ("too_thin", 1, 32)
@@ -109,14 +109,14 @@ def test_one_long_outage_is_one_observation(deployment):
 
 @on_sqlite
 @pytest.mark.promise("tune-admits-uncertainty")
-def test_a_tail_beyond_the_current_cap_is_reported_as_cut_off(deployment):
+def test_retry_tuning_makes_no_recommendation_when_max_attempts_hides_recoveries(deployment):
     run_jobs(deployment, [[2, 3, 4]] * 32, replace(STEADY, max_attempts=3))
     finding = run_tune(deployment)
     assert (finding["verdict"], finding["recommendation"]) == ("cut_off", None)
 
 
 @pytest.mark.promise("tune-only-advises")
-def test_the_recommended_command_applies_the_budget(deployment, monkeypatch):
+def test_command_suggested_by_retry_tuning_applies_the_recommended_policy(deployment, monkeypatch):
     flaky_destination(deployment)
     for outcomes in ([OK], [BUSY, OK], [BUSY, OK], [OK]):
         send(deployment, *outcomes)
@@ -135,7 +135,7 @@ def test_the_recommended_command_applies_the_budget(deployment, monkeypatch):
     assert (later_finding["change"]["kind"], later_finding["failures"]["recovered"]) == ("none", 33)
 
 
-def test_deferrals_throttling_and_pauses_use_no_budget(deployment):
+def test_retry_tuning_does_not_count_requeues_throttling_or_pauses_as_failures(deployment):
     gate = Gate(GateKind.DESTINATION, deployment.destination("crm", policy=QUICK))
     send(deployment, OWN_FAULT, BUSY, Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429))
     deployment.app.operations.pausing.pause(gate, reason="maintenance", stop_age=True)
@@ -151,7 +151,7 @@ def test_deferrals_throttling_and_pauses_use_no_budget(deployment):
     assert [round(totals[name] / SECOND) for name in ("queued_us", "backoff_us", "blocked_us")] == [1, 3, 3658]
 
 
-def test_waiting_for_a_first_attempt_counts_towards_the_age_unless_paused(deployment):
+def test_retry_tuning_counts_queue_wait_towards_age_except_during_a_pause(deployment):
     gate = Gate(GateKind.DESTINATION, deployment.destination("crm", policy=QUICK))
     deployment.publish()
     deployment.app.operations.pausing.pause(gate, reason="maintenance", stop_age=True)
@@ -165,7 +165,7 @@ def test_waiting_for_a_first_attempt_counts_towards_the_age_unless_paused(deploy
     assert (totals["longest_wait_us"], totals["queued_us"], totals["executing_us"]) == (MINUTE, 62 * MINUTE, 25_000)
 
 
-def test_a_successful_replay_is_not_a_recovery_but_shows_that_the_budget_was_too_small(deployment):
+def test_retry_tuning_treats_a_successful_replay_as_a_sign_of_too_few_retries(deployment):
     flaky_destination(deployment)
     send(deployment, *[BUSY] * 8)
     send(deployment, OK)
@@ -179,7 +179,7 @@ def test_a_successful_replay_is_not_a_recovery_but_shows_that_the_budget_was_too
     assert (before["totals"], before["by_attempt"]) == (after["totals"], after["by_attempt"])
 
 
-def test_dead_letters_that_outlive_retention_do_not_bias_the_estimate(deployment):
+def test_dead_letters_kept_past_retention_do_not_bias_the_recovery_rate(deployment):
     deployment.destination("crm", policy=replace(QUICK, max_attempts=2))
     send(deployment, BUSY, OK)
     send(deployment, BUSY, BUSY)
@@ -196,7 +196,7 @@ def test_dead_letters_that_outlive_retention_do_not_bias_the_estimate(deployment
 
 @on_sqlite
 @pytest.mark.promise("tune-scenario-is-anonymous")
-def test_the_saved_scenario_and_report_contain_the_recommendation(deployment, tmp_path):
+def test_retry_tuning_exports_its_recommendation_as_a_scenario_and_html_report(deployment, tmp_path):
     flaky_destination(deployment)
     ok("limit", "set", *arguments(deployment)[1:], "--destination", "crm", "--rate", "5/s", "--reason", "quota")
     ok(*arguments(deployment, "--save-scenario", "crm.toml", "--html", "crm.html"))
@@ -211,7 +211,7 @@ def test_the_saved_scenario_and_report_contain_the_recommendation(deployment, tm
 
 
 @on_sqlite
-def test_rehearsals_are_left_out(deployment):
+def test_retry_tuning_ignores_test_deliveries(deployment):
     deployment.destination("crm")
     send(deployment, OK)
     settings = deployment.app.destinations.get("crm", tenant="acme").settings
@@ -222,7 +222,7 @@ def test_rehearsals_are_left_out(deployment):
 
 
 @on_sqlite
-def test_invalid_options_are_named(deployment):
+def test_error_names_the_invalid_option(deployment):
     assert ok(*arguments(deployment, "-o", "json")).json == {"items": []}
     deployment.destination("crm")
     deployment.destination("erp")
@@ -240,7 +240,7 @@ def test_invalid_options_are_named(deployment):
         assert run(*arguments(deployment, "-o", "json", f"--{name.replace('_', '-')}", value)).error["param"] == name
 
 
-def test_the_console_draws_the_curve_from_one_page_of_history(deployment, monkeypatch):
+def test_console_plots_the_recovery_curve_from_one_page_of_attempt_history(deployment, monkeypatch):
     flaky_destination(deployment)
     browser, path = deployment.browser(tenants=["acme"]), f"/destinations/{deployment.ids['crm']}"
     assert "smallest cap: 3" in browser.get(path).text

@@ -25,7 +25,7 @@ def result_of(value: object, annotation: object) -> object:
 
 
 @pytest.mark.parametrize("annotation", [None, dict, dict[str, Any]])
-def test_common_values_and_integer_keys_are_stored_as_strings(annotation: object) -> None:
+def test_uuids_dates_decimals_and_integer_keys_in_results_are_stored_as_strings(annotation: object) -> None:
     value = {"row": [UUID(int=1), datetime(2027, 3, 1, tzinfo=UTC), Decimal("9.50")], "statuses": {200: 3}}
     assert result_of(value, annotation) == {
         "row": [str(UUID(int=1)), "2027-03-01T00:00:00+00:00", "9.50"],
@@ -36,6 +36,6 @@ def test_common_values_and_integer_keys_are_stored_as_strings(annotation: object
 @pytest.mark.parametrize(
     ("value", "annotation"), [([SecretStr("x")], None), ([float("nan")], None), (iter([1]), None), (UUID(int=1), int)]
 )
-def test_other_values_are_still_reported_as_unavailable(value: object, annotation: object) -> None:
+def test_unserializable_result_is_reported_as_unavailable(value: object, annotation: object) -> None:
     with pytest.raises(ResultUnavailable):
         result_of(value, annotation)

@@ -380,7 +380,7 @@ def run_verify(
 
 @pytest.mark.promise("audit-chained", "verify-finds-damage", "receiver-duplicate", "postgres-verify")
 @pytest.mark.parametrize(("rule", "fault"), FAULTS, ids=[f"{n}-{rule}" for n, (rule, _) in enumerate(FAULTS)])
-def test_each_fault_is_reported_by_its_own_rule_and_no_other(
+def test_each_injected_corruption_violates_exactly_one_integrity_rule(
     sample_ledger: SampleLedger, tmp_path: Path, rule: str, fault: str
 ) -> None:
     report = run_verify(sample_ledger, corrupt(sample_ledger, tmp_path, fault))
@@ -415,19 +415,21 @@ def test_every_mutable_state_column_is_documented(sample_ledger: SampleLedger) -
 
 
 @pytest.mark.promise("verify-finds-damage")
-def test_a_missing_attempt_is_a_gap_in_numbers_and_fences(sample_ledger: SampleLedger, tmp_path: Path) -> None:
+def test_deleted_attempt_is_reported_as_a_gap_in_attempt_numbers_and_fencing_tokens(
+    sample_ledger: SampleLedger, tmp_path: Path
+) -> None:
     damaged = corrupt(sample_ledger, tmp_path, "DELETE FROM attempt WHERE seq = {spent} AND number = 2")
     assert {"numbering", "fence", "attempt", "dead_letter"} <= rules(run_verify(sample_ledger, damaged))
 
 
-def test_a_clock_below_what_is_stored_is_reported(sample_ledger: SampleLedger, tmp_path: Path) -> None:
+def test_ledger_clock_earlier_than_stored_timestamps_is_reported(sample_ledger: SampleLedger, tmp_path: Path) -> None:
     fault = "UPDATE clock SET now = 5" if sample_ledger.session is None else "UPDATE ledger SET created_at = 5"
     assert rules(run_verify(sample_ledger, corrupt(sample_ledger, tmp_path, fault), now=5)) == {"clock", "lease"}
 
 
 @pytest.mark.promise("verify-finds-damage")
 @pytest.mark.parametrize("sample_ledger", ["sqlite"], indirect=True)
-def test_a_damaged_page_is_reported_on_request(sample_ledger: SampleLedger, tmp_path: Path) -> None:
+def test_corrupt_sqlite_page_is_reported_only_with_quick_check(sample_ledger: SampleLedger, tmp_path: Path) -> None:
     path = sample_ledger.copy(tmp_path)
     assert isinstance(path, Path)
     with contextlib.closing(sqlite3.connect(path)) as conn:
@@ -441,7 +443,7 @@ def test_a_damaged_page_is_reported_on_request(sample_ledger: SampleLedger, tmp_
 
 
 @pytest.mark.full_except("sqlite")
-def test_the_report_names_deliveries_and_is_bounded(harness: LedgerHarness) -> None:
+def test_integrity_report_names_deliveries_and_caps_the_problems_listed(harness: LedgerHarness) -> None:
     for n in range(verify_module.MAX_PROBLEMS + 30):
         harness.enqueue(f"k{n}")
     assert harness.change("UPDATE @delivery_state SET lane = 1") == verify_module.MAX_PROBLEMS + 30
@@ -455,7 +457,9 @@ def test_the_report_names_deliveries_and_is_bounded(harness: LedgerHarness) -> N
 
 @pytest.mark.promise("cli-progress", "postgres-verify")
 @pytest.mark.parametrize("chunk", [1, 3, 1000])
-def test_progress_rises_to_the_end_in_chunks(sample_ledger: SampleLedger, tmp_path: Path, chunk: int) -> None:
+def test_progress_callback_increases_to_the_total_in_chunks(
+    sample_ledger: SampleLedger, tmp_path: Path, chunk: int
+) -> None:
     damaged = corrupt(sample_ledger, tmp_path, "UPDATE event SET fan_out = 2")
     progress_calls: list[tuple[int, int]] = []
     report = run_verify(
@@ -488,7 +492,7 @@ def test_large_payloads_are_read_a_few_at_a_time(harness: LedgerHarness, monkeyp
 
 
 @pytest.mark.promise("audit-chained")
-def test_the_audit_digest_is_frozen() -> None:
+def test_audit_hash_matches_its_golden_value() -> None:
     first = audit_digest(GENESIS, 1, "ada", "a.b", "t", None, None, "1")
     assert first.hex() == "34c4bc61a65954109c5ac124d3dc0514f2ce97205e705516ec75c4940a630426"
     assert audit_digest(first, 1, "ada", "a.b", "t", None, None, "1") != first

@@ -85,7 +85,7 @@ def test_verify_reports_leftover_rows_of_a_purged_delivery(harness: LedgerHarnes
 
 
 @pytest.mark.promise("retention-verified")
-def test_verify_reports_a_tombstone_whose_delivery_still_exists(harness: LedgerHarness) -> None:
+def test_verify_reports_a_delivery_that_is_marked_purged_but_still_exists(harness: LedgerHarness) -> None:
     seq = harness.enqueue("a").seq
     harness.kill([OK], seq)
     run_unguarded(harness, ("UPDATE @identity SET purged_at = ? WHERE seq = ?", harness.now, seq))
@@ -108,7 +108,7 @@ def test_verify_reports_an_unpurged_identity_without_a_delivery(harness: LedgerH
 
 
 @pytest.mark.promise("retention-verified")
-def test_an_event_is_kept_without_its_payload_and_its_deliveries(harness: LedgerHarness) -> None:
+def test_verify_accepts_an_event_whose_payload_and_deliveries_were_purged(harness: LedgerHarness) -> None:
     first, second = harness.publish("e1", ["dst_1", "dst_2"])
     harness.attempt(OK)
     harness.attempt(OK)

@@ -129,7 +129,7 @@ def test_indefinite_pause_outranks_every_timed_cause(harness: LedgerHarness) -> 
 
 
 @pytest.mark.promise("why")
-def test_the_cause_that_lasts_longest_is_the_decisive_one(harness: LedgerHarness) -> None:
+def test_longest_lasting_cause_of_a_delay_is_listed_first(harness: LedgerHarness) -> None:
     delivery = enqueue_one(harness, delay_us=10 * MINUTE)
     pause(harness, ACME, harness.now + 5 * MINUTE)
     assert codes(why(harness, delivery)) == ["not_due", "paused"]
@@ -137,7 +137,7 @@ def test_the_cause_that_lasts_longest_is_the_decisive_one(harness: LedgerHarness
     assert codes(why(harness, delivery)) == ["not_due"], "the pause is over"
 
 
-def test_stop_age_pause_explains_that_deliveries_do_not_expire(harness: LedgerHarness) -> None:
+def test_explanation_says_deliveries_do_not_expire_in_a_pause_that_freezes_expiry(harness: LedgerHarness) -> None:
     delivery = enqueue_one(harness)
     pause(harness, ACME, None, stops_age=True)
     explanation = why(harness, delivery)
@@ -271,7 +271,7 @@ def test_due_delivery_shows_its_queue_position_and_competing_tenants(harness: Le
     assert mentions(why(harness, other_delivery).text, "first", "tenant zeta")
 
 
-def test_busy_slots_are_named(harness: LedgerHarness) -> None:
+def test_explanation_says_when_all_worker_slots_are_busy(harness: LedgerHarness) -> None:
     harness.change("UPDATE @worker SET slots = 2")
     for key in ("a", "b"):
         harness.enqueue(key)
@@ -281,7 +281,7 @@ def test_busy_slots_are_named(harness: LedgerHarness) -> None:
     assert why(harness, delivery).text.endswith("; all 2 slots are busy")
 
 
-def test_solo_delivery_is_explained_as_running_in_an_isolated_process(harness: LedgerHarness) -> None:
+def test_explanation_says_when_a_delivery_waits_for_an_isolated_process(harness: LedgerHarness) -> None:
     delivery = enqueue_one(harness)
     harness.change("UPDATE @delivery_state SET stage = 2")
     explanation = why(harness, delivery)
@@ -342,7 +342,7 @@ def test_max_age_warning_names_the_expiring_delivery(harness: LedgerHarness) -> 
         assert age_warning.endswith("age_exhausted"), age_warning
 
 
-def test_status_lists_closed_gates_with_explanations(harness: LedgerHarness) -> None:
+def test_status_lists_open_breakers_and_throttled_destinations_with_reasons(harness: LedgerHarness) -> None:
     def closed() -> tuple[list[str], int, list[str]]:
         status_view = harness.ledger.read_sync(lambda tx: status.status(tx, harness.now, host_now=harness.now))
         return (
@@ -368,7 +368,7 @@ def test_status_lists_closed_gates_with_explanations(harness: LedgerHarness) -> 
 
 
 @pytest.mark.promise("overload-is-said")
-def test_status_lists_the_first_closed_gates_and_the_total(harness: LedgerHarness) -> None:
+def test_status_lists_the_first_twenty_blocked_destinations_and_the_total(harness: LedgerHarness) -> None:
     for number in range(25):
         insert_gate(
             harness,
@@ -385,7 +385,7 @@ def test_status_lists_the_first_closed_gates_and_the_total(harness: LedgerHarnes
 
 
 @pytest.mark.full_except("sqlite")
-def test_target_explanation_has_counts_and_its_oldest_deliverys_cause(harness: LedgerHarness) -> None:
+def test_tenant_explanation_shows_counts_and_why_its_oldest_delivery_waits(harness: LedgerHarness) -> None:
     for n in range(3):
         harness.enqueue(f"k{n}")
     harness.enqueue("later", delay_us=MINUTE)
@@ -413,7 +413,7 @@ def test_target_explanation_has_counts_and_its_oldest_deliverys_cause(harness: L
 
 
 @pytest.mark.promise("why")
-def test_cause_that_blocks_a_whole_target_precedes_per_delivery_causes(harness: LedgerHarness) -> None:
+def test_global_pause_is_listed_before_causes_that_affect_one_delivery(harness: LedgerHarness) -> None:
     held = enqueue_one(harness)
     harness.change("UPDATE @delivery_state SET hold = ?", int(HoldReason.OPERATOR))
     assert why(harness, destination="job").text.startswith(f"the oldest, {held}, is held by an operator")
@@ -425,7 +425,7 @@ def test_cause_that_blocks_a_whole_target_precedes_per_delivery_causes(harness: 
     assert codes(why(harness, held))[0] == "held", "of itself it is the cause that lasts longest"
 
 
-def test_target_with_nothing_waiting_still_reports_its_pause(harness: LedgerHarness) -> None:
+def test_tenant_with_nothing_waiting_still_reports_its_pause(harness: LedgerHarness) -> None:
     harness.enqueue("k")
     harness.attempt(OK)
     assert mentions(why(harness, "acme").text, "nothing", "waiting", "tenant acme")
@@ -440,7 +440,7 @@ def test_target_with_nothing_waiting_still_reports_its_pause(harness: LedgerHarn
     assert "destination job" in explanation.text
 
 
-def test_target_with_only_scheduled_work_shows_the_next_due_time(harness: LedgerHarness) -> None:
+def test_tenant_with_only_scheduled_jobs_shows_the_next_due_time(harness: LedgerHarness) -> None:
     delivery = enqueue_one(harness, delay_us=2 * MINUTE)
     enqueue_one(harness, "k2", delay_us=3 * MINUTE)
     explanation = why(harness, "acme")
@@ -479,7 +479,7 @@ def test_ambiguous_or_unknown_name_is_refused_with_a_hint(harness: LedgerHarness
 
 
 @pytest.mark.promise("why")
-def test_name_with_a_gate_is_accepted_and_an_unknown_name_is_refused(harness: LedgerHarness) -> None:
+def test_name_known_only_from_a_pause_is_accepted_and_an_unknown_name_is_rejected(harness: LedgerHarness) -> None:
     with pytest.raises(NotFound, match="no destination or tenant 'quiet'"):
         why(harness, destination="quiet")
     pause(harness, Gate(GateKind.DESTINATION, "quiet"), None)
@@ -539,7 +539,7 @@ def due(harness: LedgerHarness) -> tuple[Count, Count, int | None]:
 
 @pytest.mark.promise("status-due")
 @pytest.mark.parametrize("scope", [ALL, JOB, DEST, ACME], ids=str)
-def test_deliveries_blocked_by_a_closed_gate_are_not_due(harness: LedgerHarness, scope: Gate) -> None:
+def test_paused_or_blocked_deliveries_are_not_counted_as_due(harness: LedgerHarness, scope: Gate) -> None:
     for n in range(3):
         harness.enqueue(f"k{n}", priority=n)
     harness.enqueue("later", delay_us=10 * MINUTE)
@@ -569,7 +569,7 @@ def test_briefly_throttled_deliveries_count_as_due(harness: LedgerHarness) -> No
 
 
 @pytest.mark.promise("status-due")
-def test_credential_block_and_open_breaker_count_as_blocked(harness: LedgerHarness) -> None:
+def test_throttled_credential_and_open_breaker_count_deliveries_as_blocked(harness: LedgerHarness) -> None:
     for destination_id in ("dst_1", "dst_2"):
         register_destination(harness, destination_id, destination_id)
         harness.enqueue(destination_id, handler="webhook", destination=destination_id)
@@ -587,7 +587,7 @@ def test_credential_block_and_open_breaker_count_as_blocked(harness: LedgerHarne
 
 
 @pytest.mark.promise("status-due")
-def test_sleeping_and_solo_deliveries_also_count_as_blocked(harness: LedgerHarness) -> None:
+def test_paused_deliveries_count_as_blocked_even_if_delayed_or_awaiting_isolation(harness: LedgerHarness) -> None:
     for stage in (0, 1, 2):
         harness.enqueue(str(stage))
         harness.change("UPDATE @delivery_state SET stage = ? WHERE seq = (SELECT max(seq) FROM @delivery)", stage)
@@ -598,7 +598,7 @@ def test_sleeping_and_solo_deliveries_also_count_as_blocked(harness: LedgerHarne
 
 
 @pytest.mark.promise("status-due")
-def test_flows_beyond_the_scan_limit_count_as_due_unless_all_is_paused(
+def test_destinations_beyond_the_scan_limit_count_as_due_unless_everything_is_paused(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.ledger.stats.throttled.MAX_FLOWS", 3)
@@ -672,7 +672,7 @@ def test_max_throughput_is_bounded_by_slots_or_the_tightest_limit(harness: Ledge
     assert (load(harness).bound, load(harness).per_second) == ("no_worker", 0.0)
 
 
-def test_drain_estimate_counts_retries_and_new_arrivals(harness: LedgerHarness) -> None:
+def test_backlog_completion_estimate_includes_retries_and_new_arrivals(harness: LedgerHarness) -> None:
     harness.enqueue("a", policy=replace(POLICY, base="1us"))
     harness.kill([BUSY, BUSY])
     harness.attempt(OK)
@@ -743,7 +743,7 @@ def test_shared_destination_name_is_qualified_with_its_tenant(harness: LedgerHar
 
 
 @pytest.mark.promise("overload-is-said")
-def test_no_drain_estimate_while_a_narrower_limit_blocks_some_work(harness: LedgerHarness) -> None:
+def test_no_backlog_completion_estimate_while_a_narrower_limit_blocks_some_work(harness: LedgerHarness) -> None:
     harness.enqueue("first", tenant="zeta", destination="other", handler="webhook")
     harness.pass_time(SECOND)
     for key in ("a", "b"):
@@ -756,7 +756,7 @@ def test_no_drain_estimate_while_a_narrower_limit_blocks_some_work(harness: Ledg
 
 
 @pytest.mark.promise("overload-is-said")
-def test_drain_estimate_is_given_only_for_the_measured_scope(harness: LedgerHarness) -> None:
+def test_backlog_completion_estimate_is_given_only_where_throughput_was_measured(harness: LedgerHarness) -> None:
     simulate_arrivals(harness, 1, 2)
     assert why(harness).goes_on
     current_load = why(harness).load

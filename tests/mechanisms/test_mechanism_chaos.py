@@ -59,7 +59,7 @@ def process(folder: Path, name: str) -> Iterator[subprocess.Popen[bytes]]:
     ],
     indirect=["url"],
 )
-def test_nothing_is_lost_early_over_budget_or_skipped(
+def test_crashes_cause_no_lost_early_or_over_retried_jobs_and_no_skipped_schedules(
     url: str, kind: str, count: int, rounds: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, value in AWS_ENVIRONMENT.items():

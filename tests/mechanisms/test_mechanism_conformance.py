@@ -15,7 +15,7 @@ pytestmark = pytest.mark.promise("contract-on-brokers")
 
 
 @pytest.mark.full_except("postgres")
-def test_budgets_delays_limits_and_pauses_hold(fleet: Fleet) -> None:
+def test_retry_budgets_delays_limits_and_pauses_apply_with_every_wakeup_broker(fleet: Fleet) -> None:
     app, paused = fleet.producer, Gate(GateKind.TENANT, "paused")
     app.limits.set(Gate(GateKind.DESTINATION, "narrow"), concurrency=2)
     app.limits.set(Gate(GateKind.DESTINATION, "slow"), rate="10/s", burst=1)
@@ -40,7 +40,7 @@ def test_budgets_delays_limits_and_pauses_hold(fleet: Fleet) -> None:
 
 
 @pytest.mark.full_except("sqlite-redis")
-def test_a_backlog_occupies_every_worker(fleet: Fleet) -> None:
+def test_backlog_is_spread_across_every_worker(fleet: Fleet) -> None:
     with fleet.running(), fleet.running(), fleet.running():
         fleet.enqueue("blocking", 14)
         until(lambda: len(fleet.attempts) == 12, 10)  # sooner than a worker looks at the ledger without a ticket
@@ -50,7 +50,7 @@ def test_a_backlog_occupies_every_worker(fleet: Fleet) -> None:
 
 
 @pytest.mark.full_except("sqlite-redis")
-def test_a_burst_serves_tenants_fairly_and_reports_the_next_due_time(fleet: Fleet) -> None:
+def test_burst_worker_serves_tenants_fairly_and_reports_the_next_due_time(fleet: Fleet) -> None:
     fleet.enqueue("large", 30, tenant="large")
     fleet.enqueue("small", tenant="small")
     fleet.enqueue("later", delay="1h")

@@ -42,7 +42,7 @@ def finding(mechanism: str) -> dict[str, str]:
         "http://127.0.0.1",
     ],
 )
-def test_an_invalid_url_is_refused_without_being_quoted(value: str) -> None:
+def test_invalid_broker_url_is_rejected_without_leaking_its_password(value: str) -> None:
     with pytest.raises(ConfigError) as raised:
         Redrive(mechanism=value)
     assert raised.value.param == "mechanism"
@@ -52,14 +52,14 @@ def test_an_invalid_url_is_refused_without_being_quoted(value: str) -> None:
 @pytest.mark.usefixtures("ledger")
 @pytest.mark.parametrize("mechanism", BROKERS, indirect=True)
 @pytest.mark.full_except("redis")
-def test_check_reaches_the_queue(mechanism: str) -> None:
+def test_check_command_connects_to_the_wakeup_broker(mechanism: str) -> None:
     assert finding(mechanism.replace("redis:", "valkey:"))["state"] == "ok"
 
 
 @pytest.mark.usefixtures("ledger")
 @pytest.mark.parametrize("kind", ["redis", "rabbitmq"])
 @pytest.mark.full_except("rabbitmq")
-def test_check_reports_problems_without_the_password(kind: str, request: pytest.FixtureRequest) -> None:
+def test_check_command_reports_broker_problems_without_the_password(kind: str, request: pytest.FixtureRequest) -> None:
     scheme, _, address = request.getfixturevalue(f"{kind}_url").partition("://")
     refused = f"{scheme}://nobody:hunter2@{address.rpartition('@')[2]}"
     unreachable = f"{scheme}://nobody:hunter2@127.0.0.1:{free_port()}"
@@ -69,7 +69,7 @@ def test_check_reports_problems_without_the_password(kind: str, request: pytest.
 
 
 @pytest.mark.usefixtures("ledger")
-def test_a_missing_client_names_its_extra(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_broker_client_library_error_names_the_extra_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pika", None)
     monkeypatch.delitem(sys.modules, "redrive.queues.rabbitmq", raising=False)
     check = finding(f"amqp://127.0.0.1:{free_port()}")
@@ -78,13 +78,15 @@ def test_a_missing_client_names_its_extra(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 @pytest.mark.usefixtures("ledger")
-def test_a_relay_needs_a_broker() -> None:
+def test_relay_command_fails_without_a_configured_broker() -> None:
     assert run("relay").code == 2
 
 
 @pytest.mark.usefixtures("ledger")
 @pytest.mark.parametrize("kind", [RedisServer, pytest.param(RabbitServer, marks=pytest.mark.full)])
-def test_tls_verifies_the_broker(kind: type[BrokerServer], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tls_connection_verifies_the_broker_certificate_and_hostname(
+    kind: type[BrokerServer], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     authority = Authority(tmp_path, "authority")
     pair = authority.issue("server", host="127.0.0.1")
     with kind(tls=(Path(pair.cert_file), Path(pair.key_file))) as server:

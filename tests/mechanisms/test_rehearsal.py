@@ -126,7 +126,7 @@ def assert_separate_workers(app: Redrive) -> None:
 
 @SQLITE_ONLY
 @pytest.mark.promise("rehearsal-is-isolated")
-def test_passes_beside_real_work(app: Redrive, crm: cli_rig.Receiver) -> None:
+def test_self_test_passes_without_disturbing_real_deliveries(app: Redrive, crm: cli_rig.Receiver) -> None:
     configure(STRICT)
     crm.answers["/"] = 400
     (rejected,) = app.publish("order.paid", {}, event_id="rejected").deliveries
@@ -148,7 +148,7 @@ def test_passes_beside_real_work(app: Redrive, crm: cli_rig.Receiver) -> None:
 
 
 @pytest.mark.full
-def test_passes_on_every_setup_and_leaves_waiting_work_alone(
+def test_self_test_passes_with_every_broker_and_leaves_waiting_jobs_alone(
     app: Redrive, crm: cli_rig.Receiver, mechanism: str
 ) -> None:
     configure(f'mechanism = "{mechanism}"\n[schedules.tick]\nhandler = "job"\nevery = "10s"\n')
@@ -171,7 +171,9 @@ def test_passes_on_every_setup_and_leaves_waiting_work_alone(
 
 @pytest.mark.full
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
-def test_passes_beside_a_worker_of_an_earlier_release(app: Redrive, crm: cli_rig.Receiver, tmp_path: Path) -> None:
+def test_self_test_passes_alongside_a_worker_of_an_earlier_release(
+    app: Redrive, crm: cli_rig.Receiver, tmp_path: Path
+) -> None:
     releases = tomllib.loads((ROOT / "releases.toml").read_text())["release"]
     extract(next(release["commit"] for release in releases if release["version"] == "0.4.0"), tmp_path / "earlier")
     app.publish("order.paid", {}, event_id="real")
@@ -185,7 +187,7 @@ def test_passes_beside_a_worker_of_an_earlier_release(app: Redrive, crm: cli_rig
 
 @pytest.mark.full
 @SQLITE_ONLY
-def test_missing_sqs_queue_and_exhausted_metric_labels_are_inconclusive(app: Redrive, sqs_url: str) -> None:
+def test_self_test_is_inconclusive_without_its_sqs_queue_or_free_metric_labels(app: Redrive, sqs_url: str) -> None:
     @app.handler("job")
     async def job(ctx: object, payload: object) -> None: ...
 
@@ -244,7 +246,7 @@ WebhookHandler.execute = leak
 @pytest.mark.full
 @SQLITE_ONLY
 @pytest.mark.parametrize("check", FAULTS)
-def test_planted_fault_fails_only_its_own_check(app: Redrive, check: str) -> None:
+def test_injected_fault_fails_only_the_matching_self_test_check(app: Redrive, check: str) -> None:
     result = rehearse("--junit", "report.xml", **plant_fault(FAULTS[check]))
     assert (result.code, checks_with_status(result, "failed")) == (1, [check]), result.out
     assert [case.get("name") for case in ET.parse("report.xml").findall(".//failure/..")] == [check]
@@ -260,7 +262,7 @@ def test_planted_fault_fails_only_its_own_check(app: Redrive, check: str) -> Non
     ],
     ids=["retrying", "replaying"],
 )
-def test_signal_cleans_up(app: Redrive, number: int, moment: str) -> None:
+def test_self_test_cleans_up_when_interrupted_by_a_signal(app: Redrive, number: int, moment: str) -> None:
     with start_cli("rehearse") as process:
         until(lambda: rows(app, moment), TIMEOUT_S)
         workers = children(process.pid)
@@ -271,7 +273,7 @@ def test_signal_cleans_up(app: Redrive, number: int, moment: str) -> None:
 
 
 @pytest.mark.full
-def test_next_run_cleans_up_after_sigkill(app: Redrive) -> None:
+def test_self_test_cleans_up_after_a_previous_run_that_was_killed(app: Redrive) -> None:
     stall = """
 import pathlib, time
 from redrive.recovery.releases import Releases
@@ -288,7 +290,7 @@ Releases.halt = lambda *arguments, **options: (pathlib.Path("stalled").touch(), 
 
 
 @SQLITE_ONLY
-def test_second_rehearsal_is_refused(app: Redrive) -> None:
+def test_concurrent_second_self_test_is_refused(app: Redrive) -> None:
     def lock() -> contextlib.AbstractContextManager[None]:
         return guards.locked(app.ledger, lambda seconds: None, lambda text: None)
 
@@ -299,7 +301,7 @@ def test_second_rehearsal_is_refused(app: Redrive) -> None:
 
 
 @SQLITE_ONLY
-def test_pause_fails_the_rehearsal_before_it_publishes(app: Redrive) -> None:
+def test_self_test_fails_before_publishing_when_everything_is_paused(app: Redrive) -> None:
     ok("pause", "--all", "--reason", "incident")
     result = run("rehearse", "-o", "json")
     assert (result.code, checks_with_status(result, "failed")) == (1, ["delivery"])
@@ -311,7 +313,7 @@ def test_pause_fails_the_rehearsal_before_it_publishes(app: Redrive) -> None:
     ("deliveries", "limit", "role", "rate"),
     [(4, "30/min", Role.OPERATOR, "30/min"), (3, "5/s", Role.APPROVER, "1/s"), (9, "5/h", Role.APPROVER, "1/s")],
 )
-def test_replay_stays_within_the_role_limits(deliveries: int, limit: str, role: Role, rate: str) -> None:
+def test_self_test_replay_stays_within_the_role_limits(deliveries: int, limit: str, role: Role, rate: str) -> None:
     rules = RecoveryRules.parse({"operator": {"deliveries": deliveries, "rate": limit}})
     assert role_and_rate(rules) == (role, Rate.parse(rate))
 
@@ -327,7 +329,7 @@ def test_replay_stays_within_the_role_limits(deliveries: int, limit: str, role: 
         ([(0, "false")], ["failed", "skipped"]),
     ],
 )
-def test_destination_gets_the_same_event_twice(
+def test_self_test_sends_a_destination_the_same_event_twice_to_check_deduplication(
     app: Redrive, crm: cli_rig.Receiver, responses: list[tuple[int, str]], statuses: list[str]
 ) -> None:
     def respond(headers: dict[str, str], body: bytes) -> dict[str, str]:
@@ -346,7 +348,7 @@ def test_destination_gets_the_same_event_twice(
 
 @SQLITE_ONLY
 @pytest.mark.promise("rehearsal-needs-confirmation")
-def test_destination_needs_confirmation_and_obeys_ssrf_rules(crm: cli_rig.Receiver) -> None:
+def test_self_test_of_a_real_destination_needs_confirmation_and_obeys_ssrf_rules(crm: cli_rig.Receiver) -> None:
     assert run("rehearse", "--destination", "crm").code == 3
     assert run("rehearse", "--destination", "crm", "--yes", "--no-allow-http").code == 1
     assert run("rehearse", "--destination", "crm", "--yes", "--junit", "missing/report.xml").code == 2

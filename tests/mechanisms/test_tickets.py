@@ -44,7 +44,7 @@ async def depth_becomes(broker: TicketBroker, depth: int) -> None:
 
 
 @on_brokers
-def test_each_take_removes_one_ticket(mechanism: str) -> None:
+def test_each_receive_removes_one_wakeup_message_from_the_broker(mechanism: str) -> None:
     async def scenario(broker: TicketBroker) -> None:
         assert (await broker.depth(), await broker.take(0), await broker.take(1)) == (0, False, False)
         waiting = asyncio.create_task(broker.take(20))
@@ -73,7 +73,7 @@ def test_messages_of_another_application_are_left_in_the_queue(mechanism: str) -
 @on_sqlite
 @on_brokers
 @pytest.mark.full_except("redis-sqlite")
-def test_a_dedicated_relay_asks_for_workers_and_a_burst_clears_the_queue(fleet: Fleet) -> None:
+def test_relay_queues_wakeup_messages_and_a_burst_worker_consumes_them(fleet: Fleet) -> None:
     fleet.enqueue("plain", 10)
     with fleet.running(as_relay=True):
         until(lambda: on_queue(fleet.mechanism, TicketBroker.depth) >= 3)  # 10 deliveries for workers with 4 slots
@@ -88,7 +88,7 @@ def test_a_dedicated_relay_asks_for_workers_and_a_burst_clears_the_queue(fleet: 
 
 @on_redis
 @pytest.mark.full_except("postgres-redis")
-def test_a_dedicated_relay_runs_schedules(fleet: Fleet) -> None:
+def test_standalone_relay_enqueues_scheduled_jobs(fleet: Fleet) -> None:
     app = fleet.app(schedules={"hourly": {"every": "1h", "handler": "job"}})
     with fleet.running(app, as_relay=True):
         until(lambda: rows(app, "SELECT name FROM @job_schedule"))
@@ -100,7 +100,7 @@ def test_a_dedicated_relay_runs_schedules(fleet: Fleet) -> None:
 @on_sqlite
 @on_brokers
 @pytest.mark.full_except("redis-sqlite")
-def test_a_stopping_relay_hands_over(fleet: Fleet) -> None:
+def test_another_worker_takes_over_as_relay_when_the_relay_stops(fleet: Fleet) -> None:
     with contextlib.ExitStack() as first:
         first.enter_context(fleet.running())
         until(fleet.has_relay)
@@ -114,7 +114,7 @@ def test_a_stopping_relay_hands_over(fleet: Fleet) -> None:
 
 @on_redis
 @pytest.mark.full_except("sqlite-redis")
-def test_a_handover_skips_no_scheduled_run(fleet: Fleet) -> None:
+def test_no_scheduled_run_is_skipped_while_the_relay_role_changes_workers(fleet: Fleet) -> None:
     """Workers that define a schedule but leave it to the relay are no evidence that it was removed."""
     now = [(time.time_ns() // 1000 // HOUR + 1) * HOUR - 5_000_000]
 
@@ -181,7 +181,9 @@ def test_workers_poll_during_a_broker_outage(fleet: Fleet, caplog: pytest.LogCap
 
 @on_sqlite
 @on_redis
-def test_the_relay_claims_when_its_tickets_vanish(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_relay_runs_jobs_itself_when_its_wakeup_messages_are_lost(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(TicketBroker, "send", lambda self, count: asyncio.sleep(0))
     with fleet.running():
         fleet.enqueue("delayed", delay=0.3)
@@ -191,7 +193,9 @@ def test_the_relay_claims_when_its_tickets_vanish(fleet: Fleet, monkeypatch: pyt
 
 @without_broker
 @pytest.mark.full
-def test_switching_mechanisms_with_work_in_flight(fleet: Fleet, request: pytest.FixtureRequest) -> None:
+def test_switching_wakeup_brokers_with_jobs_in_flight_loses_and_repeats_nothing(
+    fleet: Fleet, request: pytest.FixtureRequest
+) -> None:
     brokers = [new_queue(kind, request.getfixturevalue(f"{kind}_url")) for kind in BROKERS]
     with contextlib.ExitStack() as workers:
         for step, mechanism in enumerate(["database", *brokers, "database"]):
@@ -208,7 +212,7 @@ def test_switching_mechanisms_with_work_in_flight(fleet: Fleet, request: pytest.
 
 
 @without_broker
-def test_only_startable_deliveries_ask_for_workers(fleet: Fleet) -> None:
+def test_only_deliveries_that_limits_allow_to_start_trigger_worker_wakeups(fleet: Fleet) -> None:
     app = fleet.producer
 
     def count(handler: str = "job", cap: int = 100) -> int:
@@ -227,14 +231,14 @@ def test_only_startable_deliveries_ask_for_workers(fleet: Fleet) -> None:
     assert count() == 0
 
 
-def test_a_stale_depth_neither_floods_nor_starves_the_queue() -> None:
+def test_stale_broker_queue_depth_causes_neither_too_many_nor_too_few_wakeups() -> None:
     too_low, too_high, moving = LaggingDepth(), LaggingDepth(), LaggingDepth()
     assert 20 < sum(too_low.missing(20, 0, 1, second) for second in range(59)) <= 24
     assert sum(too_high.missing(1, 50, 1, second) for second in range(3)) == 1
     assert sum(moving.missing(20, 0, second, second) for second in range(59)) == 20
 
 
-def test_a_dormant_worker_skips_heartbeats_only_while_it_has_no_leases(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dormant_worker_sends_fewer_heartbeats_only_while_it_has_no_leases(monkeypatch: pytest.MonkeyPatch) -> None:
     now, held, beats = 0, [], []
     monkeypatch.setattr(heartbeat, "lease_clock", lambda: now)
     heart = heartbeat.Heartbeat(
@@ -249,7 +253,7 @@ def test_a_dormant_worker_skips_heartbeats_only_while_it_has_no_leases(monkeypat
 
 @on_sqlite
 @on_redis
-def test_the_relay_announces_outgoing_queue_messages(fleet: Fleet, redis_url: str) -> None:
+def test_relay_wakes_a_worker_for_outgoing_broker_messages(fleet: Fleet, redis_url: str) -> None:
     app = fleet.app(queues={"orders": {"kind": "redis-stream", "url": redis_url, "queue": "announced"}})
     with fleet.running(app, as_relay=True):
         app.send("orders", b"{}", key="1")
@@ -258,7 +262,9 @@ def test_the_relay_announces_outgoing_queue_messages(fleet: Fleet, redis_url: st
 
 @on_redis
 @pytest.mark.full_except("sqlite-redis")
-def test_a_worker_follows_a_rate_limit_without_tickets(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_worker_finishes_rate_limited_jobs_without_wakeup_messages(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(relay_role, "try_acquire_turn", lambda ledger, name, every_s: False)
     fleet.producer.limits.set(Gate(GateKind.DESTINATION, "slow"), rate="10/s", burst=1)
     fleet.enqueue("throttled", 5, destination="slow")

@@ -164,7 +164,7 @@ def assert_paced(fleet: Fleet, starts: list[int]) -> None:
 
 @pytest.mark.promise("permits-before-reservation", "rate-within-its-burst")
 @pytest.mark.full_except("sqlite-1")
-def test_partitions_keep_the_rate_limit_when_a_tenth_gets_retry_after(fleet: Fleet) -> None:
+def test_rate_limit_holds_when_a_tenth_of_sweep_partitions_get_retry_after(fleet: Fleet) -> None:
     """A tenth is told to come back at times of its own, some while the others wait still, some long after."""
     rejected = range(0, PARTITIONS, PARTITIONS // REFUSED)
     after = {n: 1.0 + 0.1 * n for n in rejected}

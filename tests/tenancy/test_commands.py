@@ -111,11 +111,11 @@ def cli(request, world, tmp_path, monkeypatch):
     return request.param
 
 
-def test_every_command_is_classified():
+def test_every_command_is_either_tenant_isolation_tested_or_marked_global():
     assert COMMANDS.keys() | TESTED_BELOW | LEDGER_WIDE == all_commands()
 
 
-def test_the_tenant_setting_confines_every_command(world, cli, monkeypatch):
+def test_tenant_setting_restricts_every_command_to_that_tenant(world, cli, monkeypatch):
     monkeypatch.setenv("REDRIVE_TENANT", "acme")
     before, problems = world.snapshot(world.other), []
     for name, variants in COMMANDS.items():
@@ -187,12 +187,12 @@ def test_a_token_with_one_tenant_needs_no_tenant_option(world, cli, monkeypatch)
         "resend --event-type order.paid",
     ],
 )
-def test_previews_name_their_tenants(world, cli, line):
+def test_bulk_action_previews_list_the_affected_tenants(world, cli, line):
     result = run(*shlex.split(line))
     assert {"acme", "zenith"} <= set((result.out + result.err).replace(",", " ").split())
 
 
-def test_a_deletion_that_cannot_be_confined_is_refused(world, cli, monkeypatch):
+def test_deletion_across_all_tenants_is_refused_while_a_tenant_is_selected(world, cli, monkeypatch):
     monkeypatch.setenv("REDRIVE_TENANT", "acme")
     world.night.desk.pass_time(2 * DAY)
     lines = ["sweep run notes", f"sweep confirm {world.sweep} {CHANGE}", f"sweep resume {world.sweep}"]
@@ -206,7 +206,7 @@ def test_a_deletion_that_cannot_be_confined_is_refused(world, cli, monkeypatch):
     ok("sweep", "run", "notes", "--at", "2026-08-02T00:00Z", "--all-tenants")
 
 
-def test_tune_reads_only_the_selected_tenant(world, cli, monkeypatch):
+def test_retry_tuning_reads_only_the_selected_tenant(world, cli, monkeypatch):
     monkeypatch.setenv("REDRIVE_LEDGER", world.url)
     assert "zenith" in ok("tune").out
     assert "zenith" not in ok("tune", env={"REDRIVE_TENANT": "acme"}).out
@@ -221,7 +221,7 @@ def test_the_default_tenant_is_not_an_alias_for_the_tokens_tenant(world, cli, mo
     assert world.snapshot(world.own) == before
 
 
-def test_why_explains_only_the_selected_tenant(world, cli, monkeypatch):
+def test_why_command_explains_only_the_selected_tenant(world, cli, monkeypatch):
     monkeypatch.setenv("REDRIVE_TENANT", "acme")
     explanation = ok("why", "-o", "json").json
     assert (explanation["kind"], explanation["target"]) == ("tenant", "acme")
@@ -239,7 +239,7 @@ def test_a_schedule_of_unknown_ownership_is_not_changed_under_a_selected_tenant(
     ok("schedule", "resume", "zenith-report", *shlex.split(CHANGE), "--all-tenants")
 
 
-def test_a_tenants_destination_does_not_take_over_a_filter_on_jobs(world, cli):
+def test_destination_filter_finds_jobs_even_if_a_tenants_webhook_has_the_same_name(world, cli):
     policy = Policy(max_attempts=1, max_age="1d")
     job = world.app.enqueue(
         "mail", {}, key="welcome", destination="acme-hooks", policy=policy, allow_unknown=True
@@ -266,7 +266,7 @@ def test_a_tenants_destination_does_not_take_over_a_filter_on_jobs(world, cli):
         "resend {delivered}",
     ],
 )
-def test_the_tenant_option_confines_ids(world, cli, line):
+def test_id_of_another_tenant_is_not_found_with_the_tenant_option(world, cli, line):
     def call(tenant):
         return run(*shlex.split(line.format(**vars(tenant))), "--tenant", "acme", "-o", "json")
 

@@ -64,7 +64,7 @@ def test_pages_and_forms_stay_inside_the_users_tenant(world):
         "/redrives/new?event=order.paid",
     ],
 )
-def test_previews_name_their_tenants(world, page):
+def test_bulk_action_previews_list_the_affected_tenants(world, page):
     assert re.search(r"Tenants: (acme, zenith|zenith, acme)", world.night.browser().get(page).text)
     resend = world.night.browser().get("/resends/new", params={"delivery": world.other.delivered})
     assert "Tenant: zenith" in resend.text

@@ -24,7 +24,7 @@ def backend(request, world):
 
 
 @pytest.mark.parametrize("tenant", ["acme", "default"])
-def test_the_tenant_argument_confines_an_id(world, backend, tenant):
+def test_destination_id_of_another_tenant_is_not_found_with_the_tenant_argument(world, backend, tenant):
     destinations, target, before = backend.destinations, world.other.destination, world.snapshot(world.other)
     for method, arguments in (
         (destinations.get, {}),
@@ -44,7 +44,7 @@ def test_the_tenant_argument_confines_an_id(world, backend, tenant):
     assert destinations.get(target).tenant == "zenith"
 
 
-def test_a_name_that_looks_like_an_id_stays_in_its_tenant(world, backend):
+def test_destination_named_like_another_tenants_id_resolves_within_its_own_tenant(world, backend):
     target, before = world.other.destination, world.snapshot(world.other)
     namesake = backend.destinations.add(target, world.settings, tenant="acme")
     assert backend.destinations.get(target, tenant="acme").destination_id == namesake.destination_id
@@ -87,7 +87,7 @@ def test_a_masked_url_is_never_stored(world, backend):
     assert world.app.destinations.get(world.own.destination).settings == replace(world.settings, excerpt=5)
 
 
-def test_current_detects_a_change_to_the_hidden_path(world, backend):
+def test_stale_update_conflicts_when_only_the_masked_url_path_has_changed(world, backend):
     current = backend.destinations.get(world.own.destination).settings
     world.app.destinations.update(world.own.destination, replace(world.settings, url=f"{world.settings.url}/v2"))
     with pytest.raises(Conflict):
@@ -101,7 +101,7 @@ def test_the_client_can_turn_a_policy_option_off(world):
         assert world.app.destinations.get(world.own.destination).settings.policy == policy
 
 
-def test_the_client_returns_the_servers_rules_and_detects_stale_values(world):
+def test_client_returns_the_servers_replay_rules_and_rejects_stale_updates(world):
     rules = {"proof_for": ["permanent"], "good_for": "5m", "operator": {"deliveries": 7, "rate": "2/s"}}
     world.app.recovery = RecoveryRules.parse(rules)
     client, gate = world.client(), Gate(GateKind.TENANT, "acme")
@@ -152,7 +152,7 @@ def test_concurrent_updates_are_not_lost(any_world):
         assert set(refs) <= {secret.ref for secret in app.destinations.get(target).settings.secrets}
 
 
-def test_a_masked_url_stands_only_for_its_own_destination(world):
+def test_masked_url_is_accepted_only_unchanged_and_for_its_own_destination(world):
     destinations = world.client().destinations
     own_settings, other_settings = (
         destinations.get(tenant.destination).settings for tenant in (world.own, world.other)

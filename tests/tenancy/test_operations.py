@@ -30,7 +30,7 @@ INTERNAL = {
 """Public methods that only redrive itself calls, on behalf of no user."""
 
 
-def test_every_public_method_is_declared_and_has_a_case(world):
+def test_every_public_method_has_declared_access_rules_and_a_test_case(world):
     methods = {
         f"{attribute}.{name}"
         for attribute, service in {**SERVICES, "tokens": Tokens}.items()
@@ -85,7 +85,7 @@ def test_the_client_keeps_an_actor_inside_its_scope_with_an_unrestricted_token(w
     check_isolation(world, world.client(), actor)
 
 
-def test_the_same_calls_reach_the_actors_own_tenant(world):
+def test_restricted_user_can_call_every_operation_on_their_own_tenant(world):
     unreachable = []
     for name, calls in cases(world, world.own).items():
         actor = SELECTED if name in ("destinations.add", "destinations.rotate_secret") else RESTRICTED
@@ -97,7 +97,7 @@ def test_the_same_calls_reach_the_actors_own_tenant(world):
 
 
 @pytest.mark.promise("roles-in-use-cases")
-def test_every_operation_refuses_a_lower_role_and_ledger_wide_ones_refuse_event_type_restrictions(world):
+def test_operations_reject_insufficient_roles_and_global_ones_reject_event_type_scopes(world):
     before, accepted = world.snapshot(world.own), []
     for name, calls in cases(world, world.own).items():
         operation = OPERATIONS[name]
@@ -111,7 +111,7 @@ def test_every_operation_refuses_a_lower_role_and_ledger_wide_ones_refuse_event_
     assert world.snapshot(world.own) == before
 
 
-def test_a_request_cannot_widen_its_token(world):
+def test_request_cannot_claim_more_access_than_its_token_grants(world):
     client = world.client(Role.VIEWER, tenants=["acme"])
     for actor in (Actor("ada", Role.ADMIN).within("zenith"), Actor("ada", Role.ADMIN, tenants=frozenset({"zenith"}))):
         with pytest.raises(Forbidden):

@@ -102,7 +102,7 @@ def record(recorded: Record, tmp_path: Path) -> Record:
 
 
 @pytest.mark.promise("checker-checked")
-def test_a_real_run_is_clean_and_counted(recorded: Record) -> None:
+def test_consistency_check_passes_on_a_real_run_and_counts_its_deliveries(recorded: Record) -> None:
     report = recorded.check()
     assert report.ok, report
     summary = report.summary()
@@ -305,7 +305,7 @@ FAULTS: list[tuple[Callable[[Record], None], str, str | None]] = [
 
 @pytest.mark.promise("duplicates-bounded", "checker-checked")
 @pytest.mark.parametrize(("fault", "rule", "key"), FAULTS, ids=[fault.__name__.strip("_") for fault, _, _ in FAULTS])
-def test_planted_fault_violates_exactly_its_rule(
+def test_injected_fault_violates_exactly_one_consistency_rule(
     record: Record, fault: Callable[[Record], None], rule: str, key: str | None
 ) -> None:
     assert record.check().ok
@@ -319,7 +319,7 @@ def test_planted_fault_violates_exactly_its_rule(
 
 
 @pytest.mark.promise("checker-checked")
-def test_every_rule_but_overdue_has_a_planted_fault_above() -> None:
+def test_every_consistency_rule_except_the_lateness_rule_has_an_injected_fault() -> None:
     assert {rule for _, rule, _ in FAULTS} == set(RULES) - {"overdue"}
 
 
@@ -327,13 +327,15 @@ def test_every_rule_but_overdue_has_a_planted_fault_above() -> None:
 
 
 @pytest.mark.promise("checker-checked")
-def test_unattempted_deliveries_are_overdue_after_a_drain(record: Record) -> None:
+def test_consistency_check_flags_deliveries_never_attempted_in_a_finished_run(record: Record) -> None:
     report = check(record.producer, record.before, [], [])
     assert {problem.rule for problem in report.problems} == {"overdue"}
     assert report.summary()["overdue"] == len(record.names)
 
 
-def test_without_a_drain_only_deliveries_past_the_grace_period_are_overdue(record: Record, tmp_path: Path) -> None:
+def test_check_of_an_interrupted_run_flags_only_deliveries_past_the_grace_period(
+    record: Record, tmp_path: Path
+) -> None:
     """As a kill left it: its one lease is open, and the logs end there."""
     record.ledger = _copy(record.killed, tmp_path / "killed.db")
     record.requests = [request for request in record.requests if request["at_us"] < record.killed_at]
@@ -359,7 +361,7 @@ def test_without_a_drain_only_deliveries_past_the_grace_period_are_overdue(recor
 
 
 @pytest.mark.promise("duplicates-bounded")
-def test_a_second_success_is_explained_by_an_attempt_recorded_unknown(record: Record) -> None:
+def test_duplicate_success_is_allowed_after_an_attempt_with_unknown_outcome(record: Record) -> None:
     before = record.check().counts["duplicates_explained"]
     record.request("hang-0")["answer"] = 200
     report = record.check()
@@ -367,7 +369,7 @@ def test_a_second_success_is_explained_by_an_attempt_recorded_unknown(record: Re
     assert report.counts["duplicates_explained"] == before + 1
 
 
-def test_jobs_are_not_checked_without_an_effects_log(record: Record) -> None:
+def test_job_side_effects_are_not_checked_without_a_handler_log(record: Record) -> None:
     report = check(record.producer, record.ledger, record.requests)
     assert report.ok, report
     assert report.counts["handler_calls"] == 0

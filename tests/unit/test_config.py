@@ -85,7 +85,7 @@ def test_retention_is_read_from_a_file_table_or_a_variable(tmp_path: Path) -> No
         load(environ={}, cwd=tmp_path)
 
 
-def test_recovery_rules_are_a_table_and_shown_as_a_sentence(tmp_path: Path) -> None:
+def test_replay_rules_load_from_toml_and_display_as_a_sentence(tmp_path: Path) -> None:
     table = '[recovery]\napprove_over = 10\ngood_for = "1h"\noperator = { deliveries = 50, rate = "2/s" }\n'
     (tmp_path / "redrive.toml").write_text(table)
     settings = load(environ={}, cwd=tmp_path)
@@ -102,13 +102,13 @@ def test_recovery_rules_are_a_table_and_shown_as_a_sentence(tmp_path: Path) -> N
             load(environ={}, cwd=tmp_path)
 
 
-def test_every_setting_has_a_row_in_the_table() -> None:
+def test_every_setting_has_a_precedence_test_case() -> None:
     assert {*VALUES, *TABLES} == set(NAMES) == {f.name for f in fields(Settings)} - {"origins"}
 
 
 @pytest.mark.promise("cli-precedence")
 @pytest.mark.parametrize("name", VALUES)
-def test_each_layer_overrides_the_next(name: str, tmp_path: Path) -> None:
+def test_flags_override_env_then_profile_then_config_file_then_pyproject(name: str, tmp_path: Path) -> None:
     """All five layers say something; take the first away, and the next one counts, down to the default."""
     flag, env, profile, toml_value, project = VALUES[name]
     flags: dict[str, Any] = {name: flag[0]}
@@ -149,7 +149,7 @@ def test_redrive_toml_overrides_a_pyproject_profile(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("cli-precedence")
-def test_layers_merge_by_setting(tmp_path: Path) -> None:
+def test_overriding_one_setting_keeps_the_others_from_lower_priority_sources(tmp_path: Path) -> None:
     """What a layer does not mention is unset there: a flag for one setting resets no other."""
     (tmp_path / "redrive.toml").write_text('slots = 7\nlease = 9.5\n[profile.p]\ntenant = "acme"\n')
     settings = load({"poll": 2.0, "reap": None}, environ={"REDRIVE_THREADS": "4"}, cwd=tmp_path, profile="p")
@@ -314,7 +314,7 @@ def test_invalid_value_is_an_error_even_if_overridden(tmp_path: Path) -> None:
         ("ledger = 5\n", "ledger must be text"),
     ],
 )
-def test_files_are_read_strictly(tmp_path: Path, text: str, expected: str) -> None:
+def test_invalid_config_file_content_is_an_error(tmp_path: Path, text: str, expected: str) -> None:
     (tmp_path / "redrive.toml").write_text(text)
     with pytest.raises(ConfigError) as caught:
         load(environ={}, cwd=tmp_path)
@@ -505,7 +505,7 @@ def test_invalid_limit_error_names_the_file_and_the_fix(
 
 
 @pytest.mark.promise("schedule-settings")
-def test_schedules_are_a_table_of_a_file(tmp_path: Path) -> None:
+def test_schedules_are_loaded_from_the_config_file(tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text(
         """
         [schedules.report]

@@ -98,7 +98,7 @@ class Fleet:
     late=st.floats(0, 2),
 )
 @example(phases=[0.25, 0.375], before=0.0, outage=17.0, u=0.5, late=1.625)
-def test_after_an_outage_of_any_length_no_live_workers_lease_is_reaped(
+def test_live_workers_keep_their_leases_after_an_outage_of_any_length(
     phases: list[float], before: float, outage: float, u: float, late: float
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
@@ -123,7 +123,7 @@ def test_after_an_outage_of_any_length_no_live_workers_lease_is_reaped(
     steps=st.lists(st.tuples(st.floats(0, 200), st.floats(0, 20)), min_size=1, max_size=4),
     late=st.floats(0, 2),
 )
-def test_ledger_clock_jumping_forward_does_not_reap_live_leases(
+def test_ledger_clock_jumping_forward_does_not_expire_live_leases(
     phases: list[float], before: float, steps: list[tuple[float, float]], late: float
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
@@ -148,7 +148,7 @@ def test_ledger_clock_jumping_forward_does_not_reap_live_leases(
     starts=st.lists(st.floats(0, 20), min_size=1, max_size=6),
     late=st.floats(0, 2),
 )
-def test_newly_started_workers_do_not_reap_live_leases(
+def test_newly_started_workers_do_not_expire_live_leases(
     phases: list[float], before: float, outage: float, ahead: float, starts: list[float], late: float
 ) -> None:
     """Each goes on from those before it, who may all have started after the outage, or after the clock was set."""
@@ -185,7 +185,7 @@ def test_failed_heartbeat_is_retried_sooner(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.mark.promise("worker-outage")
-def test_resumed_worker_waits_for_a_heartbeat_before_reaping(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_resumed_worker_waits_for_a_heartbeat_before_recovering_expired_leases(monkeypatch: pytest.MonkeyPatch) -> None:
     """The host slept, or the process was stopped: the ledger may have been away, and its own leases have run out."""
     fleet = Fleet(monkeypatch, [1.0])
     (heart,) = fleet.hearts
@@ -200,7 +200,7 @@ def test_resumed_worker_waits_for_a_heartbeat_before_reaping(monkeypatch: pytest
 
 
 @pytest.mark.promise("worker-outage")
-def test_new_worker_starts_reaping_within_half_a_lease(
+def test_new_worker_starts_recovering_expired_leases_within_half_a_lease_period(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The ledger may have come back only now. Started again soon after it was killed, it loses no time with that."""

@@ -13,7 +13,7 @@ from redrive.worker.lanes import Lanes
 @pytest.mark.promise("retry-share")
 @pytest.mark.parametrize("share", [0.0, 0.1, 0.25, 0.5, 0.9, 1.0])
 @pytest.mark.parametrize("sizes", [(1,), (2,), (50,), (1, 2, 3, 500)])
-def test_retries_and_replays_split_their_share_equally(share: float, sizes: tuple[int, ...]) -> None:
+def test_retries_and_replays_split_their_reserved_capacity_equally(share: float, sizes: tuple[int, ...]) -> None:
     lanes, rng = Lanes(share), random.Random(7)
     totals = [0, 0, 0]
     for _ in range(4000):
@@ -27,7 +27,7 @@ def test_retries_and_replays_split_their_share_equally(share: float, sizes: tupl
     assert abs(retries - redrives) <= 2 * max(sizes)
 
 
-def test_each_claim_goes_entirely_to_one_lane() -> None:
+def test_each_claim_prioritizes_only_one_of_first_attempts_retries_or_replays() -> None:
     lanes = Lanes(0.25)
     claims = [lanes.wants(20) for _ in range(8)]
     assert claims == [*[LaneDemand(20)] * 3, LaneDemand(0, 20, 0), LaneDemand(0, 0, 20), *[LaneDemand(20)] * 3]

@@ -50,7 +50,7 @@ def test_transaction_backoff_grows_to_a_cap_with_jitter() -> None:
     assert all(low * 1.5 < high for low, high in zip(shortest, longest, strict=True)), "they are spread"
 
 
-def test_a_worker_waits_longer_for_each_failure_up_to_about_five_seconds() -> None:
+def test_worker_backoff_grows_with_each_failure_up_to_about_five_seconds() -> None:
     waits = [backoff(failures, 0.5) for failures in range(1, 15)]
     assert waits[:4] == sorted(set(waits[:4]))
     assert waits[-1] == max(waits) == 5.0
@@ -130,7 +130,7 @@ def test_failing_job_backs_off_and_logs_only_some_failures(caplog: pytest.LogCap
     assert not any(record.exc_info for record in caplog.records), "what is expected needs no traceback"
 
 
-def test_shared_job_runs_only_when_the_worker_gets_the_turn(caplog: pytest.LogCaptureFixture) -> None:
+def test_shared_periodic_task_runs_only_on_the_worker_that_acquires_it(caplog: pytest.LogCaptureFixture) -> None:
     turn_requests: list[tuple[str, float]] = []
     runs: list[int] = []
 
@@ -196,7 +196,7 @@ def test_blocking_job_is_signalled_to_stop_and_awaited() -> None:
     asyncio.run(main())
 
 
-def test_shutdown_waits_for_a_pending_turn_request() -> None:
+def test_shutdown_waits_for_a_pending_request_to_acquire_a_periodic_task() -> None:
     requested, may_return, returned = threading.Event(), threading.Event(), threading.Event()
 
     def take_turn(name: str, seconds: float) -> bool:
@@ -224,7 +224,7 @@ def test_shutdown_waits_for_a_pending_turn_request() -> None:
         may_return.set()
 
 
-def test_reaping_continues_until_no_expired_lease_is_left() -> None:
+def test_lease_recovery_repeats_until_no_expired_lease_is_left() -> None:
     class Full:
         left = 3
 

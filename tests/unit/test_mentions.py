@@ -7,7 +7,7 @@ from tests.wording import mentions
 
 
 @pytest.mark.parametrize("text", ["25 were sent to bank", "Done: 25 deliveries reached bank."])
-def test_rewording_is_accepted(text: str) -> None:
+def test_text_assertion_helper_accepts_reworded_messages(text: str) -> None:
     assert mentions(text, "25", "bank")
     assert mentions(text, "25", "bank", at_start=True) == text.startswith("25")
 
@@ -26,5 +26,5 @@ def test_rewording_is_accepted(text: str) -> None:
         f"25{' ' * 61}bank",
     ],
 )
-def test_wrong_or_unrelated_facts_are_rejected(text: str | None) -> None:
+def test_text_assertion_helper_rejects_wrong_or_unrelated_values(text: str | None) -> None:
     assert not mentions(text, "25", "bank")

@@ -16,12 +16,12 @@ FILE = Path(__file__).parents[2] / "docs" / "openapi.json"
 
 
 @pytest.mark.promise("api-described")
-def test_the_file_is_up_to_date() -> None:
+def test_committed_openapi_file_is_up_to_date() -> None:
     assert FILE.read_text("utf-8") == format_document(), "run: python -m redrive.api > docs/openapi.json"
 
 
 @pytest.mark.promise("api-described")
-def test_every_route_is_described_and_has_a_name_of_its_own() -> None:
+def test_every_api_route_has_a_summary_and_a_unique_operation_id() -> None:
     operations = [
         (method.upper(), path, operation)
         for path, methods in openapi()["paths"].items()

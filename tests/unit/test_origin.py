@@ -53,7 +53,9 @@ def spring(exchange: str, key: str) -> dict[str, str]:
         deaths("wait expired") | {"x-first-death-queue": "shipping", "x-first-death-reason": "rejected"},
     ],
 )
-def test_a_recorded_origin_outranks_the_configuration(headers: dict[str, Any], topology: Topology) -> None:
+def test_source_queue_in_message_headers_overrides_the_configuration(
+    headers: dict[str, Any], topology: Topology
+) -> None:
     origin = locate_origin(QueueMessage(b"", headers), topology)
     assert (origin.queue, origin.doubt) == ("shipping", None)
 
@@ -84,13 +86,15 @@ def test_a_recorded_origin_outranks_the_configuration(headers: dict[str, Any], t
         (deaths("retry.5s expired"), ALONE, ""),
     ],
 )
-def test_an_unrecorded_origin_is_assumed_or_unknown(headers: dict[str, Any], topology: Topology, queue: str) -> None:
+def test_source_queue_missing_from_headers_is_marked_as_assumed_or_unknown(
+    headers: dict[str, Any], topology: Topology, queue: str
+) -> None:
     origin = locate_origin(QueueMessage(b"", headers), topology)
     assert origin.queue == queue
     assert origin.doubt
 
 
-def test_only_the_headers_of_an_nservicebus_envelope_count() -> None:
+def test_nservicebus_source_queue_is_read_from_envelope_headers_not_the_body() -> None:
     bodies = [json.dumps({part: FAILED_Q}).encode() for part in ("Headers", "Body")]
     assert [locate_origin(QueueMessage(body), SHARED).queue for body in bodies] == ["shipping", ""]
 
@@ -106,6 +110,6 @@ VALUES = st.recursive(
 
 @pytest.mark.full
 @given(st.dictionaries(st.sampled_from(NAMES), VALUES))
-def test_malformed_headers_give_an_origin_or_a_reason(headers: dict[str, Any]) -> None:
+def test_malformed_headers_yield_a_source_queue_or_a_reason_it_is_unknown(headers: dict[str, Any]) -> None:
     origin = locate_origin(QueueMessage(b"", headers), BOUND)
     assert origin.queue or origin.doubt

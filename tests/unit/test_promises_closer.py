@@ -34,7 +34,7 @@ class SlowLedger:
 
 
 @pytest.mark.promise("worker-batched-closes")
-def test_a_batch_forms_while_the_one_before_it_is_in_flight() -> None:
+def test_outcomes_are_batched_while_the_previous_write_is_in_flight() -> None:
     async def main() -> None:
         ledger: Any = SlowLedger()
         closer = OutcomeWriter(ledger, 1, lambda: None)
@@ -114,7 +114,7 @@ class BusyLedger:
 
 
 @pytest.mark.parametrize("random", [0.0, 0.5, 0.999])
-def test_closer_backoff_is_jittered(monkeypatch: pytest.MonkeyPatch, random: float) -> None:
+def test_outcome_writer_retries_with_jittered_backoff(monkeypatch: pytest.MonkeyPatch, random: float) -> None:
     waits: list[float] = []
     enough = asyncio.Event()
 

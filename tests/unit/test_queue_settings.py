@@ -58,7 +58,7 @@ def test_an_error_names_the_queue_and_option_but_no_credential(table: dict[str, 
     [(RABBIT, "pika", "rabbitmq"), (STREAM, "redis", "redis"), (BULLMQ, "bullmq", "bullmq"), (SQS, "boto3", "sqs")],
 )
 @pytest.mark.full_except("table0-pika-rabbitmq")
-def test_only_workers_need_the_extra(
+def test_broker_client_library_is_required_by_workers_but_not_producers(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, table: dict[str, Any], package: str, extra: str
 ) -> None:
     for name in [name for name in sys.modules if name.startswith(("redrive.bridge.adapters.", f"{package}."))]:
@@ -120,18 +120,18 @@ def test_stored_messages_round_trip(body: bytes, headers: dict[str, Any]) -> Non
     assert encode(QueueMessage(body, dict(reversed(headers.items())))) == stored
 
 
-def test_policy_numbers_are_seconds() -> None:
+def test_bare_numbers_in_a_queue_retry_policy_are_seconds() -> None:
     settings = parse_queues({"orders": RABBIT | {"policy": {"max_age": 3600, "base": "2s"}}})["orders"]
     assert settings.policy == Policy(max_age="1h", base="2s")
     assert "hunter2" not in repr(settings)
 
 
-def test_an_applications_own_handler_may_start_with_queue() -> None:
+def test_user_handler_with_a_queue_prefix_is_not_mistaken_for_a_built_in() -> None:
     assert runs_user_code("queue.orders", "")
     assert not runs_user_code("queue.orders", "orders")
 
 
-def test_the_examples_in_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_queue_examples_in_the_manual_are_valid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     for text in examples("queues", "toml"):
         assert parse_queues(tomllib.loads(text)["queues"])

@@ -33,7 +33,7 @@ class FakeClock:
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_work_period_doubles_after_each_failed_wait_for_idle() -> None:
+def test_worker_claims_for_twice_as_long_after_each_failed_wait_to_run_a_job_alone() -> None:
     time = FakeClock()
     assert time.works() == 0
     work_periods = []
@@ -44,7 +44,7 @@ def test_work_period_doubles_after_each_failed_wait_for_idle() -> None:
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_isolated_attempt_resets_the_work_period() -> None:
+def test_running_an_isolated_attempt_resets_the_backoff_between_waits_for_idle() -> None:
     time = FakeClock()
     time.works()
     for _ in range(3):
@@ -57,7 +57,7 @@ def test_isolated_attempt_resets_the_work_period() -> None:
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_pause_after_a_blocked_isolated_claim_is_proportional_to_the_wait() -> None:
+def test_backoff_after_a_failed_isolated_claim_is_proportional_to_the_time_waited() -> None:
     time = FakeClock()
     time.works()
     assert not time.quiet.record_claim(False), "nothing ran, it cost no time"

@@ -32,7 +32,7 @@ def keys(page: str, heading: str) -> set[str]:
 
 
 @pytest.mark.parametrize("package", ["redrive", "redrive.receiver", "redrive.testing"])
-def test_every_export_is_described(package: str) -> None:
+def test_every_exported_name_is_in_the_python_api_reference(package: str) -> None:
     for name in set(importlib.import_module(package).__all__) - set(RENAMED.get(package, ())):
         assert section("python-api.md", f"`{package}.{name}`").strip()
 

@@ -74,14 +74,16 @@ PLANTED = [
 
 @pytest.mark.promise("tooling-can-fail")
 @pytest.mark.parametrize("line", PLANTED)
-def test_machine_paths_registries_and_markers_are_refused(tmp_path: Path, line: str) -> None:
+def test_tree_check_rejects_machine_specific_paths_registry_urls_and_leftover_markers(
+    tmp_path: Path, line: str
+) -> None:
     write(tmp_path, "docs/page.md", f"fine\n{line}\n")
     code, output = run("check_tree.py", tmp_path)
     assert code == 1, output
     assert "docs/page.md:2: " in output
 
 
-def test_ordinary_text_and_marked_lines_pass(tmp_path: Path) -> None:
+def test_tree_check_accepts_ordinary_text_and_explicitly_allowed_lines(tmp_path: Path) -> None:
     ordinary = "framework/rooted, https://example.com/work/item, ./work/x, a simple index, todos\n"
     write(tmp_path, "docs/page.md", ordinary + PLANTED[0] + "  <!-- tree: allow -->\n")
     (tmp_path / "image.png").write_bytes(b"\x89PNG\xff\xfe" + PLANTED[0].encode())
@@ -90,7 +92,7 @@ def test_ordinary_text_and_marked_lines_pass(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("git_says", "exit_code"), [("printf 'docs/page.md\\0'", 0), ("exit 128", 1)])
-def test_the_tree_check_leaves_ignored_files_to_git(tmp_path: Path, git_says: str, exit_code: int) -> None:
+def test_tree_check_skips_files_that_git_ignores(tmp_path: Path, git_says: str, exit_code: int) -> None:
     git = write(tmp_path, "bin/git", f"#!/bin/sh\n{git_says}\n")
     git.chmod(0o755)
     tree = tmp_path / "tree"
@@ -134,7 +136,7 @@ def test_sql_in_python_is_refused(tmp_path: Path, source: str) -> None:
 
 
 @pytest.mark.promise("sql-in-files")
-def test_prose_pragmas_and_sql_files_pass(tmp_path: Path) -> None:
+def test_inline_sql_check_accepts_prose_pragmas_and_sql_files(tmp_path: Path) -> None:
     source = (
         '"""SELECT is a word in this docstring; UPDATE t SET x too."""\n'
         'HELP = "Select a destination from the list"\n'
@@ -188,14 +190,14 @@ def lint_imports(tree: Path) -> tuple[int, str]:
 
 
 @pytest.mark.promise("imports-point-down")
-def test_imports_point_down_and_the_domain_is_pure() -> None:
+def test_imports_follow_the_layer_rules() -> None:
     code, output = lint_imports(ROOT)
     assert code == 0, output
 
 
 @pytest.mark.promise("imports-point-down", "tooling-can-fail")
 @pytest.mark.full
-def test_an_import_that_breaks_a_contract_is_noticed(tmp_path: Path) -> None:
+def test_import_linter_detects_a_layer_violation(tmp_path: Path) -> None:
     contracts = (ROOT / "pyproject.toml").read_text(encoding="utf-8")
     write(tmp_path, "pyproject.toml", contracts)
     write(tmp_path, "src/redrive/__init__.py", "import redrive.app\n")
@@ -224,7 +226,7 @@ def test_an_import_that_breaks_a_contract_is_noticed(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("import-slim")
-def test_import_redrive_is_slim() -> None:
+def test_importing_redrive_loads_no_heavy_dependencies() -> None:
     code, output = run("check_slim.py")
     assert code == 0, output
 
@@ -334,7 +336,7 @@ def mutant(
 
 
 @pytest.mark.promise("tooling-can-fail")
-def test_promise_marks_count_whether_direct_inherited_or_imported(tmp_path: Path) -> None:
+def test_guarantee_check_counts_direct_inherited_and_imported_test_markers(tmp_path: Path) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, mutants=mutant()))
     assert code == 0, output
     assert "4 promises" in output
@@ -355,7 +357,7 @@ def test_promise_marks_count_whether_direct_inherited_or_imported(tmp_path: Path
         ("bare = 3\n", "", "not a sentence"),
     ],
 )
-def test_promise_index_that_does_not_match_its_tests_is_refused(
+def test_guarantee_index_that_does_not_match_its_tests_is_rejected(
     tmp_path: Path, index: str, tests: str, expected: str
 ) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, index=INDEX + index, tests=tests))
@@ -363,7 +365,7 @@ def test_promise_index_that_does_not_match_its_tests_is_refused(
     assert expected in output
 
 
-def test_an_index_without_promises_is_refused(tmp_path: Path) -> None:
+def test_empty_guarantee_index_is_rejected(tmp_path: Path) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, index=""))
     assert code == 1, output
     assert "no promises" in output
@@ -390,7 +392,7 @@ def test_invalid_mutant_is_refused(tmp_path: Path, mutants: str, expected: str) 
 
 
 @pytest.mark.full
-def test_mutants_are_killed_survive_or_break(tmp_path: Path) -> None:
+def test_mutation_runner_reports_killed_surviving_and_broken_mutants(tmp_path: Path) -> None:
     tree = small_tree(
         tmp_path,
         mutants=mutant()
@@ -567,7 +569,9 @@ def test_an_environment_is_renewed_when_dependencies_change_and_not_for_a_lint_r
     ]
 
 
-def test_an_interpreter_that_does_not_run_is_not_present(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_python_interpreter_that_fails_to_run_is_treated_as_missing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.syspath_prepend(str(TOOLS))
     import pythons
 

@@ -98,7 +98,9 @@ def test_only_root_installs_and_a_failed_installation_is_an_error(
 
 
 @pytest.mark.parametrize("hidden", ["all", "Example", "redis,example"])
-def test_an_installed_requirement_can_be_hidden(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, hidden: str) -> None:
+def test_installed_test_service_can_be_disabled_by_an_environment_variable(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, hidden: str
+) -> None:
     monkeypatch.setitem(needs.BY_NAME, "Example", Need("Example", lambda: tmp_path, (), "an example"))
     monkeypatch.setenv("TEST_WITHOUT", "Redis")
     assert required("Example") == tmp_path

@@ -33,7 +33,7 @@ def format_delays(policy: Policy) -> str:
 
 
 @pytest.mark.promise("defaults-outlive-outages")
-def test_webhook_retries_span_a_weekend_and_job_retries_a_night() -> None:
+def test_default_webhook_retries_span_a_weekend_and_job_retries_a_night() -> None:
     """At the shortest waits there can be, and with age to spare at the longest."""
     assert retry_span_us(WEBHOOKS, 0.0) > 63 * HOUR, "Friday 18:00 to Monday 9:00"
     assert retry_span_us(JOBS, 0.0) > 15 * HOUR, "18:00 to 9:00"
@@ -58,7 +58,7 @@ def test_the_slot_counts_match_the_defaults() -> None:
     assert settings.spare == settings.slots // 5
 
 
-def test_the_policy_for_cron_and_ci_is_that_of_0_3_0() -> None:
+def test_documented_short_retry_policy_equals_the_0_3_0_default() -> None:
     (text,) = (line.partition(" = ")[2] for line in PAGE.splitlines() if line.startswith("SHORT = "))
     short = eval(text, {"Policy": Policy})
     assert short.version == 2839974666849960895, "as 0.3.0 stored its default"
@@ -67,7 +67,7 @@ def test_the_policy_for_cron_and_ci_is_that_of_0_3_0() -> None:
     assert retry_span_us(replace(WEBHOOKS, max_attempts=4), 1) < 2 * MINUTE
 
 
-def test_the_command_for_destinations_of_0_3_0_gives_them_todays_policy() -> None:
+def test_documented_command_upgrades_a_0_3_0_destination_to_the_current_retry_policy() -> None:
     (command,) = (line for line in PAGE.splitlines() if line.startswith("$ redrive destination change"))
     words = command.split()[5:]
     options = {

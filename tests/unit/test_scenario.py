@@ -14,7 +14,7 @@ from redrive.simulation.scenario import MAX_BYTES, built_in, load, parse
 MINIMAL = "arrivals.count = 5\n"
 
 
-def test_without_policies_the_two_defaults_are_compared() -> None:
+def test_scenario_without_policies_compares_the_job_and_webhook_defaults() -> None:
     assert parse(MINIMAL).policies == {"jobs": JOBS, "webhooks": WEBHOOKS}
 
 

@@ -157,7 +157,7 @@ def test_a_quoted_number_or_boolean_is_named_as_the_cause(tmp_path: Path, line: 
 
 
 @pytest.mark.parametrize(("library", "module"), [("tomllib", "domain/toml.py"), ("difflib", "domain/spelling.py")])
-def test_one_module_parses_toml_and_one_suggests_names(library: str, module: str) -> None:
+def test_toml_parsing_and_name_suggestions_each_live_in_one_module(library: str, module: str) -> None:
     users = {name for name, path in SOURCES.items() if library in path.read_text(encoding="utf-8")}
     assert users == {module}
 

@@ -77,7 +77,7 @@ def test_unknown_outcomes_follow_the_policy(fault: str, rule: str, expected: tup
     assert (result.delivered, result.unknown_outcomes, result.duplicates, result.operator_touches) == expected
 
 
-def test_confirm_waits_out_the_outage_and_resends_without_duplicates() -> None:
+def test_side_effect_checks_during_an_outage_prevent_duplicate_sends() -> None:
     outage = 'outages = { duration = 32, response = "timeout" }'
     result = run("arrivals.count = 1", outage, 'policies.p.on_unknown = "confirm"')
     assert (result.attempts, result.duplicates, result.p50_us) == (3, 0, (30 + 1 + 1 + 2 + 2) * SECOND)
@@ -110,7 +110,7 @@ def test_scaling_from_zero_trades_latency_for_worker_time() -> None:
     assert (cold.p50_us, cold.cold_starts, cold.worker_time_us) == (11 * SECOND, 4, 2 * (41 + 11) * SECOND)
 
 
-def test_workers_that_never_linger_still_make_progress() -> None:
+def test_workers_that_exit_as_soon_as_idle_still_process_every_job() -> None:
     fleet = "workers = { linger = 0, startup = 0 }"
     assert run("arrivals.count = 5", 'limits.rate = "1/min"', fleet, fleet=Scaling.FROM_ZERO).cold_starts == 5
 

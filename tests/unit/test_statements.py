@@ -25,7 +25,7 @@ SELECT 1
 """
 
 
-def test_a_statement_is_written_once_or_for_each_dialect(tmp_path: Path) -> None:
+def test_sql_statements_load_from_shared_or_dialect_specific_definitions(tmp_path: Path) -> None:
     (tmp_path / "topic.sql").write_text(TOPIC)
     postgres = {name: strip_comments(text) for name, text in read(tmp_path, "postgres").items()}
     sqlite = {name: strip_comments(text).strip() for name, text in read(tmp_path, "sqlite").items()}

@@ -9,7 +9,9 @@ from redrive.cli.output import Output
 
 
 @pytest.mark.parametrize(("terminal", "heading"), [(True, "SCOPE"), (False, "GATE")])
-def test_headings_change_only_on_a_terminal(capsys: pytest.CaptureFixture[str], terminal: bool, heading: str) -> None:
+def test_table_headings_are_reworded_only_on_a_terminal(
+    capsys: pytest.CaptureFixture[str], terminal: bool, heading: str
+) -> None:
     output = Output()
     output.out = Console(force_terminal=terminal, color_system=None)
     output.table(["GATE", "RATE"], [["crm", "5/s"]])

@@ -47,7 +47,7 @@ def take_report(counts: WorkerStatistics) -> WorkerReport:
 # --- counts
 
 
-def test_claims_and_attempts_are_reported_once() -> None:
+def test_worker_statistics_report_each_claim_and_attempt_once() -> None:
     counts = WorkerStatistics()
     counts.record_claim(claimed(lease(1), lease(2), lease(3, tenant="other"), dwell=5))
     counts.record_claim(claimed(lease(4), dwell=50))
@@ -60,7 +60,7 @@ def test_claims_and_attempts_are_reported_once() -> None:
     assert counts.drain_report() is None, "it was reported"
 
 
-def test_empty_claims_alone_produce_no_report() -> None:
+def test_empty_claims_alone_produce_no_statistics_report() -> None:
     counts = WorkerStatistics()
     counts.record_claim(claimed())
     assert counts.drain_report() is None
@@ -110,7 +110,7 @@ def test_successes_and_failures_are_reported_per_destination() -> None:
 
 
 @pytest.mark.promise("breaker-of-a-silent-destination")
-def test_failed_destination_is_repeated_in_the_next_reports() -> None:
+def test_failing_destination_stays_in_the_next_few_worker_reports() -> None:
     counts = WorkerStatistics()
     counts.record_attempt(lease(1), SERVER_ERROR, 15_000_000)
     assert take_report(counts).destinations == [DestinationTally("d", 0, 1, None, 1, longest_us=15_000_000)]
@@ -120,7 +120,7 @@ def test_failed_destination_is_repeated_in_the_next_reports() -> None:
 
 
 @pytest.mark.promise("breaker-told-at-once")
-def test_probe_outcome_triggers_an_urgent_report() -> None:
+def test_circuit_breaker_probe_outcome_is_reported_immediately() -> None:
     counts = WorkerStatistics()
     counts.record_claim(claimed(lease(1), lease(2), probes=(2,)))
     counts.record_attempt(lease(1, "other"), DELIVERED, 1)
@@ -131,7 +131,7 @@ def test_probe_outcome_triggers_an_urgent_report() -> None:
 
 
 @pytest.mark.promise("breaker-told-at-once")
-def test_probe_that_never_started_is_forgotten() -> None:
+def test_breaker_probe_that_never_started_triggers_no_immediate_report() -> None:
     counts = WorkerStatistics()
     counts.record_claim(claimed(lease(1), probes=(1,)))
     counts.record_attempt(lease(1), INTERRUPTED, 0)
@@ -144,7 +144,7 @@ def test_probe_that_never_started_is_forgotten() -> None:
 
 
 @pytest.mark.promise("breaker-told-at-once")
-def test_probe_that_ends_during_a_report_is_in_the_next_report() -> None:
+def test_breaker_probe_that_ends_during_a_report_is_included_in_the_next_one() -> None:
     """Else its breaker would wait for the end of the lease that tried it."""
     counts = WorkerStatistics()
     sent: list[WorkerReport] = []
@@ -186,7 +186,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return now
 
 
-def test_block_applies_only_to_its_destination_and_expires(clock: list[float]) -> None:
+def test_retry_after_throttles_only_its_destination_and_expires(clock: list[float]) -> None:
     local_blocks = BlockedDestinations()
     short = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=503, retry_after_us=2_000_000)
     assert local_blocks.record_outcome(lease(1), short)
@@ -198,7 +198,7 @@ def test_block_applies_only_to_its_destination_and_expires(clock: list[float]) -
     assert not local_blocks.is_blocked(lease(2))
 
 
-def test_a_shorter_block_does_not_end_a_longer_one(clock: list[float]) -> None:
+def test_shorter_retry_after_does_not_cut_a_longer_one_short(clock: list[float]) -> None:
     local_blocks = BlockedDestinations()
     for seconds in (3, 1):
         local_blocks.record_outcome(
@@ -208,7 +208,7 @@ def test_a_shorter_block_does_not_end_a_longer_one(clock: list[float]) -> None:
     assert local_blocks.is_blocked(lease(2))
 
 
-def test_local_block_expires_after_a_maximum_duration(clock: list[float]) -> None:
+def test_in_memory_throttling_expires_after_a_maximum_duration(clock: list[float]) -> None:
     """The ledger clamps what a target asks for by the policy; an hour of one's own must not outlive that."""
     local_blocks = BlockedDestinations()
     local_blocks.record_outcome(lease(1), RATE_LIMITED)
@@ -216,26 +216,26 @@ def test_local_block_expires_after_a_maximum_duration(clock: list[float]) -> Non
     assert not local_blocks.is_blocked(lease(2))
 
 
-def test_429_without_retry_after_creates_no_local_block(clock: list[float]) -> None:
+def test_429_without_retry_after_causes_no_in_memory_throttling(clock: list[float]) -> None:
     local_blocks = BlockedDestinations()
     assert local_blocks.record_outcome(lease(1), Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, 429))
     assert not local_blocks.is_blocked(lease(2))
 
 
 @pytest.mark.parametrize("outcome", [SERVER_ERROR, DELIVERED])
-def test_outcome_without_throttling_blocks_nothing(clock: list[float], outcome: Outcome) -> None:
+def test_non_throttling_outcome_does_not_suspend_the_destination(clock: list[float], outcome: Outcome) -> None:
     local_blocks = BlockedDestinations()
     assert not local_blocks.record_outcome(lease(1), outcome)
     assert not local_blocks.is_blocked(lease(1))
 
 
-def test_job_without_a_destination_blocks_nothing(clock: list[float]) -> None:
+def test_429_on_a_job_without_a_destination_throttles_nothing(clock: list[float]) -> None:
     local_blocks = BlockedDestinations()
     assert not local_blocks.record_outcome(lease(1, ""), RATE_LIMITED)
     assert not local_blocks.is_blocked(lease(2, ""))
 
 
-def test_destinations_in_one_credential_scope_are_blocked_together(clock: list[float]) -> None:
+def test_destinations_that_share_a_credential_are_throttled_together(clock: list[float]) -> None:
     local_blocks = BlockedDestinations(
         lambda held_lease: "credential shop" if held_lease.destination in ("a", "b") else held_lease.destination
     )

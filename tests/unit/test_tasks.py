@@ -109,7 +109,7 @@ def test_arguments_are_restored_from_their_annotations(app, box):
         (datetime, datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Oslo")), "2026-10-25T02:30:00+01:00"),
     ],
 )
-def test_stored_form(app, annotation, value, stored):
+def test_task_arguments_are_serialized_to_the_expected_json(app, annotation, value, stored):
     assert recorder(app, annotation)[0].spec(value).payload == {"value": stored}
 
 
@@ -137,7 +137,7 @@ def test_an_argument_that_would_not_be_restored_is_rejected_without_its_value(ap
     assert "hunter2" not in str(caught.value)
 
 
-def test_every_kind_of_parameter(app, box):
+def test_task_accepts_positional_keyword_and_variadic_parameters(app, box):
     calls = {}
 
     @app.task
@@ -153,7 +153,7 @@ def test_every_kind_of_parameter(app, box):
     assert calls == {1: (2, (), None, {}), 2: (3, (ID,), "k", {"rest": Decimal(1), "self": Decimal(2)})}
 
 
-def test_each_call_is_new_work_unless_it_has_a_key(app, box):
+def test_each_enqueue_creates_a_new_job_unless_it_has_an_idempotency_key(app, box):
     task, received = recorder(app, int)
     keyed = task.using(key=ID).using(delay="5m")
     assert [variant.enqueue(1).created for variant in (task, task, keyed, keyed)] == [True, True, True, False]
@@ -199,7 +199,7 @@ def test_stored_arguments_that_no_longer_validate_are_dead_lettered_with_the_fie
         assert "hunter2" not in history
 
 
-def test_context_parameter_and_direct_calls(app, box):
+def test_task_called_directly_receives_the_current_context_if_there_is_one(app, box):
     results = []
 
     @app.task
@@ -256,7 +256,7 @@ def test_impossible_tasks_are_rejected_at_registration(app):
         app.task(name="taken")(lambda: 2)
 
 
-def test_celery_spellings_name_their_replacements(app):
+def test_celery_style_calls_raise_errors_that_name_the_replacement(app):
     task, _ = recorder(app, int)
     with pytest.raises(AttributeError, match=r"\.enqueue"):
         task.delay(1)
@@ -278,7 +278,7 @@ def test_a_main_script_uses_the_name_that_a_worker_imports(tmp_path, command):
     assert output.split() == ["shop.mail.send"] * 2
 
 
-def test_a_missing_extra_is_named(app, monkeypatch):
+def test_missing_pydantic_error_names_the_extra_to_install(app, monkeypatch):
     monkeypatch.delitem(sys.modules, "redrive.tasks.codec", raising=False)
     monkeypatch.setitem(sys.modules, "pydantic", None)
     with pytest.raises(ConfigError) as caught:

@@ -62,13 +62,13 @@ def codes(advice):
     return {caveat.code for caveat in advice.caveats}
 
 
-def test_pending_deliveries_are_censored_and_rejected_ones_are_not():
+def test_recovery_rate_excludes_pending_deliveries_but_counts_rejected_ones():
     recovery = HistoryBuilder(["-", "-+", "-x", "--", "--+"]).recovery
     # Of the four that reach attempt 2, one recovers and one is rejected. The other half recovers at attempt 3.
     assert [(row.rate, row.cumulative) for row in recovery.by_attempt()] == [(0.25, 0.25), (1, 0.75)]
 
 
-def test_a_censored_geometric_tail_is_estimated_within_its_interval():
+def test_recovery_rate_interval_covers_the_true_rate_despite_partial_histories():
     rng, builder = random.Random(1), HistoryBuilder()
     for _ in range(2000):
         failures = next(n for n in range(1, 99) if rng.random() < 0.5)
@@ -79,7 +79,7 @@ def test_a_censored_geometric_tail_is_estimated_within_its_interval():
     assert advise(builder.recovery, 0.9).recommendation.max_attempts == 5
 
 
-def test_a_large_outage_counts_once_and_its_cost_is_reported():
+def test_large_outage_counts_as_one_incident_and_its_lost_recoveries_are_reported():
     builder = HistoryBuilder(["-+"] * 199)
     builder.incident("-------+", size=1000)
     advice = advise(builder.recovery)
@@ -111,18 +111,18 @@ def test_successes_at_another_destination_do_not_split_an_outage():
     ("unrecovered_script", "cause", "verdict"),
     [("---", None, "unfinished"), ("-", "age_exhausted", "cut_off"), ("-" * 10, "attempts_exhausted", "recommended")],
 )
-def test_unrecovered_deliveries_prevent_advice_until_recovery_levels_off(unrecovered_script, cause, verdict):
+def test_no_retry_recommendation_until_the_recovery_rate_levels_off(unrecovered_script, cause, verdict):
     builder = HistoryBuilder(["-+"] * 40)
     for _ in range(5):
         builder.incident(unrecovered_script, cause=cause)
     assert advise(builder.recovery).verdict == verdict
 
 
-def test_failures_that_never_recover_give_no_advice():
+def test_failures_that_never_recover_give_no_retry_recommendation():
     assert advise(HistoryBuilder(["-" * 10] * 40).recovery).verdict == "no_recoveries"
 
 
-def test_the_age_budget_covers_deliveries_that_waited_without_failing():
+def test_recommended_max_age_covers_deliveries_that_waited_without_failing():
     builder = HistoryBuilder(["-+"] * 40)
     assert advise(builder.recovery).recommendation.max_age_us == HOUR
     builder.add("+", wait=5 * HOUR)
@@ -133,12 +133,12 @@ def test_the_age_budget_covers_deliveries_that_waited_without_failing():
 
 @pytest.mark.promise("tune-age-floor")
 @pytest.mark.parametrize(("current", "recommended"), [("2d", HOUR), ("90s", 90 * SECOND)])
-def test_quick_recoveries_do_not_make_deliveries_expire_during_a_restart(current, recommended):
+def test_recommended_max_age_is_long_enough_to_survive_a_restart(current, recommended):
     recovery = RecoveryEstimate(HistoryBuilder(["-+"] * 40).history, replace(POLICY, max_age=current))
     assert advise(recovery).recommendation.max_age_us == recommended
 
 
-def test_failures_with_another_backoff_are_left_out():
+def test_retry_tuning_ignores_failures_under_a_different_backoff_policy():
     builder = HistoryBuilder(["-+"] * 40)
     builder.incident("------+", policy=replace(POLICY, base="1ms"))
     builder.incident("--+", policy=replace(POLICY, max_attempts=3, cap="2s"))
@@ -147,12 +147,12 @@ def test_failures_with_another_backoff_are_left_out():
     assert "other_backoff" in codes(advice)
 
 
-def test_the_cost_of_each_cap_counts_finished_deliveries():
+def test_cost_of_each_max_attempts_value_includes_finished_deliveries():
     points = tradeoffs(HistoryBuilder(["-+", "--+", "-"]).recovery)
     assert points == [pytest.approx((2, 7 / 5, 1 / 5, SECOND)), pytest.approx((3, 8 / 5, 0, 3 * SECOND))]
 
 
-def test_a_scenario_separates_outages_from_background_failures():
+def test_exported_scenario_separates_outages_from_background_failures():
     builder = HistoryBuilder(["--+"] * 10 + ["x"] * 5)
     builder.incident("-------+", size=19)
     finding = TuningFinding(None, builder.recovery, advise(builder.recovery), None)
@@ -162,7 +162,7 @@ def test_a_scenario_separates_outages_from_background_failures():
     assert [(recovery.share, recovery.attempts) for recovery in scenario.failures.recovery] == [(0.2, 2)]
 
 
-def test_the_code_and_the_setting_keep_the_rest_of_the_policy():
+def test_suggested_code_and_config_preserve_the_other_retry_policy_fields():
     policy = Policy(5, "90m", base="1500ms", factor=3, cap="41s", floor="1s", jitter="full", on_unknown="hold")
     names = {"Policy": Policy}
     exec(change.for_handler("export", [""], policy).text, names)

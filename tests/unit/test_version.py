@@ -33,7 +33,7 @@ def test_the_version_is_newer_than_every_recorded_release() -> None:
         assert not is_older(__version__, release["version"]), "released workers cannot parse this version"
 
 
-def test_a_release_version_lasts_for_one_commit() -> None:
+def test_release_version_number_is_used_by_only_one_commit() -> None:
     assert Version(__version__).is_devrelease or version_at("HEAD^") != __version__, (
         f"{__version__} is released: add it to releases.toml and set the next development version"
     )

@@ -52,7 +52,7 @@ def test_sigterm_finishes_running_jobs_and_requeues_the_rest_without_an_attempt(
 @pytest.mark.promise("worker-second-signal", "verify-after-kill")
 @pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
-def test_a_second_signal_stops_at_once(make_rig: MakeRig) -> None:
+def test_second_sigterm_stops_the_worker_without_waiting_for_running_jobs(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=60.0)
     worker = _start_draining_worker(rig)
     started_at = time.monotonic()
@@ -72,7 +72,7 @@ def test_a_second_signal_stops_at_once(make_rig: MakeRig) -> None:
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
-def test_jobs_that_outlast_the_drain_timeout_are_delivered_later(make_rig: MakeRig) -> None:
+def test_jobs_that_outlast_the_shutdown_timeout_are_delivered_later(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=0.2)
     worker = _start_draining_worker(rig)
     until(lambda: "drain timeout" in worker.stderr.read_text(), "the drain gives up")

@@ -92,7 +92,7 @@ def test_every_failpoint_has_a_description_and_an_expected_state() -> None:
 )
 @pytest.mark.parametrize(("name", "kind"), RUNS)
 @pytest.mark.full_except("sqlite")
-def test_kill_at_each_failpoint_recovers_with_consistent_logs(crash_runs: CrashRuns, name: str, kind: str) -> None:
+def test_worker_killed_at_each_failpoint_loses_no_delivery(crash_runs: CrashRuns, name: str, kind: str) -> None:
     run = _get_run(crash_runs, name, kind)  # raises what the run raised: it asserts the kill, the checker and verify
     snapshot = run.at_kill
     disposition, attempt, attempts, activity = AT_KILL[name]
@@ -111,7 +111,9 @@ def test_kill_at_each_failpoint_recovers_with_consistent_logs(crash_runs: CrashR
 
 @pytest.mark.promise("crash-atlas")
 @pytest.mark.full
-def test_crash_atlas_matches_the_recorded_runs(crash_runs_on: Callable[[str], CrashRuns]) -> None:
+def test_crash_recovery_doc_page_matches_the_results_of_real_crash_runs(
+    crash_runs_on: Callable[[str], CrashRuns],
+) -> None:
     on_sqlite, on_postgres = (
         {run: _get_run(crash_runs_on(ledger), *run) for run in RUNS} for ledger in ("sqlite", "postgres")
     )
@@ -124,7 +126,7 @@ def test_crash_atlas_matches_the_recorded_runs(crash_runs_on: Callable[[str], Cr
 @pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.parametrize("action", ["exit", "stop"])
 @pytest.mark.full
-def test_recovers_from_a_worker_that_exits_or_is_stopped(make_rig: MakeRig, action: str) -> None:
+def test_deliveries_complete_after_a_worker_exits_or_is_suspended_mid_send(make_rig: MakeRig, action: str) -> None:
     rig = make_rig()
     rig.produce()
     worker = rig.start("work", f"send.after:2:{action}")
@@ -164,7 +166,7 @@ def _kill_at(name: str, n: int, folder: Path, process: Receiver, ledger: str) ->
 @pytest.mark.promise("lost-none")
 @pytest.mark.full
 @pytest.mark.parametrize("name", NAMES)
-def test_recovers_from_a_kill_at_every_hit_of_a_failpoint(
+def test_deliveries_complete_whichever_hit_of_a_failpoint_kills_the_worker(
     tmp_path: Path, large_receiver: Receiver, ledger_factory: NewLedger, name: str
 ) -> None:
     killed = 0

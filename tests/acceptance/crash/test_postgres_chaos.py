@@ -101,7 +101,7 @@ def start_workers(rig: Rig, count: int = 2, **options: Any) -> list[Process]:
 
 
 @pytest.mark.promise("postgres-reconnects", "postgres-chaos")
-def test_survives_database_crash_restarts(server: PostgresServer, make_rig: MakeRig) -> None:
+def test_deliveries_complete_despite_database_crash_restarts(server: PostgresServer, make_rig: MakeRig) -> None:
     rig = make_load_rig(make_rig)
     with under_load(rig, start_workers(rig)):
         for _ in range(2):
@@ -112,7 +112,9 @@ def test_survives_database_crash_restarts(server: PostgresServer, make_rig: Make
 
 @pytest.mark.promise("postgres-reconnects")
 @pytest.mark.full
-def test_survives_a_temporarily_read_only_database(server: PostgresServer, make_rig: MakeRig) -> None:
+def test_deliveries_complete_despite_a_temporarily_read_only_database(
+    server: PostgresServer, make_rig: MakeRig
+) -> None:
     rig = make_load_rig(make_rig)
     with under_load(rig, start_workers(rig)):
         server.read_only(True)
@@ -128,7 +130,7 @@ def test_survives_a_temporarily_read_only_database(server: PostgresServer, make_
 
 @pytest.mark.promise("postgres-reconnects")
 @pytest.mark.full
-def test_survives_connection_exhaustion(server: PostgresServer, make_rig: MakeRig) -> None:
+def test_deliveries_complete_despite_connection_exhaustion(server: PostgresServer, make_rig: MakeRig) -> None:
     rig = make_load_rig(make_rig)
     with under_load(rig, start_workers(rig)):
         with ExitStack() as connections:
@@ -148,7 +150,7 @@ def test_survives_connection_exhaustion(server: PostgresServer, make_rig: MakeRi
 
 @pytest.mark.promise("postgres-reconnects")
 @pytest.mark.full
-def test_survives_repeated_session_termination(server: PostgresServer, make_rig: MakeRig) -> None:
+def test_deliveries_complete_despite_repeated_session_termination(server: PostgresServer, make_rig: MakeRig) -> None:
     rig = make_load_rig(make_rig)
     with under_load(rig, start_workers(rig)):
         killed = 0
@@ -180,7 +182,7 @@ def test_worker_reconnects_after_losing_its_listen_connection(server: PostgresSe
 
 
 @pytest.mark.promise("postgres-chaos")
-def test_another_worker_takes_over_when_a_partition_outlasts_the_lease(
+def test_another_worker_takes_over_when_a_network_partition_outlasts_the_lease(
     server: PostgresServer, make_rig: MakeRig
 ) -> None:
     """Another worker takes over; what the one that was cut off knows arrives late, and is kept as evidence."""
@@ -232,7 +234,7 @@ def test_lost_replies_cause_no_expired_leases_or_duplicates(server: PostgresServ
 
 @pytest.mark.promise("postgres-chaos")
 @pytest.mark.full
-def test_survives_repeated_partitions(server: PostgresServer, make_rig: MakeRig) -> None:
+def test_deliveries_complete_despite_repeated_network_partitions(server: PostgresServer, make_rig: MakeRig) -> None:
     rig = make_load_rig(make_rig, lease=0.5)
     with Proxy.start(server.url()) as proxy:
         partitioned_worker = rig.start("serve", ledger=proxy.url_of(rig.server))
@@ -276,7 +278,7 @@ def test_worker_clock_skew_does_not_affect_the_ledger(make_rig: MakeRig) -> None
 
 @pytest.mark.promise("postgres-chaos")
 @pytest.mark.full
-def test_survives_workers_suspended_past_their_lease(make_rig: MakeRig) -> None:
+def test_deliveries_complete_despite_workers_suspended_past_their_lease(make_rig: MakeRig) -> None:
     rig = make_load_rig(make_rig, lease=0.5)
     workers = start_workers(rig)
     with under_load(rig, workers):
@@ -304,7 +306,7 @@ def pooled_url(pooler: PgBouncer, url: str) -> str:
 
 @pytest.mark.promise("postgres-pooler")
 @pytest.mark.full
-def test_survives_kills_behind_a_transaction_pooler(
+def test_deliveries_complete_despite_worker_kills_behind_a_transaction_pooler(
     server: PostgresServer, pooler: PgBouncer, ledger_factory: Callable[[], str], make_rig: MakeRig
 ) -> None:
     rig = make_load_rig(make_rig, ledger=pooled_url(pooler, ledger_factory()))
@@ -325,7 +327,7 @@ def test_survives_kills_behind_a_transaction_pooler(
 @pytest.mark.promise("postgres-pooler")
 @pytest.mark.full
 @pytest.mark.parametrize(("name", "kind"), RUNS)
-def test_killed_at_each_failpoint_through_a_transaction_pooler(
+def test_delivery_succeeds_after_a_kill_at_each_failpoint_behind_a_transaction_pooler(
     tmp_path: Any, pooler: PgBouncer, ledger_factory: Callable[[], str], name: str, kind: str
 ) -> None:
     from tests.acceptance.crash.rig import receiver

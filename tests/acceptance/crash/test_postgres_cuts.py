@@ -113,7 +113,7 @@ def cut(tmp_path: Path, shared_receiver: Receiver, postgres: PostgresServer) -> 
 
 
 @pytest.mark.promise("postgres-reconnects")
-def test_double_commit_result_counts_as_a_lost_connection(postgres: PostgresServer) -> None:
+def test_psycopg_error_about_two_commit_results_is_treated_as_a_lost_connection(postgres: PostgresServer) -> None:
     """What psycopg says of a pooler's last words followed by the end, in the middle of a COMMIT."""
     error = psycopg.InternalError("received 2 results from command 'COMMIT'")
     assert is_connection_lost(error)
@@ -125,7 +125,7 @@ def test_double_commit_result_counts_as_a_lost_connection(postgres: PostgresServ
 
 @pytest.mark.promise("postgres-chaos")
 @pytest.mark.full
-def test_checker_reports_violations_on_a_postgres_ledger(cut: CutRig) -> None:
+def test_consistency_check_reports_false_successes_and_unfinished_work_on_postgres(cut: CutRig) -> None:
     """Closed as delivered with no effect in any log; and what nobody has worked on is not at its end."""
     worker = cut.register()
     cut.close(worker, cut.reserve(worker), DELIVERED)
@@ -151,7 +151,7 @@ def test_claim_is_applied_once_when_the_connection_drops(cut: CutRig, when: When
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @pytest.mark.full
-def test_claim_recovers_its_leases_when_the_retry_also_drops(cut: CutRig) -> None:
+def test_worker_recovers_its_leases_after_the_connection_drops_twice_during_a_claim(cut: CutRig) -> None:
     worker = cut.register()
     fault = cut.at("after", "reserve_3", times=2)
     with pytest.raises(LedgerUnavailable):
@@ -230,7 +230,7 @@ def test_leases_are_extended_when_the_connection_drops(cut: CutRig, when: When) 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @before_and_after
 @pytest.mark.full
-def test_leases_are_reaped_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
+def test_expired_leases_are_recorded_as_lost_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
     worker = cut.register()
     leases = cut.reserve(worker, 1)
     assert len(leases) == JOBS
@@ -296,7 +296,9 @@ def test_job_is_enqueued_once_when_the_connection_drops(cut: CutRig, when: When)
 
 @pytest.mark.promise("api-errors")
 @pytest.mark.full
-def test_lost_enqueue_reply_is_retryable_only_with_a_key(cut: CutRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_enqueue_that_loses_its_reply_is_retryable_only_with_an_idempotency_key(
+    cut: CutRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("redrive.ledger.postgres.batch_writer.RETRY_TIMEOUT_S", 0.0)
     ada = ApiUser(Api(cut.app), cut.app.tokens.create("ada", Role.OPERATOR)[0])
     for identity, code in (({"unique": True}, "maybe_done"), ({"key": "mine"}, "ledger_unavailable")):
@@ -310,7 +312,7 @@ def test_lost_enqueue_reply_is_retryable_only_with_a_key(cut: CutRig, monkeypatc
 
 @pytest.mark.promise("api-errors", "client-as-library")
 @pytest.mark.full
-def test_lost_sweep_request_raises_maybe_done_unless_it_has_a_time(
+def test_sweep_request_that_loses_its_connection_is_retryable_only_with_an_explicit_time(
     cut: CutRig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.ledger.postgres.transact.RETRY_TIMEOUT_S", 0.0)

@@ -44,7 +44,9 @@ def _evidence(rig: Rig) -> list[tuple[str, int]]:
     ("ledger_factory", "failpoint"), on_both_backends(BEFORE, BEFORE[-1:]), indirect=["ledger_factory"]
 )
 @pytest.mark.full
-def test_worker_suspended_before_sending_sends_nothing_with_a_stale_fence(make_rig: MakeRig, failpoint: str) -> None:
+def test_worker_suspended_before_sending_sends_nothing_after_losing_its_lease(
+    make_rig: MakeRig, failpoint: str
+) -> None:
     rig, worker = _start_suspended_worker(make_rig, failpoint, events={"ok": 1}, jobs={})
     _finish_then_resume(rig, worker)
     assert [request["attempt"] for request in rig.requests()] == ["0.2"]
@@ -58,7 +60,9 @@ def test_worker_suspended_before_sending_sends_nothing_with_a_stale_fence(make_r
     ("ledger_factory", "failpoint"), on_both_backends(AFTER, AFTER[:1]), indirect=["ledger_factory"]
 )
 @pytest.mark.full_except("sqlite-send.after")
-def test_late_success_of_a_suspended_worker_is_kept_as_evidence(make_rig: MakeRig, failpoint: str) -> None:
+def test_success_reported_after_the_lease_was_lost_is_recorded_in_the_delivery_history(
+    make_rig: MakeRig, failpoint: str
+) -> None:
     rig, worker = _start_suspended_worker(make_rig, failpoint, events={"ok": 1}, jobs={})
     _finish_then_resume(rig, worker)
     assert [request["attempt"] for request in rig.requests()] == ["0.1", "0.2"]
@@ -75,7 +79,7 @@ def test_late_success_of_a_suspended_worker_is_kept_as_evidence(make_rig: MakeRi
 @pytest.mark.promise("stopped-worker-sends-nothing")
 @pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
-def test_a_job_that_was_not_called_yet_is_not_called_with_the_old_fence(make_rig: MakeRig) -> None:
+def test_handler_is_not_started_after_its_worker_lost_the_lease(make_rig: MakeRig) -> None:
     rig, worker = _start_suspended_worker(make_rig, "execute.before", events={}, jobs={"sync": 1})
     _finish_then_resume(rig, worker)
     assert [attempt for _, attempt in rig.starts()] == ["0.2"]
@@ -85,7 +89,7 @@ def test_a_job_that_was_not_called_yet_is_not_called_with_the_old_fence(make_rig
 @pytest.mark.promise("stopped-worker-sends-nothing")
 @pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
-def test_a_job_that_waits_for_a_thread_is_not_called_with_the_old_fence(make_rig: MakeRig) -> None:
+def test_job_waiting_for_a_thread_is_not_started_after_its_worker_lost_the_lease(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": 2}, threads=1)
     rig.produce()
     worker = rig.start("work")
@@ -109,7 +113,7 @@ def test_a_job_that_waits_for_a_thread_is_not_called_with_the_old_fence(make_rig
 @pytest.mark.promise("late-old-fence")
 @pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
-def test_a_job_stopped_in_its_handler_reports_late(make_rig: MakeRig) -> None:
+def test_handler_suspended_past_its_lease_is_retried_and_its_late_success_is_recorded(make_rig: MakeRig) -> None:
     rig, worker = _start_suspended_worker(make_rig, events={}, jobs={"stopping": 1})
     _finish_then_resume(rig, worker)
     assert [attempt for _, attempt in rig.starts()] == ["0.1", "0.2"]
@@ -119,7 +123,7 @@ def test_a_job_stopped_in_its_handler_reports_late(make_rig: MakeRig) -> None:
 
 @pytest.mark.promise("late-delivered-waiting")
 @pytest.mark.full_except("sqlite")
-def test_late_success_before_any_retry_delivers_consistently(make_rig: MakeRig) -> None:
+def test_ledger_stays_consistent_when_a_worker_succeeds_after_its_lease_expired(make_rig: MakeRig) -> None:
     """Stopped past its lease with nobody to reap it: it closes its own attempt, and nothing is sent again."""
     rig, worker = _start_suspended_worker(make_rig, "send.after", events={"ok": 1}, jobs={})
     (row,) = rig.deliveries()

@@ -26,7 +26,7 @@ from redrive.errors import JobCancelled, ResultUnavailable
 
 
 class Enqueue(TestCase):
-    def test_a_result_is_visible_in_its_transaction_until_rollback(self):
+    def test_task_result_is_visible_inside_its_transaction_and_gone_after_rollback(self):
         with transaction.atomic():
             task = echo.using(priority=7, queue_name="emails", run_after=timezone.now() + timedelta(days=9))
             result = echo.get_result(task.enqueue(value=(1, {2: b"x"})).id)
@@ -34,16 +34,16 @@ class Enqueue(TestCase):
             transaction.set_rollback(True)
         self.assertRaises(TaskResultDoesNotExist, result.refresh)
 
-    def test_other_ids_are_not_results(self):
+    def test_get_result_rejects_malformed_ids_and_ids_of_other_backends(self):
         foreign = [groups.create_group.enqueue("x").delivery_id, echo.using(backend="retrying").enqueue().id]
         for result_id in ["", "\0", 7, "dlv_" + "0" * 26, *foreign]:
             self.assertRaises(TaskResultDoesNotExist, default_task_backend.get_result, result_id)
         self.assertRaises(TaskResultMismatch, urgent.get_result, echo.enqueue().id)
 
-    def test_arguments_must_be_json(self):
+    def test_enqueue_rejects_arguments_that_are_not_json_serializable(self):
         self.assertRaises(TypeError, echo.enqueue, timezone.now())
 
-    def test_naive_times(self):
+    def test_naive_datetimes_work_when_django_time_zone_support_is_off(self):
         with self.settings(USE_TZ=False):
             before = timezone.now() - timedelta(minutes=1)
             result = echo.get_result(echo.using(run_after=before).enqueue().id)
@@ -73,7 +73,7 @@ class Run(TransactionTestCase):
             result.refresh()
         return results
 
-    def test_success(self):
+    def test_successful_task_stores_its_result_timestamps_and_sends_signals(self):
         moved = background.declared_elsewhere.using(backend="default").enqueue()
         del DECLARED[moved.task.module_path]  # a worker never sees the call to using()
         results = self.drain(
@@ -86,7 +86,7 @@ class Run(TransactionTestCase):
             assert result.enqueued_at <= result.started_at <= result.finished_at
             assert self.signals[result.id] == ["READY", "RUNNING", "SUCCESSFUL"]
 
-    def test_failures_and_retries(self):
+    def test_failed_and_retried_tasks_report_their_status_errors_and_signals(self):
         cancelled, retrying = echo.enqueue(), flaky.using(backend="retrying", queue_name="any name")
         app.operations.cancel(cancelled.id, reason="not needed")
         retried, *failed = self.drain(
@@ -102,7 +102,7 @@ class Run(TransactionTestCase):
         for result in failed[:3]:
             assert self.signals[result.id] == ["READY", *["RUNNING"] * result.attempts, "FAILED"]
 
-    def test_a_failure_is_final_unless_the_job_has_its_own_policy(self):
+    def test_failed_task_is_not_retried_unless_it_has_its_own_retry_policy(self):
         failed = flaky.enqueue(1)
         payload = {"task": flaky.module_path, "args": [1]}
         retried = app.enqueue("django.default", payload, key=UNIQUE, policy=Policy(max_attempts=2))
@@ -112,7 +112,7 @@ class Run(TransactionTestCase):
         ]
         assert flaky.get_result(retried.delivery_id).return_value[0] == 2
 
-    def test_priority_and_deferral(self):
+    def test_tasks_run_by_priority_and_not_before_run_after(self):
         app.worker_settings = replace(app.worker_settings, slots=1)
         later = echo.using(run_after=timezone.now() + timedelta(days=30), priority=100).enqueue("later")
         for priority in (-1, 0, 1, 50):
@@ -122,7 +122,7 @@ class Run(TransactionTestCase):
         assert calls == [50, "urgent", 1, 0, -1, "later"], calls
         assert later.started_at >= later.task.run_after
 
-    def test_only_declared_tasks_run(self):
+    def test_payload_naming_an_undeclared_task_is_dead_lettered_without_importing_it(self):
         names = ["shop.background.undeclared", "shop.background.echo.func", "this.s"]
         valid = {"task": echo.module_path, "args": ["valid"]}
         payloads = [None, valid | {"args": "x"}, valid | {"priority": "x"}, *({"task": name} for name in names)]

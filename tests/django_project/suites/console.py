@@ -28,7 +28,7 @@ def log_in(name, *roles, **fields):
 
 
 class Console(TransactionTestCase):
-    def test_access_follows_permissions(self):
+    def test_console_access_follows_django_permissions(self):
         job = create_group.enqueue("staff").delivery_id
         page = f"/ops/jobs/deliveries/{job}"
         staff, viewer = log_in("staff", is_staff=True), log_in("viewer", "viewer")

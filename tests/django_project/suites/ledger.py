@@ -18,21 +18,21 @@ from redrive.errors import ConfigError
 
 
 class RolledBack(TestCase):
-    def test_a_key_is_free_in_each_test(self):
+    def test_idempotency_keys_do_not_leak_between_django_test_cases(self):
         assert [create_group.using(key=1).enqueue("staff").created for _ in range(2)] == [True, False]
 
-    test_again = test_a_key_is_free_in_each_test
+    test_again = test_idempotency_keys_do_not_leak_between_django_test_cases
 
-    def test_the_sandbox_refuses_an_open_transaction(self):
+    def test_test_sandbox_refuses_to_start_inside_an_open_transaction(self):
         with self.assertRaises(ConfigError), DjangoSandbox():
             pass
 
-    def test_the_migration_matches_the_model(self):
+    def test_django_models_have_no_missing_migrations(self):
         call_command("makemigrations", "redrive", check=True, verbosity=0)
 
 
 class Committed(TransactionTestCase):
-    def test_a_key_is_free_in_each_test(self):
+    def test_idempotency_keys_do_not_leak_between_django_test_cases(self):
         job = create_group.using(key=2).enqueue("staff")
         assert job.created
         call_command("redrive", "delivery", "show", job.delivery_id, "-o", "json", stdout=(stdout := io.StringIO()))
@@ -40,7 +40,7 @@ class Committed(TransactionTestCase):
         with self.assertRaises(CommandError):
             call_command("redrive", "delivery", "show", "nonsense", stderr=io.StringIO())
 
-    test_again = test_a_key_is_free_in_each_test
+    test_again = test_idempotency_keys_do_not_leak_between_django_test_cases
 
     def test_writes_follow_transactions_and_savepoints(self):
         def write(name):
@@ -63,5 +63,5 @@ class Committed(TransactionTestCase):
 
 
 class WithoutDatabase(SimpleTestCase):
-    def test_enqueue(self):
+    def test_job_can_be_enqueued_from_a_django_test(self):
         assert create_group.enqueue("from a test").created

@@ -12,7 +12,7 @@ from redrive.contrib.sentry import instrument
 
 
 class OutageTest(TransactionTestCase):
-    def test_the_budget_ends_and_sentry_reports_only_the_last_attempt(self):
+    def test_database_outage_exhausts_retries_and_sentry_reports_only_the_last_attempt(self):
         events = []
         sentry_sdk.init(
             "http://key@127.0.0.1/1", default_integrations=False, before_send=lambda event, hint: events.append(event)

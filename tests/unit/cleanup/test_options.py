@@ -14,7 +14,7 @@ from redrive.errors import InvalidInput
 NOTES = {"table": "crm.note", "tenant": "tenant_id", "age": "created_at", "keep": "7y", "holds": False}
 
 
-def test_policy_version_depends_on_keep_but_not_on_tuning_options() -> None:
+def test_policy_version_changes_with_the_retention_period_but_not_with_tuning_options() -> None:
     policy = parse_policies({"notes": NOTES})["notes"]
     assert (policy.table, policy.key, policy.keep_us, policy.holds) == ("crm.note", "id", 7 * 366 * DAY, None)
     longer_policy = parse_policies({"notes": {**NOTES, "keep": "8y"}})["notes"]
@@ -91,13 +91,13 @@ def test_policy_name_cannot_contain_a_colon() -> None:
         parse_policies({"crm:notes": NOTES})
 
 
-def test_holds_option_is_required() -> None:
+def test_cleanup_policy_must_specify_its_legal_holds_option() -> None:
     with pytest.raises(InvalidInput, match=r"cleanup\.notes: holds is missing") as raised:
         parse_policies({"notes": {name: value for name, value in NOTES.items() if name != "holds"}})
     assert raised.value.hint is not None
 
 
-def test_months_and_max_share_do_not_change_an_equivalent_policys_version() -> None:
+def test_policy_version_ignores_period_units_and_the_deletion_ratio_limit() -> None:
     years, months = (
         parse_policies({"notes": {**NOTES, **change}})["notes"] for change in ({}, {"keep": "84mo", "max_share": "20%"})
     )

@@ -67,7 +67,7 @@ def several_jobs(outcomes: str) -> list[LogEntry]:
         ),
     ],
 )
-def test_each_finding_names_what_to_run(
+def test_each_finding_suggests_a_valid_command_to_run(
     entries: list[LogEntry], rule: Rule, webhook_command: str, job_command: str
 ) -> None:
     for target, expected in ((WEBHOOK, webhook_command), (JOB, job_command)):

@@ -63,7 +63,7 @@ def test_a_failing_backlog_in_a_worker_log_is_not_a_loop(prefetched: int) -> Non
 
 @pytest.mark.promise("doctor-finds-loops")
 @pytest.mark.parametrize(("receives", "expected"), [(26, []), (201, [["no_limit"]])])
-def test_an_sqs_message_that_is_received_endlessly(receives: int, expected: list[list[str]]) -> None:
+def test_sqs_message_with_an_excessive_receive_count_is_reported(receives: int, expected: list[list[str]]) -> None:
     attributes = {"SentTimestamp": f"{START}000", "ApproximateReceiveCount": str(receives)}
     response = json.dumps({"Messages": [{"MessageId": "m", "Body": "42", "Attributes": attributes}]})
     assert rules(examine(LogReader().entries(response.encode()))) == expected

@@ -193,7 +193,7 @@ def test_too_many_entries_are_refused_before_parsing() -> None:
         *["1,766,491,200", "1.766.491.200,00", "20251223120000", 202512231200, "20251223120000000"],
     ],
 )
-def test_times_in_any_unit(time: Any) -> None:
+def test_timestamps_are_parsed_in_any_unit(time: Any) -> None:
     assert read(lines({"id": 7, "time": time})) == [LogEntry(us(AT), "7", LogStep.STARTED)]
 
 
@@ -277,7 +277,7 @@ def test_parse_error_names_its_line(text: str, message: str, hint: str | None) -
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
-def test_column_mapping_and_day_first_options() -> None:
+def test_csv_columns_can_be_mapped_and_dates_read_day_first() -> None:
     text = "when,job_ref,code\n03/04/2026 10:00,a,503\n"
     columns = {"time": "when", "id": "job_ref", "what": "code"}
     (april,) = read(text, columns=columns, day_first=True)
@@ -293,7 +293,7 @@ def summarize(entries: list[LogEntry]) -> list[tuple[float, str, str, int | None
 
 
 @pytest.mark.promise("doctor-knows-queues")
-def test_bullmq_jobs() -> None:
+def test_bullmq_job_exports_are_parsed() -> None:
     failed = {
         "name": "hook", "data": {"order": 42}, "opts": {"attempts": 3, "backoff": {"type": "fixed", "delay": 1000}},
         "id": "7", "progress": 0, "returnvalue": None, "stacktrace": ["Error: 1", "Error: 2", "Error: 3"], "delay": 0,
@@ -321,7 +321,7 @@ def test_bullmq_jobs() -> None:
 
 
 @pytest.mark.promise("doctor-knows-queues")
-def test_bullmq_events() -> None:
+def test_bullmq_event_streams_are_parsed() -> None:
     events = [
         {"event": "added", "jobId": "7", "name": "hook"},
         {"event": "waiting", "jobId": "7"},
@@ -337,7 +337,7 @@ def test_bullmq_events() -> None:
 
 
 @pytest.mark.promise("doctor-knows-queues")
-def test_celery_events() -> None:
+def test_celery_events_are_parsed() -> None:
     task = {
         "uuid": "0f1e2d3c-0000-4000-8000-000000000001",
         "hostname": "celery@w1",
@@ -377,7 +377,7 @@ def test_celery_events() -> None:
 
 
 @pytest.mark.promise("doctor-knows-queues")
-def test_flower_tasks() -> None:
+def test_flower_task_exports_are_parsed() -> None:
     task = {
         "args": "[3, 4]", "kwargs": "{}", "eta": None, "exception": None, "expires": None, "failed": None,
         "name": "tasks.add", "received": AT + 0.1, "result": "'7'", "retried": None, "retries": 0, "sent": None,
@@ -391,7 +391,7 @@ def test_flower_tasks() -> None:
 
 
 @pytest.mark.promise("doctor-knows-queues")
-def test_sidekiq_jobs() -> None:
+def test_sidekiq_job_exports_are_parsed() -> None:
     dead = {
         "retry": 5, "queue": "default", "class": "HookJob", "args": [42], "jid": "b4a577edbccf1d805744efa9",
         "created_at": float(AT), "enqueued_at": AT + 50.5, "error_class": "Errno::ECONNREFUSED", "error_message": "no",
@@ -408,7 +408,7 @@ def test_sidekiq_jobs() -> None:
 
 
 @pytest.mark.promise("doctor-knows-queues")
-def test_sidekiq_jobs_of_active_job_keep_their_id() -> None:
+def test_active_job_retries_in_sidekiq_are_grouped_by_job_id() -> None:
     inner = {"job_class": "HookJob", "job_id": "same", "arguments": [42], "executions": 1}
     outer = {"class": "ActiveJob::QueueAdapters::SidekiqAdapter::JobWrapper", "wrapped": "HookJob", "created_at": AT}
     entries = read(lines(*({**outer, "jid": jid, "args": [inner]} for jid in ("x1", "x2"))))
@@ -416,7 +416,7 @@ def test_sidekiq_jobs_of_active_job_keep_their_id() -> None:
 
 
 @pytest.mark.promise("doctor-knows-queues")
-def test_sidekiq_log() -> None:
+def test_sidekiq_json_logs_are_parsed() -> None:
     def line(second: int, message: str, **context: str) -> dict[str, Any]:
         return {
             "ts": f"2025-12-23T12:00:{second:02}.000Z",
@@ -442,7 +442,7 @@ def test_sidekiq_log() -> None:
 
 
 @pytest.mark.promise("doctor-knows-queues")
-def test_sqs_messages() -> None:
+def test_sqs_messages_and_lambda_records_are_parsed() -> None:
     def message(received: int, body: str) -> dict[str, Any]:
         return {
             "MessageId": "m1", "ReceiptHandle": "AQEB", "MD5OfBody": "0", "Body": body,

@@ -71,7 +71,7 @@ ORDER = {"event": "order-X", "destination": HOOK, "max_attempts": 5}
         ("{at}", "a time"),
     ],
 )
-def test_one_event_under_several_ids(name: str, differing_part: str) -> None:
+def test_event_retried_under_several_job_ids_is_reported(name: str, differing_part: str) -> None:
     rng = random.Random(3)
     entries: list[LogEntry] = []
     for number in range(8):
@@ -88,7 +88,7 @@ def test_one_event_under_several_ids(name: str, differing_part: str) -> None:
 @pytest.mark.parametrize(
     "common", [{"payload": "same"}, {"destination": HOOK}, {}], ids=["payload", "destination", "ID"]
 )
-def test_several_ids_are_detected_without_an_event_field(common: dict[str, Any]) -> None:
+def test_job_retried_under_several_ids_is_detected_without_an_event_field(common: dict[str, Any]) -> None:
     entries: list[LogEntry] = []
     for number in range(8):
         entries += job(f"order-42-{START + number * 600}", number * 600, "fff", **common)
@@ -113,7 +113,7 @@ def test_attempt_count_that_never_rises_is_reported() -> None:
 
 
 @pytest.mark.promise("doctor-finds-loops")
-def test_two_producers_of_one_event() -> None:
+def test_event_enqueued_by_two_producers_is_reported() -> None:
     entries = job("a", 0, "d", producer="shop", **ORDER) + job("b", 30, "d", producer="nightly-sync", **ORDER)
     assert triggered_rules(entries) == [Rule.TWO_PRODUCERS]
     (suspect,) = examine(entries).suspects
@@ -121,7 +121,7 @@ def test_two_producers_of_one_event() -> None:
 
 
 @pytest.mark.promise("doctor-finds-loops")
-def test_two_schedulers_of_one_job() -> None:
+def test_job_enqueued_by_two_schedulers_is_reported() -> None:
     entries: list[LogEntry] = []
     for minute in range(10):
         for host in range(2):
@@ -146,7 +146,7 @@ def test_retries_that_never_succeed_or_succeed_on_the_last_attempt_are_reported(
 
 
 @pytest.mark.promise("doctor-finds-loops")
-def test_replays_of_replays() -> None:
+def test_replay_of_a_replay_is_reported() -> None:
     entries = job("a", 0, "fff", **ORDER)
     entries += job("b", 3600, "fff", replay_of="a", **ORDER) + job("c", 7200, "fff", replay_of="b", **ORDER)
     assert triggered_rules(entries) == [Rule.REPLAY_OF_REPLAY]
@@ -172,12 +172,12 @@ def test_expiry_before_the_next_retry_is_reported() -> None:
     ],
     ids=["all", "no event", "ID alone", "no budget", "no producer", "kinds of events"],
 )
-def test_ordinary_traffic_is_not_suspected(seed: int, common: dict[str, Any]) -> None:
+def test_normal_traffic_is_not_reported_as_a_retry_loop(seed: int, common: dict[str, Any]) -> None:
     assert rules(examine(traffic(seed, **common))) == []
 
 
 @pytest.mark.promise("doctor-no-false-alarm")
-def test_deploys_batches_schedules_and_single_replays_are_not_suspected() -> None:
+def test_deploys_batches_schedules_and_single_replays_are_not_reported_as_loops() -> None:
     entries = traffic()
     for number in range(40):
         order = {"event": f"deploy-{number}", "destination": HOOK, "max_attempts": 5}
@@ -217,13 +217,13 @@ LOOP_LOOKALIKES: dict[str, list[LogEntry]] = {
 
 @pytest.mark.promise("doctor-no-false-alarm")
 @pytest.mark.parametrize("log", LOOP_LOOKALIKES)
-def test_patterns_that_resemble_a_loop_are_not_suspected(log: str) -> None:
+def test_harmless_patterns_that_resemble_a_loop_are_not_reported(log: str) -> None:
     assert rules(examine(LOOP_LOOKALIKES[log])) == []
     assert rules(examine(LOOP_LOOKALIKES[log] + traffic())) == []
 
 
 @pytest.mark.promise("doctor-no-false-alarm")
-def test_duplicate_lines_and_clock_skew_are_not_suspected() -> None:
+def test_duplicate_log_lines_and_clock_skew_are_not_reported_as_loops() -> None:
     entries = job("a", 0, "ffffd", delay=3, **ORDER)
     late = [replace(entry, at=entry.at + 20_000_000) for entry in entries[3:5]]
     assert rules(examine(entries[:3] + late + entries[5:] * 3)) == []

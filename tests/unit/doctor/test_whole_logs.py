@@ -103,7 +103,7 @@ def to_jsonl(lines: Iterator[Line]) -> bytes:
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("queue", sorted(WRITERS))
 @pytest.mark.full_except("bullmq-1")
-def test_nothing_is_suspected_in_ordinary_work(queue: str, seed: int) -> None:
+def test_normal_queue_logs_produce_no_findings(queue: str, seed: int) -> None:
     suspects = examine(LogReader().entries(to_jsonl(ordinary_log(WRITERS[queue], seed)))).suspects
     assert [suspect.findings for suspect in suspects] == []
 
@@ -120,7 +120,7 @@ def test_job_reenqueued_on_every_failure_is_detected(queue: str) -> None:
 
 
 @pytest.mark.promise("doctor-finds-loops", "doctor-knows-queues")
-def test_a_visibility_timeout_that_is_shorter_than_the_task() -> None:
+def test_task_redelivered_by_a_short_visibility_timeout_is_reported() -> None:
     task = {"uuid": "a", "name": "shop.export", "args": "(1,)", "retries": 0, "type": "task-received"}
     lines = [task | {"timestamp": AT + 3600 * hour} for hour in range(8)]
     (suspect,) = examine(LogReader().entries(to_jsonl(iter(lines)))).suspects
@@ -128,7 +128,7 @@ def test_a_visibility_timeout_that_is_shorter_than_the_task() -> None:
 
 
 @pytest.mark.promise("doctor-finds-loops", "doctor-knows-queues")
-def test_a_task_that_enqueues_itself_when_it_fails() -> None:
+def test_task_that_reenqueues_itself_on_failure_is_reported() -> None:
     lines = []
     for number in range(4):
         task = {

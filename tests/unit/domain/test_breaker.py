@@ -155,7 +155,7 @@ def test_breaker_opens_only_after_all_workers_had_time_to_report() -> None:
 @pytest.mark.promise("breaker-opens-at-its-share")
 @given(st.integers(0, 2000), st.integers(0, 2000), st.sampled_from((0.1, 0.5, 0.8, 1.0)), st.integers(1, 500))
 @pytest.mark.full
-def test_additional_failure_never_keeps_the_breaker_closed(
+def test_one_more_failure_never_reverses_a_decision_to_open_the_breaker(
     succeeded: int, failed: int, share: float, volume: int
 ) -> None:
     rules = BreakerRules(share=share, volume=volume)
@@ -197,7 +197,7 @@ def test_open_breaker_ignores_outcomes(observed: LatestAttempts) -> None:
         (LatestAttempts(HALF_OPEN.since - 1, HALF_OPEN.since + 1), Breaker.OPEN, "reopened"),
     ],
 )
-def test_half_open_breaker_counts_only_attempts_started_since(
+def test_half_open_breaker_counts_only_attempts_started_after_it_half_opened(
     observed: LatestAttempts, breaker: Breaker | None, transition: str
 ) -> None:
     move = evaluate_breaker(RULES, NOW, HALF_OPEN, BreakerWindow(0, 10_000), observed)
@@ -208,7 +208,7 @@ def test_half_open_breaker_counts_only_attempts_started_since(
     assert (move.breaker, move.what) == (breaker, transition)
 
 
-def test_failed_trials_lengthen_the_wait_and_a_success_resets_it() -> None:
+def test_failed_probes_lengthen_the_open_period_and_a_success_resets_it() -> None:
     state, waits = BreakerState(), []
     move = evaluate_breaker(RULES, NOW, state, BreakerWindow(0, 50), LatestAttempts())
     for _ in range(7):
@@ -255,7 +255,7 @@ def test_disabled_breaker_closes_and_never_opens(state: BreakerState) -> None:
         ({"probe_us": 86_401 * SECOND}, "probe_every"),
     ],
 )
-def test_rules_have_bounds(values: dict[str, Any], param: str) -> None:
+def test_out_of_range_breaker_settings_are_rejected(values: dict[str, Any], param: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         BreakerRules(**values)
     assert caught.value.param == param

@@ -25,7 +25,9 @@ def next_order(weights: dict[int, int], last: int, remaining: int) -> tuple[list
 
 @pytest.mark.promise("weights-are-served")
 @given(WEIGHTS, COUNTS)
-def test_several_deals_equal_one_deal_of_the_same_total(weights: dict[int, int], counts: list[int]) -> None:
+def test_weighted_round_robin_gives_the_same_totals_in_one_call_or_several(
+    weights: dict[int, int], counts: list[int]
+) -> None:
     totals: Counter[int] = Counter()
     last, remaining = -1, 0
     for count in counts:
@@ -41,13 +43,13 @@ def test_several_deals_equal_one_deal_of_the_same_total(weights: dict[int, int],
 
 
 @given(WEIGHTS, st.integers(0, 500))
-def test_each_share_stays_within_one_round_of_its_weight(weights: dict[int, int], count: int) -> None:
+def test_each_tenant_stays_within_one_round_of_its_weighted_allocation(weights: dict[int, int], count: int) -> None:
     turns, _ = allocate_leases(weights, -1, 0, count)
     for share, turn in turns.items():
         assert abs(turn - count * weights[share] / sum(weights.values())) <= weights[share]
 
 
-def test_share_with_remaining_turns_goes_first_then_last() -> None:
+def test_weighted_round_robin_resumes_with_the_tenant_that_has_turns_left() -> None:
     weights = {1: 3, 2: 1, 3: 1}
     assert allocate_leases(weights, 1, 2, 1) == ({1: 1, 2: 0, 3: 0}, (1, 1))
     assert allocate_leases(weights, 1, 2, 2) == ({1: 2, 2: 0, 3: 0}, (1, 0))
@@ -55,5 +57,5 @@ def test_share_with_remaining_turns_goes_first_then_last() -> None:
     assert allocate_leases(weights, 1, 2, 5) == ({1: 3, 2: 1, 3: 1}, (1, 2))
 
 
-def test_no_weights_give_no_turns() -> None:
+def test_round_robin_without_tenants_allocates_nothing() -> None:
     assert allocate_leases({}, -1, 0, 5) == ({}, None)

@@ -53,7 +53,7 @@ def judge(state: DeliverySnapshot, outcome: Outcome, on_unknown: OnUnknown = OnU
 )
 @settings(deadline=None, max_examples=600)
 @given(STANDINGS, OUTCOMES, POLICIES, CLOCKS, UNIT, EXTREME | st.integers(0, HOUR))
-def test_invariants_hold_for_every_input(
+def test_retry_decision_invariants_hold_for_random_inputs(
     standing: DeliverySnapshot, outcome: Outcome, policy: Policy, now: int, u: float, min_delay: int
 ) -> None:
     decision = decide(standing, outcome, policy, now, u, min_delay)
@@ -151,7 +151,7 @@ def test_throttling_uses_no_attempt_but_is_limited_by_max_age(outcome: Outcome) 
 
 
 @pytest.mark.promise("decide-total")
-def test_every_combination_of_enum_values_is_decided() -> None:
+def test_every_combination_of_state_outcome_and_policy_yields_a_decision() -> None:
     """Exhaustive over the closed words; numbers at their turning points."""
     decided = 0
     for disposition in Disposition:
@@ -170,7 +170,7 @@ def test_every_combination_of_enum_values_is_decided() -> None:
 @pytest.mark.promise("decide-within-budget")
 @settings(deadline=None, max_examples=150)
 @given(st.integers(0, 2**32), st.integers(1, 12), st.integers(0, 2 * HOUR), POLICIES)
-def test_a_whole_generation_stays_inside_both_budgets(seed: int, most: int, age: int, policy: Policy) -> None:
+def test_random_failures_never_exceed_max_attempts_or_max_age(seed: int, most: int, age: int, policy: Policy) -> None:
     """Claim, fail in any way, decide, wait: both budgets hold."""
     rng = random.Random(seed)
     failures = [RETRYABLE, UNKNOWN, OWN_FAULT, DISABLED, outcomes.INTERRUPTED, outcomes.WORKER_LOST]
@@ -201,7 +201,7 @@ def test_a_whole_generation_stays_inside_both_budgets(seed: int, most: int, age:
 
 
 @pytest.mark.promise("budget-last-attempt", "decide-within-budget")
-def test_attempt_five_of_six_may_schedule_six_and_six_dead_letters() -> None:
+def test_fifth_of_six_attempts_is_retried_and_the_sixth_is_dead_lettered() -> None:
     fifth = judge(leased(attempt=5), RETRYABLE)
     assert (fifth.disposition, fifth.delay_us) == (Disposition.WAITING, 64 * SECOND)
     sixth = judge(leased(attempt=6), RETRYABLE)
@@ -216,7 +216,7 @@ def test_stored_attempt_limit_overrides_the_policy() -> None:
 
 
 @pytest.mark.promise("policy-age-bound")
-def test_five_attempts_within_six_hours() -> None:
+def test_retries_stop_at_max_attempts_or_max_age_whichever_comes_first() -> None:
     policy = Policy(max_attempts=5, max_age=6 * HOUR, base=30 * SECOND, cap=30 * MINUTE, jitter=Jitter.NONE)
     for duration_us, expected_cause in (
         (0, DeadLetterCause.ATTEMPTS_EXHAUSTED),
@@ -269,13 +269,13 @@ def test_dead_letter_cause_follows_from_the_outcome(
     assert decision.entry is EntryKind.ATTEMPT
 
 
-def test_o07_failures_before_sending_are_retried() -> None:
+def test_failures_before_sending_are_retried() -> None:
     for category in (Category.DNS, Category.CONNECT, Category.TLS, Category.PROXY, Category.TIMEOUT_UNSENT):
         decision = judge(leased(), Outcome(OutcomeKind.RETRYABLE, category))
         assert (decision.disposition, decision.ambiguous) == (Disposition.WAITING, False)
 
 
-def test_success_clears_the_ambiguous_flag() -> None:
+def test_success_clears_the_possible_side_effect_flag() -> None:
     for outcome in (outcomes.DELIVERED, outcomes.NO_OP):
         decision = judge(leased(attempt=6, ambiguous=True, deadline_at=NOW - 1), outcome)
         assert decision == Decision(SUCCESS[outcome.kind], EntryKind.ATTEMPT, outcome.category, 6)
@@ -295,7 +295,7 @@ def test_a_retry_lands_strictly_before_the_deadline(margin_us: int, waits: bool)
 
 
 @pytest.mark.parametrize("retry_after_us", [31 * DAY, 9_999_999_999 * SECOND, 10**20 * SECOND])
-def test_o05_a_retry_after_past_the_deadline_ends_as_age_exhausted(retry_after_us: int) -> None:
+def test_retry_after_beyond_the_deadline_dead_letters_the_delivery_as_expired(retry_after_us: int) -> None:
     outcome = replace(RETRYABLE, retry_after_us=retry_after_us)
     policy = replace(SIX_ATTEMPT_POLICY, retry_after_cap=100 * DAY)
     decision = decide(leased(), outcome, policy, NOW, 0.5)
@@ -305,7 +305,7 @@ def test_o05_a_retry_after_past_the_deadline_ends_as_age_exhausted(retry_after_u
 
 
 @pytest.mark.promise("decide-permanent-never-schedules")
-def test_other_causes_take_precedence_over_age_exhausted() -> None:
+def test_exhausted_attempts_and_permanent_failure_outrank_expiry_as_dead_letter_cause() -> None:
     assert judge(leased(attempt=6, deadline_at=NOW - 1), RETRYABLE).cause is DeadLetterCause.ATTEMPTS_EXHAUSTED
     assert judge(leased(attempt=1, deadline_at=NOW - 1), PERMANENT).cause is DeadLetterCause.PERMANENT
 
@@ -336,20 +336,20 @@ def test_twentieth_consecutive_internal_fault_counts_as_an_attempt(prior_faults:
 
 @pytest.mark.promise("decide-deferred-never-charges")
 @pytest.mark.parametrize("category", [c for c in Category if c is not Category.OWN_FAULT])
-def test_other_deferrals_never_count_as_an_attempt(category: Category) -> None:
+def test_requeues_for_other_reasons_never_count_as_an_attempt(category: Category) -> None:
     decision = judge(leased(attempt=6, own_faults=10**6), Outcome(OutcomeKind.DEFERRED, category))
     assert (decision.disposition, decision.entry) == (Disposition.WAITING, EntryKind.DEFERRAL)
 
 
 @pytest.mark.promise("decide-deferred-never-charges")
 @pytest.mark.parametrize("category", Category)
-def test_interruption_is_a_deferral_in_every_category(category: Category) -> None:
+def test_interrupted_attempt_is_requeued_whatever_its_category(category: Category) -> None:
     decision = judge(leased(attempt=6, own_faults=10**6), Outcome(OutcomeKind.INTERRUPTED, category))
     assert (decision.disposition, decision.entry) == (Disposition.WAITING, EntryKind.DEFERRAL)
 
 
 @pytest.mark.promise("deferred-minimum-delay")
-def test_a_deferral_waits_at_least_its_minimum() -> None:
+def test_requeued_delivery_waits_at_least_the_minimum_delay() -> None:
     for min_delay, delay in ((0, MIN_DEFERRAL), (-5, MIN_DEFERRAL), (MINUTE, MINUTE)):
         assert decide(leased(), OWN_FAULT, SIX_ATTEMPT_POLICY, NOW, 0.0, min_delay).delay_us == delay
         assert decide(leased(), outcomes.INTERRUPTED, SIX_ATTEMPT_POLICY, NOW, 0.0, min_delay).delay_us == delay
@@ -397,7 +397,9 @@ def test_requested_cancellation_applies_unless_the_attempt_succeeded(
 
 @pytest.mark.parametrize("state", [d for d in Disposition if d is not Disposition.LEASED])
 @pytest.mark.parametrize("kind", OutcomeKind)
-def test_late_reports(state: Disposition, kind: OutcomeKind) -> None:
+def test_late_outcome_changes_state_only_if_it_is_a_success_for_a_waiting_delivery(
+    state: Disposition, kind: OutcomeKind
+) -> None:
     row = DeliverySnapshot(state, 1, 6, FAR_DEADLINE, ambiguous=True)
     decision = judge(row, Outcome(kind, Category.OK, flags=Flag.RECEIVER_DUPLICATE))
     accepted = state is Disposition.WAITING and kind in SUCCESS
@@ -411,7 +413,7 @@ def test_late_reports(state: Disposition, kind: OutcomeKind) -> None:
     )
 
 
-def test_a_late_success_is_accepted_past_both_budgets() -> None:
+def test_late_success_is_accepted_even_past_max_attempts_and_max_age() -> None:
     row = DeliverySnapshot(Disposition.WAITING, 6, 6, NOW - DAY, ambiguous=True)
     decision = judge(row, outcomes.DELIVERED, OnUnknown.HOLD)
     assert (decision.disposition, decision.ambiguous) == (Disposition.DELIVERED, False)

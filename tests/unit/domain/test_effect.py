@@ -56,11 +56,11 @@ def history(*attempts: Any) -> list[AttemptRecord]:
         ([http_attempt(500), (*REFUSED, Flag.RULED_OUT)], NONE),
     ],
 )
-def test_effect_verdict_follows_from_the_attempt_history(attempts: list[Any], effect: Effect) -> None:
+def test_side_effect_status_is_derived_from_the_attempt_history(attempts: list[Any], effect: Effect) -> None:
     assert assess_effect(history(*attempts)) == effect
     assert assess_effect(history(*attempts), reported=True) == APPLIED
 
 
-def test_attempts_are_named_with_their_generation() -> None:
+def test_possible_side_effects_identify_attempts_by_replay_and_attempt_number() -> None:
     attempts = [AttemptRecord(0, 2, *RAISED), AttemptRecord(1, 1, *BUSY), AttemptRecord(1, 2, *TIMED_OUT)]
     assert assess_effect(attempts) == Effect(EffectVerdict.IN_DOUBT, ((0, 2), (1, 2)))

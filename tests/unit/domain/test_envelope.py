@@ -41,12 +41,12 @@ def read(decoders: Decoders, version: int, body: bytes, content_type: str = JSON
 
 
 @pytest.mark.promise("envelope-versioned", "envelope-side-by-side")
-def test_both_releases_read_what_the_old_one_wrote() -> None:
+def test_old_and_new_decoders_both_read_version_1_payloads() -> None:
     assert read(OLD, 1, V1) == read(NEW, 1, V1) == {"order": 7}
 
 
 @pytest.mark.promise("envelope-side-by-side")
-def test_only_the_new_release_reads_version_2() -> None:
+def test_only_the_new_decoder_set_reads_version_2_payloads() -> None:
     assert read(NEW, 2, V2) == {"v2": {"order": 7}}
     with pytest.raises(Undecodable, match="version 2 is not known"):
         read(OLD, 2, V2)
@@ -61,7 +61,7 @@ def test_unknown_version_is_reported_before_the_hash_is_checked() -> None:
 
 
 @pytest.mark.promise("envelope-versioned")
-def test_decoder_versions_determine_the_routes_a_worker_claims() -> None:
+def test_worker_claims_only_payload_versions_that_it_can_decode() -> None:
     assert OLD.versions == {1}
     assert NEW.versions == {1, 2}
     old, new = ({compute_route_id("invoice", version) for version in d.versions} for d in (OLD, NEW))
@@ -70,12 +70,12 @@ def test_decoder_versions_determine_the_routes_a_worker_claims() -> None:
 
 
 @pytest.mark.promise("envelope-versioned")
-def test_the_default_reads_what_this_release_writes() -> None:
+def test_default_decoder_reads_the_current_payload_version() -> None:
     assert Decoders().versions == {envelope.CURRENT_VERSION} == {1}
     assert read(Decoders(), envelope.CURRENT_VERSION, V1) == {"order": 7}
 
 
-def test_decoders_do_not_change_with_the_mapping_they_were_made_from() -> None:
+def test_decoders_are_unaffected_by_later_changes_to_their_source_dict() -> None:
     mapping: dict[int, Callable[[bytes], Any]] = {1: envelope.decode_json}
     decoders = Decoders(mapping)
     mapping[2] = decode_v2
@@ -83,7 +83,7 @@ def test_decoders_do_not_change_with_the_mapping_they_were_made_from() -> None:
 
 
 @pytest.mark.parametrize("version", [0, -1, 32768, True, "1", 1.0, None])
-def test_a_version_is_a_small_positive_integer(version: Any) -> None:
+def test_payload_version_must_be_a_small_positive_integer(version: Any) -> None:
     with pytest.raises(ConfigError) as caught:
         Decoders({version: envelope.decode_json})
     assert caught.value.param == "decoders"
@@ -133,7 +133,7 @@ def test_changed_content_type_is_detected() -> None:
         b"[" * 100_000,
     ],
 )
-def test_invalid_version_1_envelope_is_undecodable(body: bytes) -> None:
+def test_invalid_version_1_payload_raises_undecodable(body: bytes) -> None:
     with pytest.raises(Undecodable, match="not a valid version 1 envelope"):
         read(OLD, 1, body)
 
@@ -182,7 +182,7 @@ def test_an_interrupted_decoder_is_not_corruption() -> None:
 # ---- hash and built-in decoders ---------------------------------------------------------------
 
 
-def test_golden_payload_hash() -> None:
+def test_payload_hash_matches_its_golden_value() -> None:
     """Frozen: it is kept with every identity, and decides between duplicate and conflict."""
     assert payload_hash(JSON, V1) == hashlib.sha256(b'application/json\x00{"order": 7}').digest()
     golden = "2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc"
@@ -204,9 +204,9 @@ def test_hash_distinguishes_content_type_from_body() -> None:
 
 @pytest.mark.promise("publish-bytes")
 @pytest.mark.parametrize("body", [b"", b"\x00\xff", V1, b'{ "a" :1.0,"\\u001b":"\\u001B"}\n'])
-def test_o65_an_opaque_payload_keeps_every_byte(body: bytes) -> None:
+def test_opaque_payload_is_decoded_byte_for_byte(body: bytes) -> None:
     assert read(Decoders({1: envelope.decode_opaque}), 1, body, "text/plain") == body
 
 
-def test_o24_nul_inside_json_is_a_value_like_any_other() -> None:
+def test_escaped_nul_in_a_json_payload_is_preserved() -> None:
     assert read(OLD, 1, b'{"a": "x\\u0000y"}') == {"a": "x\x00y"}

@@ -35,7 +35,7 @@ SECOND = 1_000_000
         ([0, 0], None),
     ],
 )
-def test_jains_index(shares: list[float], index: float | None) -> None:
+def test_jains_fairness_index_matches_known_values(shares: list[float], index: float | None) -> None:
     actual = jain_index(shares)
     assert actual == (None if index is None else pytest.approx(index))
 
@@ -59,14 +59,14 @@ def test_capacity_is_the_minimum_of_slot_rate_and_concurrency_bounds() -> None:
     assert capacity(10, half, 9.0, 4) == Capacity(8.0, Bottleneck.CONCURRENCY)
 
 
-def test_capacity_without_workers_or_duration_data() -> None:
+def test_capacity_is_zero_without_workers_and_unknown_without_duration_data() -> None:
     assert capacity(0, 500_000.0, 5.0, 3) == Capacity(0.0, Bottleneck.NO_WORKER)
     assert capacity(4, None, None, 3) == Capacity(None, Bottleneck.UNKNOWN)
     assert capacity(4, 0.0, None, None) == Capacity(None, Bottleneck.UNKNOWN)
     assert capacity(4, None, 5.0, None) == Capacity(5.0, Bottleneck.RATE)
 
 
-def test_how_long_a_backlog_takes_to_drain() -> None:
+def test_backlog_completion_time_follows_from_capacity_and_arrival_rate() -> None:
     # 6,000 that take 1.5 attempts each, 20 a second of which 5 are taken by what arrives.
     assert drain_us(6000, 1.5, 20.0, 5.0) == 600 * SECOND
     assert drain_us(0, 1.5, 0.0, 5.0) == 0
@@ -78,7 +78,7 @@ def test_how_long_a_backlog_takes_to_drain() -> None:
 
 @pytest.mark.promise("overload-is-said")
 @given(st.integers(1, 10**9), st.floats(1, 100), st.floats(0.001, 10**6), st.floats(0, 10**6))
-def test_drain_time_is_finite_only_when_load_is_below_capacity(
+def test_backlog_completion_time_is_finite_only_when_load_is_below_capacity(
     waiting: int, each: float, most: float, load: float
 ) -> None:
     duration_us = drain_us(waiting, each, most, load)
@@ -100,7 +100,7 @@ def test_overload_needs_sustained_load_above_capacity_and_a_backlog() -> None:
     assert not is_overloaded(Capacity(None, Bottleneck.UNKNOWN), 11.0, 12.0, 1)
 
 
-def test_attempts_for_each_delivery_are_at_least_one() -> None:
+def test_expected_attempts_per_delivery_is_at_least_one() -> None:
     assert expected_attempts(30, 20) == 1.5
     assert expected_attempts(0, 0) == 1.0
     assert expected_attempts(3, 7) == 1.0, "cancelled ones had none"

@@ -47,7 +47,7 @@ def test_invalid_rate_error_shows_an_example(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["0/s", "1000001/s", "5/0s", "5/999us", "1/32d"])
-def test_a_rate_has_bounds(text: str) -> None:
+def test_out_of_range_rate_is_rejected(text: str) -> None:
     with pytest.raises(InvalidInput, match="a rate"):
         Rate.parse(text)
 
@@ -151,7 +151,7 @@ def test_refill_chunk_is_between_one_token_and_the_burst(rate: Rate, burst: int)
         ({"when_full": WhenFull.FLAG}, "when_full", "max_waiting"),
     ],
 )
-def test_a_limit_has_bounds(fields: dict[str, object], param: str, message: str) -> None:
+def test_out_of_range_limit_values_are_rejected(fields: dict[str, object], param: str, message: str) -> None:
     with pytest.raises(InvalidInput, match=message) as caught:
         replace(Limit(), **fields)  # type: ignore[arg-type]
     assert caught.value.param == param
@@ -180,7 +180,7 @@ def test_limit_is_empty_only_without_any_setting() -> None:
     assert not Limit(concurrency=1).empty
 
 
-def test_gate_has_a_readable_string_form() -> None:
+def test_limit_scope_has_a_readable_string_form() -> None:
     assert str(Gate(GateKind.ALL)) == "everything"
     assert str(Gate(GateKind.TENANT, "acme")) == "tenant acme"
 
@@ -192,7 +192,7 @@ def outcome(category: Category, status: int | None, wait: int | None, **fields: 
     return Outcome(OutcomeKind.RETRYABLE, category, status=status, retry_after_us=wait, **fields)  # type: ignore[arg-type]
 
 
-def test_only_throttling_responses_block_the_destination() -> None:
+def test_only_throttling_responses_suspend_the_whole_destination() -> None:
     assert gates.blocks_destination(outcome(Category.HTTP_429, 429, 1_000_000))
     assert gates.blocks_destination(outcome(Category.HTTP_5XX, 503, 1_000_000))
     assert gates.blocks_destination(outcome(Category.HANDLER_ERROR, None, 1_000_000, block_destination=True))
@@ -233,6 +233,6 @@ def test_adaptive_rate_has_a_floor_and_is_lifted_after_successes() -> None:
 
 @pytest.mark.promise("block-on-retry-after")
 @given(st.integers(1, 10**12), st.floats(0, 1, exclude_max=True))
-def test_block_ends_at_the_requested_time_plus_bounded_jitter(wait: int, u: float) -> None:
+def test_throttling_ends_at_the_retry_after_time_plus_bounded_jitter(wait: int, u: float) -> None:
     until = gates.blocked_until(NOW, wait, u)
     assert NOW + wait <= until <= NOW + wait + min(wait // 10, gates.MAX_JITTER_US)

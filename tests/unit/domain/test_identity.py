@@ -38,13 +38,13 @@ from redrive.errors import InvalidInput
 
 
 @pytest.mark.promise("identity-golden")
-def test_the_file_holds_every_case_and_no_other() -> None:
+def test_golden_vector_file_contains_exactly_the_defined_cases() -> None:
     assert sorted(frozen()) == sorted(CASES)
 
 
 @pytest.mark.promise("identity-golden")
 @pytest.mark.parametrize("name", CASES)
-def test_frozen_vector_by_the_reference(name: str) -> None:
+def test_reference_implementation_reproduces_the_golden_id_vectors(name: str) -> None:
     vector = frozen()[name]
     assert vector == reference_vector(name)
     assert typed(tuple(map(from_json, vector["parts"]))) == typed(CASES[name][1])
@@ -52,7 +52,7 @@ def test_frozen_vector_by_the_reference(name: str) -> None:
 
 @pytest.mark.promise("identity-golden", "event-ids")
 @pytest.mark.parametrize("name", CASES)
-def test_frozen_vector_by_the_package(name: str) -> None:
+def test_id_derivation_reproduces_the_golden_vectors(name: str) -> None:
     vector = frozen()[name]
     parts = tuple(map(from_json, vector["parts"]))
     raw = bytes.fromhex(vector["id_hex"])
@@ -82,7 +82,7 @@ def test_frozen_vector_by_the_package(name: str) -> None:
 
 
 @pytest.mark.promise("identity-derived")
-def test_one_vector_written_out_by_hand() -> None:
+def test_delivery_id_matches_a_manually_encoded_vector() -> None:
     """So that the reference, the package and the file cannot all be wrong together."""
     item = b"s\x00\x00\x00\x00\x00\x00\x00"
     document = (
@@ -113,7 +113,7 @@ PARTS = st.recursive(SCALARS, lambda inner: st.lists(inner, max_size=3).map(tupl
 @pytest.mark.promise("identity-derived")
 @settings(deadline=None)
 @given(PARTS)
-def test_package_and_reference_agree_and_can_be_read_back(part: Any) -> None:
+def test_key_encoding_matches_the_reference_implementation_and_round_trips(part: Any) -> None:
     encoded = identity.encode_part(part)
     assert encoded == reference_item(part)
     assert typed(tuple(reference_parse(encoded))) == typed((part,))
@@ -122,7 +122,7 @@ def test_package_and_reference_agree_and_can_be_read_back(part: Any) -> None:
 @pytest.mark.promise("identity-typed")
 @settings(deadline=None)
 @given(st.lists(PARTS, min_size=1, max_size=3), st.lists(PARTS, min_size=1, max_size=3))
-def test_ids_are_equal_exactly_when_typed_parts_are(one: list[Any], other: list[Any]) -> None:
+def test_ids_are_equal_only_when_key_values_and_types_are_equal(one: list[Any], other: list[Any]) -> None:
     same = typed(one) == typed(other)
     assert (identity.derive_id("delivery", *one) == identity.derive_id("delivery", *other)) is same
 
@@ -156,7 +156,7 @@ def test_ids_are_equal_exactly_when_typed_parts_are(one: list[Any], other: list[
         (("a" + "s\x00\x00\x00\x00\x00\x00\x00\x01b",), ("a", "b")),
     ],
 )
-def test_different_keys(key: Any, other_key: Any) -> None:
+def test_different_keys_produce_different_ids(key: Any, other_key: Any) -> None:
     assert identity.delivery_id("h", "t", key) != identity.delivery_id("h", "t", other_key)
     assert identity.event_id("t", key) != identity.event_id("t", other_key)
 
@@ -166,13 +166,13 @@ def test_nfc_and_nfd_samples_are_canonically_equivalent() -> None:
 
 
 @pytest.mark.parametrize("value", ["order-1", 7, 0, True, False, b"x", SAMPLE_UUID])
-def test_a_key_of_one_part_is_its_bare_value(value: Any) -> None:
+def test_single_element_key_has_the_same_id_as_its_bare_value(value: Any) -> None:
     bare = identity.delivery_id("h", "t", value)
     assert bare == identity.delivery_id("h", "t", (value,)) == identity.delivery_id("h", "t", [value])
     assert identity.encode_key(value) == identity.encode_part((value,))
 
 
-def test_lists_are_tuples_and_enums_are_their_values() -> None:
+def test_lists_encode_as_tuples_and_enums_as_their_values() -> None:
     class Number(enum.IntEnum):
         SEVEN = 7
 
@@ -185,7 +185,7 @@ def test_lists_are_tuples_and_enums_are_their_values() -> None:
 
 
 @pytest.mark.promise("identity-typed")
-def test_boundaries_between_handler_tenant_and_key_hold() -> None:
+def test_moving_characters_between_handler_tenant_and_key_changes_the_id() -> None:
     ids = {
         identity.delivery_id("ab", "c", "d"),
         identity.delivery_id("a", "bc", "d"),
@@ -204,7 +204,7 @@ def test_ids_of_different_kinds_do_not_collide() -> None:
 
 
 @pytest.mark.promise("identity-destination-by-id", "event-ids")
-def test_ids_differ_by_generation_attempt_and_destination() -> None:
+def test_ids_differ_by_replay_attempt_and_destination() -> None:
     delivery = identity.delivery_id("h", "t", "k")
     other_delivery = identity.delivery_id("h", "t", "k2")
     ids = {identity.replay_id(d, n) for d in (delivery, other_delivery) for n in range(50)}
@@ -230,7 +230,7 @@ def test_a_missing_key_is_an_error(key: Any) -> None:
 
 
 @pytest.mark.parametrize("key", [0, False, ("", 0), ("a", None), ("a", ""), b"\x00", " "])
-def test_a_falsy_or_partly_empty_key_is_a_key(key: Any) -> None:
+def test_falsy_or_partly_empty_key_is_accepted(key: Any) -> None:
     assert len(identity.delivery_id("h", "t", key)) == 16
 
 
@@ -250,13 +250,13 @@ def test_lone_surrogate_is_refused_in_any_position(text: str) -> None:
 
 
 @pytest.mark.parametrize("part", [1.0, float("nan"), {}, {"a": 1}, {1}, bytearray(b"x"), object(), identity.UNIQUE])
-def test_other_types_are_refused(part: Any) -> None:
+def test_key_of_an_unsupported_type_is_rejected(part: Any) -> None:
     for key in (part, ("a", part), ("a", ("b", part))):
         with pytest.raises(InvalidInput, match="cannot be a"):
             identity.delivery_id("h", "t", key)
 
 
-def test_a_key_has_limits() -> None:
+def test_oversized_or_self_referencing_key_is_rejected() -> None:
     overhead = 9 + 9  # the tuple's head and the text's
     longest = "k" * (identity.MAX_KEY_BYTES - overhead)
     assert len(identity.delivery_id("h", "t", longest)) == 16
@@ -282,7 +282,7 @@ def test_unique_sentinel_has_a_readable_repr() -> None:
 @settings(deadline=None)
 @given(st.binary(min_size=16, max_size=16), st.data())
 @pytest.mark.full
-def test_text_round_trip_in_either_case_and_with_look_alikes(raw: bytes, data: st.DataObject) -> None:
+def test_id_parsing_ignores_case_and_accepts_lookalike_characters(raw: bytes, data: st.DataObject) -> None:
     text = identity.to_text("dlv", raw)
     assert text == "dlv_" + reference_base32(raw)
     assert identity.from_text("dlv", text) == raw
@@ -292,14 +292,14 @@ def test_text_round_trip_in_either_case_and_with_look_alikes(raw: bytes, data: s
     assert identity.from_text("dlv", "dlv_" + tail) == raw
 
 
-def test_text_keeps_the_order_of_the_bytes() -> None:
+def test_text_ids_sort_in_the_same_order_as_their_bytes() -> None:
     ids = sorted(identity.delivery_id("h", "t", n) for n in range(1, 200))
     texts = [identity.to_text("dlv", raw) for raw in ids]
     assert texts == sorted(texts)
 
 
 @pytest.mark.promise("identity-printed")
-def test_text_extremes() -> None:
+def test_smallest_and_largest_ids_convert_to_text() -> None:
     assert identity.to_text("dlv", bytes(16)) == "dlv_" + "0" * 26
     assert identity.to_text("dlv", b"\xff" * 16) == "dlv_7" + "z" * 25
     assert identity.from_text("dlv", "dlv_7" + "z" * 25) == b"\xff" * 16
@@ -327,7 +327,7 @@ def test_text_extremes() -> None:
         "",
     ],
 )
-def test_other_text_is_refused(text: str) -> None:
+def test_malformed_id_text_is_rejected(text: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         identity.from_text("dlv", text)
     assert caught.value.param == "id"
@@ -340,7 +340,9 @@ NAMES = st.text(st.characters(exclude_categories=["Cs"]), max_size=12)
 
 @settings(deadline=None)
 @given(NAMES, st.integers(1, 32767), NAMES, NAMES)
-def test_routes_and_flows_are_63_bit_numbers(handler: str, version: int, destination: str, tenant: str) -> None:
+def test_handler_and_queue_hashes_are_63_bit_numbers_matching_the_reference(
+    handler: str, version: int, destination: str, tenant: str
+) -> None:
     route = identity.compute_route_id(handler, version)
     flow = identity.compute_flow_id(handler, version, destination, tenant)
     assert 0 <= route < 2**63
@@ -349,7 +351,7 @@ def test_routes_and_flows_are_63_bit_numbers(handler: str, version: int, destina
     assert flow == int.from_bytes(reference_id("flow", (handler, version, destination, tenant))[:8], "big") // 2
 
 
-def test_flow_id_depends_on_each_of_its_parts() -> None:
+def test_queue_hash_depends_on_handler_version_destination_and_tenant() -> None:
     base = ("webhook", 1, "dst_1", "acme")
     variants = [("webhook2", 1, "dst_1", "acme"), ("webhook", 2, "dst_1", "acme")]
     variants += [

@@ -49,7 +49,7 @@ def test_outcome_kinds_match_the_contract() -> None:
 
 
 @pytest.mark.promise("errors-carry-no-data")
-def test_categories_are_closed_and_never_renamed() -> None:
+def test_outcome_categories_are_a_fixed_set_of_stable_names() -> None:
     """A category may be added (here too); one that was ever stored may not go or change."""
     assert {category.value for category in Category} == CATEGORIES
     assert CONTRACT_CATEGORIES <= CATEGORIES
@@ -108,7 +108,7 @@ def test_stored_string_enum_values_are_stable() -> None:
     ]
 
 
-def test_disposition_labels_and_terminal_states_match_the_contract() -> None:
+def test_delivery_state_names_and_terminal_states_match_the_contract() -> None:
     assert [d.label for d in Disposition] == ["waiting", "leased", "delivered", "no_op", "dead", "cancelled"]
     assert [d for d in Disposition if not d.terminal] == [Disposition.WAITING, Disposition.LEASED]
 
@@ -142,13 +142,13 @@ def test_outcome_has_empty_defaults_and_is_frozen() -> None:
 
 @pytest.mark.promise("unknown-confirm")
 @pytest.mark.parametrize(("returned", "expected"), [(True, CONFIRMED), (1, CONFIRMED), (False, None), (0, None)])
-def test_confirm_result_accepts_booleans_and_zero_or_one(returned: object, expected: Outcome | None) -> None:
+def test_confirm_callback_may_return_booleans_zero_or_one(returned: object, expected: Outcome | None) -> None:
     assert outcome_from_confirmation(returned) is expected
 
 
 @pytest.mark.promise("unknown-confirm")
 @pytest.mark.parametrize("returned", [-1, 2, 200, 1.0, "", "no", (), [1]], ids=repr)
-def test_confirm_result_rejects_other_truthy_and_falsy_values(returned: object) -> None:
+def test_confirm_callback_may_not_return_other_truthy_or_falsy_values(returned: object) -> None:
     with pytest.raises(TypeError, match="True, False or None"):
         outcome_from_confirmation(returned)
 
@@ -163,7 +163,7 @@ def test_outcome_constants_have_the_expected_kind_and_category() -> None:
     ]
 
 
-def test_o11_no_record_that_a_producer_makes_has_an_attempt_number() -> None:
+def test_producer_records_have_no_attempt_or_state_fields() -> None:
     for record in (NewDelivery, EventToInsert):
         assert not set(record._fields) & {"attempt", "attempts", "generation", "fence", "disposition", "deadline_at"}
 

@@ -48,14 +48,14 @@ def any_policy(draw: st.DrawFn) -> Policy:
 
 
 @pytest.mark.promise("policy-full-jitter")
-def test_seven_attempts_full_jitter() -> None:
+def test_full_jitter_scales_the_exponential_delay_from_zero() -> None:
     assert [ISSUE_FULL.delay(n, 0.5) for n in (1, 2)] == [500 * MS, 1_000 * MS]
     assert [ISSUE_FULL.delay(n, 0.5) for n in range(1, 7)] == [500 * MS * 2**n for n in range(6)]
     assert [ISSUE_FULL.delay(n, 0.0) for n in range(1, 7)] == [0] * 6
 
 
 @pytest.mark.promise("policy-equal-jitter")
-def test_six_attempts_equal_jitter() -> None:
+def test_equal_jitter_keeps_at_least_half_of_the_exponential_delay() -> None:
     """``cap * (0.5 + 0.5 u)``, where ``cap`` is the capped exponential delay."""
     for u in (0.0, 0.25, 0.5, 0.75):
         expected = [int(2 * SECOND * 2**n * (0.5 + 0.5 * u)) for n in range(5)]
@@ -84,7 +84,7 @@ def test_default_policy_is_the_job_policy_and_webhook_delays_are_at_least_a_seco
 @pytest.mark.promise("policy-bounds")
 @pytest.mark.parametrize("jitter", Jitter)
 @pytest.mark.parametrize("u", [0.0, 0.25, 0.5, 0.875, 1.0])
-def test_o08_jitter_never_exceeds_a_cap_of_a_minute(jitter: Jitter, u: float) -> None:
+def test_jittered_delay_never_exceeds_the_cap(jitter: Jitter, u: float) -> None:
     policy = Policy(base=SECOND, cap=60 * SECOND, floor=2 * SECOND, jitter=jitter)
     for attempt in range(1, 40):
         assert 2 * SECOND <= policy.delay(attempt, u) <= 60 * SECOND
@@ -107,7 +107,9 @@ def test_every_delay_is_a_whole_number_between_floor_and_cap(policy: Policy, att
 
 @settings(deadline=None)
 @given(any_policy(), st.integers(1, 1000), UNIT, UNIT)
-def test_delays_grow_with_u_and_ceilings_with_the_attempt(policy: Policy, n: int, u: float, v: float) -> None:
+def test_delay_grows_with_the_random_value_and_max_delay_with_the_attempt(
+    policy: Policy, n: int, u: float, v: float
+) -> None:
     assert policy.max_delay(n) <= policy.max_delay(n + 1) <= policy.cap
     assert policy.delay(n, min(u, v)) <= policy.delay(n, max(u, v))
 
@@ -120,7 +122,7 @@ def test_delays_grow_with_u_and_ceilings_with_the_attempt(policy: Policy, n: int
     st.integers(0, DAY),
     st.integers(1, 60),
 )
-def test_ceilings_are_the_exponential(base: int, factor: float, cap: int, attempt: int) -> None:
+def test_max_delay_follows_the_capped_exponential_formula(base: int, factor: float, cap: int, attempt: int) -> None:
     """Against exact fractions, rounded down to a microsecond once, at the end."""
     exact = min(Fraction(base) * Fraction(factor) ** (attempt - 1), Fraction(cap))
     assert Policy(base=f"{base}us", factor=factor, cap=f"{cap}us").max_delay(attempt) == int(exact)
@@ -134,7 +136,7 @@ def test_random_value_outside_the_unit_range_is_clamped(jitter: Jitter) -> None:
         assert policy.delay(3, u, MINUTE) == policy.delay(3, clamped, MINUTE)
 
 
-def test_jitter_spreads_as_named() -> None:
+def test_full_equal_and_no_jitter_give_their_expected_delay_ranges() -> None:
     full, equal, none = (Policy(base=8 * SECOND, factor=1, jitter=j) for j in Jitter)
     assert [full.delay(1, u) // MS for u in (0.0, 0.25, 1.0)] == [0, 2000, 8000]
     assert [equal.delay(1, u) // MS for u in (0.0, 0.25, 1.0)] == [4000, 5000, 8000]
@@ -147,13 +149,13 @@ def test_jitter_spreads_as_named() -> None:
 @pytest.mark.promise("policy-bounds")
 @pytest.mark.parametrize("attempt", [0, 1, 63, 64, 1017, 1024, 10**6, 10**18])
 @pytest.mark.parametrize("factor", [1.0, 1.5, 2.0, 10.0, 1000.0])
-def test_o09_any_attempt_number_has_a_delay(attempt: int, factor: float) -> None:
+def test_delay_is_computed_without_overflow_for_any_attempt_number(attempt: int, factor: float) -> None:
     policy = Policy(max_attempts=1000, base=300 * SECOND, cap=HOUR, factor=factor, jitter=Jitter.NONE)
     expected = 300 * SECOND if attempt <= 1 or factor == 1.0 else HOUR
     assert policy.max_delay(attempt) == policy.delay(attempt, 0.5) == expected
 
 
-def test_o09_slow_growth_and_small_bases_stay_capped() -> None:
+def test_delay_respects_the_cap_with_tiny_growth_factors_and_base_delays() -> None:
     slow = Policy(base="1us", factor=1.001, cap="500us", jitter=Jitter.NONE)
     assert [slow.max_delay(n) for n in (1, 2, 500, 1000, 10**6)] == [1, 1, 1, 2, 500]
     assert [Policy(base=0).max_delay(n) for n in (1, 64, 10**6)] == [0, 0, 0]
@@ -170,7 +172,7 @@ def per_second(policy: Policy, attempt: int, retry_after: int | None = None) -> 
 
 @pytest.mark.promise("policy-bounds")
 @pytest.mark.parametrize(("jitter", "max_share"), [(Jitter.FULL, 0.10), (Jitter.EQUAL, 0.17)])
-def test_o10_jitter_spreads_retries_evenly_over_seconds(jitter: Jitter, max_share: float) -> None:
+def test_jitter_spreads_retries_evenly_over_seconds(jitter: Jitter, max_share: float) -> None:
     policy = Policy(base=SECOND, cap=15 * MINUTE, jitter=jitter)
     seconds = per_second(policy, attempt=5)
     assert policy.max_delay(5) == 16 * SECOND
@@ -179,7 +181,7 @@ def test_o10_jitter_spreads_retries_evenly_over_seconds(jitter: Jitter, max_shar
     assert len(seconds) == (16 if jitter is Jitter.FULL else 8)
 
 
-def test_o10_retries_with_the_same_retry_after_are_spread_out() -> None:
+def test_retries_with_the_same_retry_after_are_spread_out() -> None:
     for jitter in (Jitter.FULL, Jitter.EQUAL):
         seconds = per_second(Policy(jitter=jitter), attempt=5, retry_after=30 * SECOND)
         assert min(seconds) == 30, "never before what was asked"
@@ -190,7 +192,7 @@ def test_o10_retries_with_the_same_retry_after_are_spread_out() -> None:
 
 
 @pytest.mark.promise("policy-retry-after-floor")
-def test_retry_after_is_a_floor_with_jitter_on_top() -> None:
+def test_retry_after_is_the_minimum_delay_and_jitter_is_added_to_it() -> None:
     policy = Policy(base=4 * SECOND, jitter=Jitter.FULL)
     assert policy.delay(1, 0.0, 30 * SECOND) == 30 * SECOND
     assert policy.delay(1, 0.5, 30 * SECOND) == 32 * SECOND
@@ -208,7 +210,7 @@ def test_retry_after_never_brings_a_retry_forward(jitter: Jitter, retry_after_us
 
 @pytest.mark.promise("policy-retry-after-floor")
 @pytest.mark.parametrize("retry_after_us", [9_999_999_999 * SECOND, 10**20 * SECOND, 10**400])
-def test_o05_a_huge_retry_after_is_clamped(retry_after_us: int) -> None:
+def test_huge_retry_after_is_clamped(retry_after_us: int) -> None:
     policy = Policy(base=SECOND, cap=MINUTE, retry_after_cap=2 * HOUR, jitter=Jitter.FULL)
     assert policy.delay(1, 0.0, retry_after_us) == 2 * HOUR
     assert policy.delay(30, 0.5, retry_after_us) == 2 * HOUR + 30 * SECOND
@@ -218,7 +220,7 @@ def test_o05_a_huge_retry_after_is_clamped(retry_after_us: int) -> None:
 @pytest.mark.promise("policy-retry-after-floor")
 @settings(deadline=None)
 @given(any_policy(), HUGE, st.floats(allow_nan=True, allow_infinity=True), HUGE)
-def test_retry_after_bounds(policy: Policy, attempt: int, u: float, asked: int) -> None:
+def test_delay_with_retry_after_stays_within_its_bounds(policy: Policy, attempt: int, u: float, asked: int) -> None:
     delay = policy.delay(attempt, u, asked)
     clamped = min(max(asked, 0), policy.retry_after_cap)
     assert type(delay) is int
@@ -276,7 +278,7 @@ def test_invalid_policy_values_are_refused(field: str, value: Any) -> None:
     assert field in str(caught.value)
 
 
-def test_the_extremes_that_are_allowed() -> None:
+def test_minimum_and_maximum_policy_values_are_accepted() -> None:
     Policy(max_attempts=1, max_age="1us", base=0, cap=0, floor=0, retry_after_cap=0, factor=1)
     Policy(max_attempts=1000, max_age=TEN_YEARS, base=TEN_YEARS, cap=TEN_YEARS, factor=1000)
     assert Policy(floor=15 * MINUTE).delay(1, 0.5) == 15 * MINUTE
@@ -350,7 +352,7 @@ GOLDEN_SPEC = (
 GOLDEN_VERSION = 4197192256846427843
 
 
-def test_golden_spec_and_version() -> None:
+def test_serialized_policy_and_its_hash_match_golden_values() -> None:
     """Frozen: rows on every ledger name their policy by this number."""
     assert GOLDEN.spec() == GOLDEN_SPEC
     assert GOLDEN.version == GOLDEN_VERSION
@@ -359,7 +361,7 @@ def test_golden_spec_and_version() -> None:
 
 @settings(deadline=None)
 @given(any_policy())
-def test_spec_round_trip(policy: Policy) -> None:
+def test_policy_round_trips_through_serialization(policy: Policy) -> None:
     restored = Policy.from_spec(policy.spec())
     assert restored == policy
     assert restored.spec() == policy.spec()
@@ -376,7 +378,7 @@ def test_equal_policies_have_equal_versions() -> None:
         assert equivalent.version == Policy().version
 
 
-def test_every_field_counts_in_the_version() -> None:
+def test_changing_any_policy_field_changes_its_version_hash() -> None:
     changed: dict[str, Any] = {
         "max_attempts": 8,
         "max_age": HOUR,

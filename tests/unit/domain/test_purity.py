@@ -116,11 +116,11 @@ def test_imports_and_calls_are_pure(path: Path) -> None:
         "def f():\n    import socket",
     ],
 )
-def test_the_check_sees_an_impure_import(source: str) -> None:
+def test_purity_check_detects_a_forbidden_import(source: str) -> None:
     assert not all(allowed(*entry) for entry in imports(ast.parse(source)))
 
 
 @pytest.mark.promise("imports-point-down")
 @pytest.mark.parametrize("source", ["datetime.now()", "open('x')", "x.astimezone()", "print(1)"])
-def test_the_check_sees_an_impure_call(source: str) -> None:
+def test_purity_check_detects_a_call_with_side_effects(source: str) -> None:
     assert impure_calls(ast.parse(source))

@@ -44,7 +44,7 @@ ALLOWED = (
         (timedelta(days=3660), TEN_YEARS),
     ],
 )
-def test_retry_after_in_seconds_a_timedelta_or_text(
+def test_retry_delay_accepts_seconds_a_timedelta_or_text(
     after: float | timedelta | str | None, microseconds: int | None
 ) -> None:
     assert Retry(after).after_us == microseconds
@@ -85,14 +85,14 @@ def test_invalid_retry_after_raises_the_same_error_as_an_invalid_delay(after: An
     assert caught.value.as_dict() == delay.value.as_dict()
 
 
-def test_every_millisecond_of_a_minute_is_kept_exactly() -> None:
+def test_fractional_second_retry_delays_convert_without_rounding_error() -> None:
     for ms in range(60_000):
         assert Retry(ms / 1000).after_us == ms * 1000
 
 
 @pytest.mark.promise("deferred-engine-only")
 @pytest.mark.parametrize("category", Category)
-def test_permanent_maps_categories_not_allowed_for_handlers_to_rejected(category: Category) -> None:
+def test_permanent_error_with_a_reserved_category_is_recorded_as_rejected(category: Category) -> None:
     expected = category if category.value in ALLOWED else Category.REJECTED
     assert Permanent(category).category is Permanent(category.value).category is expected
     assert (f"``{category.value}``" in (Permanent.__doc__ or "")) is (category.value in ALLOWED)
@@ -123,13 +123,13 @@ def test_permanent_derives_category_and_reason_from_any_arguments(
 
 
 @pytest.mark.promise("earlier-programs")
-def test_signal_strings_are_unchanged_since_0_3_0() -> None:
+def test_retry_and_permanent_exception_messages_are_unchanged_since_0_3_0() -> None:
     assert [str(signal) for signal in (Retry(), Retry("5m"))] == ["retry"] * 2
     assert [str(signal) for signal in (Permanent(), Permanent("gone"))] == ["permanent"] * 2
     assert str(Permanent("no such address")) == "no such address"
 
 
-def test_signals_share_a_base_class_and_are_not_redrive_errors() -> None:
+def test_control_exceptions_share_a_base_class_and_are_not_redrive_errors() -> None:
     for signal in (Retry(), Permanent(), Unknown(), NoOp()):
         assert isinstance(signal, Signal)
         assert not isinstance(signal, RedriveError)

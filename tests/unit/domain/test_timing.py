@@ -100,7 +100,7 @@ def clock_change_days(name: str) -> list[int]:
 @pytest.mark.promise("schedule-clock-changes")
 @pytest.mark.parametrize("name", ZONES)
 @pytest.mark.full_except("America/New_York")
-def test_due_times_match_a_minute_scan_around_each_clock_change(name: str) -> None:
+def test_cron_times_match_a_brute_force_scan_around_each_dst_change(name: str) -> None:
     change_days = clock_change_days(name)
     assert len(change_days) == {"UTC": 0, "Pacific/Apia": 8}.get(name, 10)
     for day in change_days:
@@ -112,7 +112,7 @@ def test_due_times_match_a_minute_scan_around_each_clock_change(name: str) -> No
 @pytest.mark.full
 @pytest.mark.promise("schedule-clock-changes")
 @pytest.mark.parametrize("name", ZONES)
-def test_due_times_agree_with_a_scan_of_every_minute_of_five_years(name: str) -> None:
+def test_cron_times_match_a_brute_force_scan_of_five_years(name: str) -> None:
     year = ZONES[name]
     assert_matches_scan(name, us(datetime(year, 1, 1, tzinfo=UTC)), us(datetime(year + 5, 1, 1, tzinfo=UTC)))
 
@@ -122,7 +122,7 @@ def next_due_times(text: str, after: str, count: int = 1, zone: str = "UTC") -> 
     return [(EPOCH + timedelta(microseconds=at)).astimezone(ZoneInfo(zone)).isoformat() for at in islice(due, count)]
 
 
-def test_o13_a_time_that_the_clocks_jump_over_runs_right_after_the_jump() -> None:
+def test_cron_time_skipped_by_dst_runs_right_after_the_clock_change() -> None:
     assert next_due_times("30 2 * * *", "2026-03-07T12:00Z", 2, "America/New_York") == [
         "2026-03-08T03:00:00-04:00",
         "2026-03-09T02:30:00-04:00",
@@ -134,7 +134,7 @@ def test_o13_a_time_that_the_clocks_jump_over_runs_right_after_the_jump() -> Non
     ]
 
 
-def test_o15_o17_leap_days_and_last_days() -> None:
+def test_cron_handles_leap_days_and_the_last_day_of_the_month() -> None:
     assert next_due_times("0 0 29 2 *", "2096-03-01T00:00Z") == ["2104-02-29T00:00:00+00:00"]
     assert next_due_times("0 0 29 2 */7", "2088-03-01T00:00Z") == ["2128-02-29T00:00:00+00:00"], (
         "the next that is a Sunday"
@@ -148,7 +148,7 @@ def test_o15_o17_leap_days_and_last_days() -> None:
     ]
 
 
-def test_o16_all_day_of_week_notations_are_equivalent() -> None:
+def test_all_day_of_week_notations_are_equivalent() -> None:
     week = next_due_times("0 0 * * *", "2026-08-20T12:00Z", 7)
     for text in ("MON-SUN", "SUN-SAT", "0-6", "1-7", "*", "MON-FRI,6,7"):
         assert next_due_times(f"0 0 * * {text}", "2026-08-20T12:00Z", 7) == week, text
@@ -202,7 +202,7 @@ def test_intervals_are_aligned_to_the_unix_epoch() -> None:
         ("0 0 20 * WED#1,SATL", "2026-01-07 2026-01-20 2026-01-31"),
     ],
 )
-def test_aliases_and_day_extensions(text: str, days: str) -> None:
+def test_cron_aliases_and_extended_day_syntax_give_the_expected_dates(text: str, days: str) -> None:
     for form in (text, str(Cron(text))):
         assert next_due_times(form, "2026-01-01T12:00Z", 3) == [f"{day}T00:00:00+00:00" for day in days.split()]
 

@@ -28,7 +28,9 @@ TIMES = [
 
 
 @pytest.mark.parametrize(("record", "required", "field"), TIMES)
-def test_unix_seconds_and_milliseconds_warn(record: Callable[..., Any], required: dict[str, str], field: str) -> None:
+def test_timestamp_in_seconds_or_milliseconds_instead_of_microseconds_warns(
+    record: Callable[..., Any], required: dict[str, str], field: str
+) -> None:
     for value in (NOW_S, NOW_S + 0.5, NOW_S * 1000):
         with pytest.warns(UserWarning, match=field) as caught:
             assert getattr(record(**required, **{field: value}), field) == value
@@ -43,13 +45,13 @@ def test_stored_secret_loads_without_a_warning() -> None:
     assert DestinationSettings.from_json(settings.to_json(), url=settings.url, scope=None, event_types=()) == settings
 
 
-def test_plan_lifetime_in_seconds_warns_unless_it_was_parsed() -> None:
+def test_plan_lifetime_that_looks_like_seconds_warns_unless_it_has_an_explicit_unit() -> None:
     with pytest.warns(UserWarning, match="good_for"):
         rules = RecoveryRules(good_for=7200)
     assert rules == RecoveryRules.parse({"good_for": "7200us"})
 
 
-def test_rate_period_in_seconds_warns_unless_it_was_parsed() -> None:
+def test_rate_period_that_looks_like_seconds_warns_unless_it_has_an_explicit_unit() -> None:
     with pytest.warns(UserWarning, match="500/3600s"):
         rate = Rate(500, 3600)
     assert rate == Rate.parse("500/3600us")

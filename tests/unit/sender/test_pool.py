@@ -27,7 +27,7 @@ def make_pools(total: int, per_endpoint: int) -> Pools:
 
 
 @pytest.mark.promise("cancelled-sends-free-slots")
-def test_a_slot_that_is_granted_and_cancelled_in_one_turn_is_not_lost():
+def test_slot_granted_to_a_waiter_that_is_cancelled_at_once_is_not_leaked():
     async def main() -> None:
         pools = make_pools(1, 1)
         assert pools.acquire(pools.pool(A), fresh=False) is SLOT
@@ -43,7 +43,7 @@ def test_a_slot_that_is_granted_and_cancelled_in_one_turn_is_not_lost():
     asyncio.run(main())
 
 
-def test_a_connection_that_is_handed_over_and_cancelled_in_one_turn_is_idle_again():
+def test_connection_handed_to_a_cancelled_waiter_returns_to_the_idle_pool():
     async def main() -> None:
         pools = make_pools(1, 1)
         pool = pools.pool(A)
@@ -69,7 +69,7 @@ def test_a_connection_that_is_handed_over_and_cancelled_in_one_turn_is_idle_agai
     asyncio.run(main())
 
 
-def test_waiters_of_an_endpoint_are_served_in_order_and_nobody_overtakes():
+def test_waiters_for_an_endpoint_are_served_in_fifo_order():
     async def main() -> None:
         pools = make_pools(9, 1)
         assert pools.acquire(pools.pool(A), fresh=False) is SLOT
@@ -92,7 +92,7 @@ def test_waiters_of_an_endpoint_are_served_in_order_and_nobody_overtakes():
     asyncio.run(main())
 
 
-def test_a_free_slot_goes_to_the_endpoint_that_has_fewest():
+def test_free_slot_goes_to_the_endpoint_with_the_fewest_connections():
     async def main() -> None:
         pools = make_pools(2, 2)
         assert [pools.acquire(pools.pool(A), fresh=False) for _ in range(2)] == [SLOT, SLOT]

@@ -276,7 +276,7 @@ IRREGULAR = [
 
 @pytest.mark.promise("http-parser", "outcome-on-headers")
 @pytest.mark.parametrize("data", [case[1] for case in IRREGULAR], ids=[case[0] for case in IRREGULAR])
-def test_irregular_head_yields_its_status_but_prevents_reuse(data):
+def test_nonstandard_response_headers_yield_a_status_but_prevent_connection_reuse(data):
     for pieces in segmentations(data):
         observation, reused = observe(pieces, end=False)
         assert isinstance(observation, Response), pieces
@@ -287,7 +287,7 @@ def test_irregular_head_yields_its_status_but_prevents_reuse(data):
 @pytest.mark.promise("http-parser", "outcome-on-headers")
 @pytest.mark.parametrize("after", [b"", b"0\r\n\r\n"])
 @pytest.mark.parametrize("status", [204, 304])
-def test_204_and_304_end_after_the_head_despite_transfer_encoding(status, after):
+def test_204_and_304_end_after_the_headers_despite_transfer_encoding(status, after):
     data = b"HTTP/1.1 %d N\r\nTransfer-Encoding: chunked\r\nX: y\r\n\r\n" % status + after
     for pieces in segmentations(data):
         observation, _ = observe(pieces, end=False)
@@ -295,7 +295,7 @@ def test_204_and_304_end_after_the_head_despite_transfer_encoding(status, after)
     assert status == 304 or not observe([data])[1]
 
 
-def test_headers_of_an_irregular_head_are_parsed_leniently():
+def test_nonstandard_response_headers_are_parsed_leniently():
     data = b"HTTP/1.1 503 Busy\n lost\nRetry-After : 7\nX: a\n\t b \nnone\n: none\nY:\n\nlater"
     for pieces in segmentations(data):
         observation, _ = observe(pieces, end=False)
@@ -341,7 +341,7 @@ def test_response_without_a_final_http_1_status_is_malformed(data):
 
 
 @pytest.mark.promise("http-parser")
-def test_a_head_may_be_as_large_as_the_cap_and_no_larger():
+def test_response_headers_over_the_size_limit_are_rejected():
     for limit in (64, 1_000):
         for size in range(limit - 3, limit + 4):
             filler = b"a" * (size - len(HEAD) - len(b"Content-Length: 2\r\nX: \r\n\r\n"))
@@ -358,14 +358,14 @@ def test_a_head_may_be_as_large_as_the_cap_and_no_larger():
                     )
 
 
-def test_reason_phrase_counts_towards_the_head_limit():
+def test_reason_phrase_counts_towards_the_header_size_limit():
     data = b"HTTP/1.1 200 " + b"a" * 500 + b"\r\nContent-Length: 0\r\n\r\n"
     assert isinstance(observe([data], max_response_head=len(data))[0], Response)
     observation, _ = observe([data], max_response_head=len(data) - 1)
     assert observation == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large")
 
 
-def test_a_head_without_an_end_stops_at_the_cap():
+def test_unterminated_response_headers_fail_at_the_size_limit():
     pieces = [HEAD] + [b"X: " + b"a" * 100 + b"\r\n"] * 1_000
     observation, _ = observe(pieces, max_response_head=2_000)
     assert observation == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large")
@@ -373,7 +373,7 @@ def test_a_head_without_an_end_stops_at_the_cap():
 
 @pytest.mark.promise("body-cap")
 @pytest.mark.parametrize("size", [9, 10, 11])
-def test_a_body_is_cut_at_the_cap(size):
+def test_response_body_is_truncated_at_the_size_limit(size):
     body = b"0123456789A"[:size]
     shapes = [
         HEAD + b"Content-Length: %d\r\n\r\n%b" % (size, body),
@@ -389,7 +389,7 @@ def test_a_body_is_cut_at_the_cap(size):
 
 
 @pytest.mark.promise("body-cap")
-def test_endless_trailers_and_extensions_stop():
+def test_endless_chunked_trailers_are_cut_off_as_a_truncated_response():
     start = HEAD + b"Transfer-Encoding: chunked\r\n\r\n0\r\n"
     for filler in (b"X: " + b"a" * 1_000 + b"\r\n", b"Y: " + b"b" * 4_000 + b"\r\n"):
         pieces = [start] + [filler] * 10_000
@@ -409,7 +409,7 @@ def test_endless_trailers_and_extensions_stop():
         (b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 2", Phase.HEAD),
     ],
 )
-def test_eof_before_a_complete_head_is_a_lost_connection_after_sending(data, phase):
+def test_eof_before_complete_headers_is_a_lost_connection_after_sending(data, phase):
     observation, _ = observe([data] if data else [])
     assert observation == TransportFailure(phase, Fault.LOST, True, "eof")
 
@@ -433,7 +433,7 @@ def test_interim_response_in_its_own_segment_allows_reuse():
     assert reused
 
 
-def test_bytes_on_an_idle_connection_end_it():
+def test_unsolicited_bytes_close_an_idle_connection():
     def test(rig: Rig) -> None:
         rig.connection.data_received(b"HTTP/1.1 408 Request Timeout\r\n\r\n")
         assert rig.transport.closed == "abort"
@@ -443,7 +443,7 @@ def test_bytes_on_an_idle_connection_end_it():
     run_rig(test)
 
 
-def test_cached_head_gives_the_same_response():
+def test_cached_header_parse_gives_the_same_response():
     def test(rig: Rig) -> None:
         heads = 0
 
@@ -492,7 +492,7 @@ def test_304_with_content_length_is_not_confused_with_the_next_response(length):
     run_rig(test)
 
 
-def test_cached_head_still_respects_a_lower_body_limit():
+def test_cached_header_parse_still_respects_a_lower_body_limit():
     def test(rig: Rig) -> None:
         waiter = rig.start()
         rig.connection.data_received(OK)
@@ -531,7 +531,7 @@ def test_timeout_failure_names_the_expired_deadline(times, expected):
 
 
 @pytest.mark.promise("deadlines-each")
-def test_the_first_byte_lifts_only_its_own_deadline():
+def test_first_response_byte_clears_the_first_byte_timeout_but_not_the_total_timeout():
     def test(rig: Rig) -> None:
         waiter = rig.connection.exchange(rig.request, 0.0, 20.0)
         rig.connection.data_received(b"H")
@@ -571,7 +571,7 @@ PIECES = [
 @settings(max_examples=300, deadline=None)
 @given(st.lists(st.sampled_from(PIECES) | st.binary(max_size=8), max_size=12), st.booleans())
 @pytest.mark.full
-def test_arbitrary_bytes_give_the_same_observation_under_any_segmentation(pieces, start_well):
+def test_arbitrary_bytes_parse_the_same_however_they_are_split_into_packets(pieces, start_well):
     pieces = [piece for piece in pieces if piece]
     if start_well:
         pieces = [b"HTTP/1.1 ", b"200 OK\r\n", *pieces]

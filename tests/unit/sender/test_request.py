@@ -53,7 +53,7 @@ def test_fresh_request_sends_connection_close():
 
 
 @pytest.mark.parametrize("name", sorted(RESERVED_HEADERS))
-def test_headers_of_the_sender_cannot_be_set(name):
+def test_caller_cannot_set_headers_that_the_sender_manages(name):
     for spelling in (name, name.title(), name.upper(), name.replace(b"-", b"_"), name.title().replace(b"-", b"_")):
         with pytest.raises(InvalidInput):
             Request(HTTP, b"/", [(spelling, b"x")], b"")
@@ -61,13 +61,13 @@ def test_headers_of_the_sender_cannot_be_set(name):
 
 @pytest.mark.promise("bad-headers")
 @pytest.mark.parametrize("bad", [b"\r", b"\n", b"\r\n", b"\0", b"\x1f", b"\x7f", b"\r\nX-Injected: 1"])
-def test_o71_no_control_character_passes_in_a_value(bad):
+def test_control_characters_in_a_header_value_are_rejected(bad):
     for value in (bad, b"a" + bad, bad + b"a", b"a" + bad + b"b"):
         with pytest.raises(InvalidInput):
             Request(HTTP, b"/", [(b"X-A", b"fine"), (b"X-B", value)], b"")
 
 
-def test_a_tab_and_high_bytes_pass_in_a_value():
+def test_tab_and_non_ascii_bytes_are_allowed_in_a_header_value():
     assert b"X: a\tb\xe9\r\n" in Request(HTTP, b"/", [(b"X", b"a\tb\xe9")], b"").wire()
 
 
@@ -81,7 +81,7 @@ def test_header_name_must_be_a_token(name):
 @pytest.mark.parametrize(
     "target", [b"", b"a", b"http://x/", b"/a b", b"/a\r\n", b"/a\0", b"/a#b", b"*", b"/\x7f", b"/\xc3\xa9"]
 )
-def test_a_target_is_a_path_of_visible_ascii(target):
+def test_request_target_must_be_a_path_of_visible_ascii(target):
     with pytest.raises(InvalidInput):
         Request(HTTP, target, [], b"")
 
@@ -89,20 +89,20 @@ def test_a_target_is_a_path_of_visible_ascii(target):
 @pytest.mark.parametrize(
     "host", ["", "a b", "a/b", "a@b", "[::1]", "fe80::1%eth0", "a\\b", "a\r\n", "é.example", ".a", "a" * 254]
 )
-def test_a_host_is_an_ascii_name_or_a_literal(host):
+def test_host_must_be_an_ascii_name_or_ip_literal(host):
     with pytest.raises(InvalidInput):
         HttpEndpoint("http", host, 80, guard=allow)
 
 
 @pytest.mark.parametrize("port", [0, -1, 65_536])
-def test_a_port_is_in_range(port):
+def test_out_of_range_port_is_rejected(port):
     with pytest.raises(InvalidInput):
         HttpEndpoint("http", "a", port, guard=allow)
     with pytest.raises(InvalidInput):
         Proxy("a", port)
 
 
-def test_a_scheme_is_http_or_https():
+def test_scheme_must_be_http_or_https():
     with pytest.raises(InvalidInput):
         HttpEndpoint("ftp", "a", 80, guard=allow)  # type: ignore[arg-type]
 
@@ -115,7 +115,7 @@ def test_timeouts_are_positive_and_finite(name, value):
         Timeouts(**{name: value})
 
 
-def test_endpoints_are_equal_exactly_when_every_term_is():
+def test_endpoints_are_equal_only_when_every_field_is_equal():
     base = ("https", "a.example", 443)
     endpoint, same = HttpEndpoint(*base, guard=allow), HttpEndpoint(*base, guard=allow)
     assert endpoint == same
@@ -133,7 +133,7 @@ def test_endpoints_are_equal_exactly_when_every_term_is():
     assert len({endpoint, *variants}) == 1 + len(variants)
 
 
-def test_nothing_secret_is_printed():
+def test_request_repr_contains_no_credentials_or_body():
     proxy = Proxy("p", 3128, b"Basic c2VjcmV0")
     endpoint = HttpEndpoint("https", "a.example", 443, guard=allow, proxy=proxy)
     request = Request(endpoint, b"/", [(b"Authorization", b"Bearer s3cret")], b"pa55")

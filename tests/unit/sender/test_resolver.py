@@ -51,7 +51,7 @@ class Names:
         ("1.2.3.4.5", None),
     ],
 )
-def test_o67_unusual_ip_literals_are_normalized(host, address):
+def test_unusual_ip_literals_are_normalized(host, address):
     assert literal_address(host) == address
 
 

@@ -67,7 +67,7 @@ def in_any(address: ipaddress.IPv4Address | ipaddress.IPv6Address, rows: list[st
 
 @pytest.mark.promise("guard-table")
 @pytest.mark.parametrize("row", IPV4_ROWS)
-def test_ipv4_rows_and_their_neighbours(row: str) -> None:
+def test_denied_ipv4_ranges_are_blocked_exactly_to_their_boundaries(row: str) -> None:
     network, first, last = edges(row)
     middle = network.network_address + network.num_addresses // 2
     for address in (first, last, str(middle)):
@@ -81,7 +81,7 @@ def test_ipv4_rows_and_their_neighbours(row: str) -> None:
 
 @pytest.mark.promise("guard-table")
 @pytest.mark.parametrize("row", IPV6_ROWS)
-def test_ipv6_rows_and_their_neighbours(row: str) -> None:
+def test_denied_ipv6_ranges_are_blocked_exactly_to_their_boundaries(row: str) -> None:
     network, first, last = edges(row)
     for address in (first, last):
         assert PUBLIC.judge(address) is not None, address
@@ -172,7 +172,7 @@ def test_ipv6_rows_and_their_neighbours(row: str) -> None:
         (134744072, "not_an_address"),
     ],
 )
-def test_reasons(address: object, reason: str | None) -> None:
+def test_blocked_address_reports_the_reason(address: object, reason: str | None) -> None:
     assert PUBLIC.judge(address) == reason
 
 
@@ -181,12 +181,12 @@ def test_reasons(address: object, reason: str | None) -> None:
     "address",
     ["64:ff9b::7f00:1", "2002:7f00:1::1", "::7f00:1", "::ffff:0:7f00:1", "fec0::1", "5f00::1", "224.0.0.1"],
 )
-def test_addresses_that_the_standard_library_once_called_global(address: str) -> None:
+def test_reserved_addresses_that_older_python_versions_called_global_are_blocked(address: str) -> None:
     assert PUBLIC.judge(address) is not None
 
 
 @pytest.mark.parametrize("row", ALLOWED_IPV6)
-def test_carve_outs(row: str) -> None:
+def test_public_exceptions_inside_denied_ranges_are_allowed(row: str) -> None:
     _, first, last = edges(row)
     assert PUBLIC.judge(first) is None
     assert PUBLIC.judge(last) is None
@@ -231,7 +231,7 @@ def test_every_ipv6_address_matches_the_reference_rules(number: int) -> None:
     assert (PUBLIC.judge(address) is None) == allowed
 
 
-def test_the_tables_hold_networks_only() -> None:
+def test_deny_list_entries_are_valid_networks_with_a_reason() -> None:
     for rows in (DENIED_IPV4, DENIED_IPV6):
         for text, reason in rows:
             assert ipaddress.ip_network(text)
@@ -268,7 +268,7 @@ def test_allowlist_permits_only_the_listed_networks() -> None:
 
 
 @pytest.mark.promise("guard-ports-and-cidr")
-def test_opt_in_of_an_embedded_form_is_not_an_opt_in_of_the_address() -> None:
+def test_allowing_an_ipv6_mapped_range_does_not_allow_the_plain_ipv4_address() -> None:
     policy = AddressPolicy.build(["::ffff:10.0.0.0/104", "64:ff9b::10.0.0.0/104"])
     assert policy.judge("::ffff:10.0.0.1") is None
     assert policy.judge("64:ff9b::10.0.0.1") is None
@@ -277,14 +277,14 @@ def test_opt_in_of_an_embedded_form_is_not_an_opt_in_of_the_address() -> None:
 
 
 @pytest.mark.parametrize("cidr", ["10.0.0.1/8", "10.0.0.0/33", "nonsense", "", "fe80::1%eth0/64", "10.0.0.0/8/8"])
-def test_bad_networks(cidr: str) -> None:
+def test_invalid_allowlist_network_is_rejected(cidr: str) -> None:
     with pytest.raises(ConfigError) as caught:
         AddressPolicy.build([cidr])
     assert caught.value.param == "allowed_private"
 
 
 @pytest.mark.parametrize("port", [0, -1, 65536, True, "443", 443.0])
-def test_bad_ports(port: object) -> None:
+def test_invalid_port_or_network_type_in_the_address_policy_is_rejected(port: object) -> None:
     with pytest.raises(ConfigError):
         AddressPolicy(allowed_ports=frozenset({port}))  # type: ignore[arg-type]
     with pytest.raises(ConfigError):
@@ -303,7 +303,7 @@ def test_bad_ports(port: object) -> None:
         "https://localhost.example/",
     ],
 )
-def test_targets_allowed(url: str) -> None:
+def test_public_urls_are_allowed_by_default(url: str) -> None:
     PUBLIC.check_target(parse_url(url))
 
 
@@ -337,7 +337,7 @@ def test_targets_allowed(url: str) -> None:
         "https://x.localhost/",
     ],
 )
-def test_targets_refused(url: str) -> None:
+def test_forbidden_urls_are_rejected_with_a_hint(url: str) -> None:
     with pytest.raises(ForbiddenAddress) as caught:
         PUBLIC.check_target(parse_url(url))
     assert caught.value.param == "url"
@@ -345,7 +345,7 @@ def test_targets_refused(url: str) -> None:
 
 
 @pytest.mark.promise("guard-ports-and-cidr")
-def test_ports_and_http_by_policy() -> None:
+def test_plain_http_and_custom_ports_are_allowed_only_when_configured() -> None:
     with_http = AddressPolicy(allow_http=True)
     with_http.check_target(parse_url("http://a.example/"))
     with_http.check_target(parse_url("https://a.example/"))
@@ -363,7 +363,7 @@ def test_ports_and_http_by_policy() -> None:
 
 
 @pytest.mark.promise("guard-ports-and-cidr")
-def test_local_receivers_by_opt_in() -> None:
+def test_loopback_urls_are_allowed_when_their_network_is_allowlisted() -> None:
     local = AddressPolicy.build(["127.0.0.0/8"], [443, 9000], allow_http=True)
     for url in (
         "http://127.0.0.1:9000/",

@@ -24,7 +24,7 @@ from redrive.webhooks.secrets import Secret, SecretRef, SecretUnavailable
 from redrive.webhooks.sender.request import RESERVED_HEADERS
 
 
-def test_accepted_in_order_and_unchanged() -> None:
+def test_valid_headers_are_accepted_unchanged_and_in_order() -> None:
     given_ = {"X-Env": "prod", "User-Agent": "acme hooks/1.0", "x-empty": "", "X-Tab": "a\tb", "x-u": "~!"}
     assert check_headers(given_) == tuple(given_.items())
     assert check_headers([("a", "1"), ("b", "2")]) == (("a", "1"), ("b", "2"))
@@ -57,7 +57,7 @@ def test_accepted_in_order_and_unchanged() -> None:
         b"x-a",
     ],
 )
-def test_bad_names(name: object) -> None:
+def test_invalid_header_name_is_rejected(name: object) -> None:
     with pytest.raises(InvalidInput) as caught:
         check_headers([(name, "v")])  # type: ignore[list-item]
     assert caught.value.param == "headers"
@@ -94,7 +94,7 @@ def test_bad_names(name: object) -> None:
         ["a"],
     ],
 )
-def test_bad_values(value: object) -> None:
+def test_invalid_header_value_is_rejected_without_echoing_it(value: object) -> None:
     with pytest.raises(InvalidInput) as caught:
         check_headers({"X-Custom": value})  # type: ignore[dict-item]
     assert caught.value.param == "headers"
@@ -115,7 +115,7 @@ def test_bad_values(value: object) -> None:
         "Idempotency-Key",
     ],
 )
-def test_reserved_names(name: str) -> None:
+def test_reserved_header_name_is_rejected_in_any_spelling(name: str) -> None:
     # A receiver on WSGI or CGI has one variable for all of these spellings.
     for spelling in (name, name.replace("-", "_"), name.replace("-", "."), name.title().replace("-", "_")):
         with pytest.raises(InvalidInput) as caught:
@@ -138,7 +138,7 @@ def test_reserved_prefixes_are_refused_only_with_hyphens(name: str) -> None:
     assert check_headers({name.replace("-", "_"): "env:X"})
 
 
-def test_limits_and_duplicates() -> None:
+def test_too_many_oversized_or_duplicate_headers_are_rejected() -> None:
     assert len(check_headers({f"x-{i}": "v" for i in range(MAX_HEADERS)})) == MAX_HEADERS
     with pytest.raises(InvalidInput):
         check_headers({f"x-{i}": "v" for i in range(MAX_HEADERS + 1)})
@@ -174,7 +174,7 @@ SENSITIVE_NAMES = [
 
 @pytest.mark.promise("secrets-are-references")
 @pytest.mark.parametrize("name", SENSITIVE_NAMES)
-def test_credentials_are_references(name: str) -> None:
+def test_credential_headers_must_use_a_secret_reference(name: str) -> None:
     assert is_sensitive(name)
     with pytest.raises(InvalidInput) as caught:
         check_headers({name: "hunter2hunter2"})
@@ -188,7 +188,7 @@ def test_credentials_are_references(name: str) -> None:
 @pytest.mark.parametrize(
     "name", ["X-Env", "X-Author", "User-Agent", "X-Routing-Key", "Accept", "X-Keyboard", "X-Signal"]
 )
-def test_other_names_are_not_sensitive(name: str) -> None:
+def test_ordinary_header_names_are_not_redacted(name: str) -> None:
     assert not is_sensitive(name)
     assert redact([(name, "shown")]) == [(name, "shown")]
 
@@ -202,7 +202,7 @@ def test_other_names_are_not_sensitive(name: str) -> None:
         "whsk_abc",
     ],
 )
-def test_values_that_look_like_credentials_under_any_name(value: str) -> None:
+def test_credential_like_value_is_rejected_and_redacted_under_any_header_name(value: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         check_headers({"X-Anything": value})
     assert value not in str(caught.value)
@@ -218,7 +218,7 @@ def test_malformed_references_are_refused(value: str) -> None:
     assert value in ("env:", "file:") or value not in str(caught.value)
 
 
-def test_resolve_replaces_references_and_nothing_else() -> None:
+def test_resolving_headers_substitutes_only_secret_references() -> None:
     resolved_refs: list[SecretRef] = []
 
     def resolve(ref: SecretRef) -> Secret:
@@ -249,7 +249,7 @@ def test_redact_masks_response_headers_that_look_like_references() -> None:
 
 
 @given(st.lists(st.tuples(st.text(max_size=12), st.text(max_size=12)), max_size=5))
-def test_whatever_is_accepted_is_one_header_line(items: list[tuple[str, str]]) -> None:
+def test_accepted_header_never_contains_a_line_break(items: list[tuple[str, str]]) -> None:
     try:
         accepted = check_headers(items)
     except InvalidInput:

@@ -52,7 +52,7 @@ def expected_outcome(status: int) -> tuple[OutcomeKind, Category]:
     "unknown-gateway", "outcome-total", "acknowledgement-per-destination", "outcome-table", "gone-disables"
 )
 @pytest.mark.parametrize("status", [*range(100, 600), -1, 0, 1, 99, 600, 699, 999, 10**9])
-def test_every_status(status: int) -> None:
+def test_every_http_status_maps_to_its_expected_outcome(status: int) -> None:
     outcome = TABLE.classify(response(status), NOW_US)
     kind, category = expected_outcome(status)
     assert outcome == Outcome(kind, category, status=status, disable_destination=status == 410)
@@ -60,7 +60,7 @@ def test_every_status(status: int) -> None:
 
 @pytest.mark.promise("unknown-after-write", "outcome-total", "outcome-table")
 @pytest.mark.parametrize(("phase", "fault", "sent"), list(product(Phase, Fault, (False, True))))
-def test_every_failure(phase: Phase, fault: Fault, sent: bool) -> None:
+def test_every_transport_failure_maps_to_its_expected_outcome(phase: Phase, fault: Fault, sent: bool) -> None:
     outcome = TABLE.classify(TransportFailure(phase, fault, sent, "ECONNRESET"), NOW_US)
     assert outcome.status is None
     assert outcome.retry_after_us is None
@@ -138,7 +138,9 @@ def test_retry_after_is_kept_for_every_retryable_and_unknown_response(status: in
     ],
 )
 @pytest.mark.parametrize("status", [429, 502, 503, 504])
-def test_retry_after_values(status: int, headers: list[tuple[bytes, bytes]], wait: int | None) -> None:
+def test_retry_after_header_is_parsed_into_the_outcomes_delay(
+    status: int, headers: list[tuple[bytes, bytes]], wait: int | None
+) -> None:
     assert TABLE.classify(response(status, *headers), NOW_US).retry_after_us == wait
 
 
@@ -153,7 +155,7 @@ def test_a_truncated_body_is_flagged_and_never_flips_the_outcome(status: int) ->
 
 @pytest.mark.promise("receiver-duplicate")
 @pytest.mark.parametrize("value", [b"true", b"TRUE", b" true "])
-def test_duplicate_header(value: bytes) -> None:
+def test_duplicate_header_flags_the_response_as_already_received(value: bytes) -> None:
     outcome = TABLE.classify(response(200, (b"date", b"x"), (b"webhook-duplicate", value)), NOW_US)
     assert outcome == Outcome(D, Category.RECEIVER_DUPLICATE, status=200, flags=Flag.RECEIVER_DUPLICATE)
     outcome = TABLE.classify(response(503, (b"webhook-duplicate", value)), NOW_US)
@@ -161,12 +163,12 @@ def test_duplicate_header(value: bytes) -> None:
 
 
 @pytest.mark.parametrize("value", [b"false", b"", b"1", b"yes", b"truely"])
-def test_no_duplicate_header(value: bytes) -> None:
+def test_duplicate_header_with_a_value_other_than_true_is_ignored(value: bytes) -> None:
     assert TABLE.classify(response(200, (b"webhook-duplicate", value)), NOW_US).flags == Flag.NONE
 
 
 @pytest.mark.promise("receiver-duplicate")
-def test_duplicates_by_a_header_and_a_status_of_the_destination() -> None:
+def test_destination_can_configure_its_own_duplicate_header_and_status() -> None:
     table = OutcomeTable.build(duplicate_status=409, duplicate_header="X-Seen")
     for duplicate_response in (response(409), response(201, (b"x-seen", b"true"))):
         outcome = table.classify(duplicate_response, NOW_US)
@@ -182,7 +184,7 @@ def test_duplicates_by_a_header_and_a_status_of_the_destination() -> None:
 
 
 @pytest.mark.promise("acknowledgement-per-destination")
-def test_acknowledging_with_other_statuses() -> None:
+def test_destination_can_configure_which_statuses_mean_success() -> None:
     table = OutcomeTable.build(acknowledge="202, 304,400-401")
     for status in (202, 304, 400, 401):
         assert table.classify(response(status), NOW_US).kind is D
@@ -195,7 +197,7 @@ def test_acknowledging_with_other_statuses() -> None:
 
 
 @pytest.mark.promise("acknowledgement-per-destination")
-def test_overrides_win() -> None:
+def test_status_overrides_take_precedence_over_default_outcomes() -> None:
     table = OutcomeTable.build(
         overrides={
             "4xx": "retryable",
@@ -259,13 +261,13 @@ def test_overrides_win() -> None:
         {"duplicate_header": None},
     ],
 )
-def test_bad_tables(bad: dict[str, object]) -> None:
+def test_invalid_status_mapping_is_rejected(bad: dict[str, object]) -> None:
     with pytest.raises(InvalidInput) as caught:
         OutcomeTable.build(**bad)  # type: ignore[arg-type]
     assert caught.value.param is not None
 
 
-def test_table_copies_its_overrides() -> None:
+def test_status_mapping_is_unaffected_by_later_changes_to_its_overrides_dict() -> None:
     overrides = {404: R}
     table = OutcomeTable(overrides=overrides)
     overrides[404] = P
@@ -310,7 +312,7 @@ def test_every_response_gets_a_valid_outcome(
 
 @pytest.mark.promise("unsent-exact")
 @given(tables, st.sampled_from(Phase), st.sampled_from(Fault), st.booleans(), st.text(max_size=10))
-def test_sent_is_never_retryable_and_unsent_never_unknown(
+def test_transport_failure_has_an_unknown_outcome_only_if_the_request_was_sent(
     table: OutcomeTable, phase: Phase, fault: Fault, sent: bool, detail: str
 ) -> None:
     outcome = table.classify(TransportFailure(phase, fault, sent, detail), NOW_US)
@@ -349,7 +351,7 @@ def test_no_excerpt_unless_it_was_asked_for() -> None:
         (b"deadbeefdeadbeefdeadbeefdeadbeef", "deadbeef"),
     ],
 )
-def test_excerpts_are_redacted(body: bytes, secret: str) -> None:
+def test_response_excerpts_are_redacted(body: bytes, secret: str) -> None:
     text = excerpt(body, 200)
     assert text is not None
     assert secret not in text
@@ -371,6 +373,6 @@ def test_excerpt_does_not_leak_an_address_split_by_truncation() -> None:
 
 
 @given(st.binary(max_size=400), st.integers(1, 100))
-def test_excerpts_never_raise(body: bytes, cap: int) -> None:
+def test_response_excerpt_never_raises_on_arbitrary_bodies(body: bytes, cap: int) -> None:
     text = excerpt(body, cap)
     assert text is None or 0 < len(text) <= cap

@@ -93,7 +93,9 @@ RESERIALIZED_BODY = json.dumps(json.loads(BODY)).encode()
         (SECRET, HEADERS | {"webhook-signature": "v9,x\x1b[31m"}, BODY, AT, "secret is wrong"),
     ],
 )
-def test_a_refusal_says_what_is_wrong_and_no_secret(key: Any, headers: Any, body: Any, now: int, expected: str) -> None:
+def test_signature_error_explains_the_problem_without_leaking_the_secret(
+    key: Any, headers: Any, body: Any, now: int, expected: str
+) -> None:
     with pytest.raises(SignatureInvalid) as caught:
         verify(key, headers, body, now=now)
     error_text = f"{caught.value} {caught.value.hint} {caught.value.__cause__}"

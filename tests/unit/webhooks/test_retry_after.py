@@ -50,7 +50,7 @@ S = 1_000_000
         ("Wed, 21 Aug 2026 02:01:00 GMT", 60 * S),  # the day name does not matter
     ],
 )
-def test_accepted(value: str | bytes, expected_us: int | None) -> None:
+def test_valid_retry_after_values_are_parsed(value: str | bytes, expected_us: int | None) -> None:
     if expected_us is None:
         text = str(value)
         second = 60 if ":60 " in text else int(text[23:25])
@@ -121,7 +121,7 @@ def test_accepted(value: str | bytes, expected_us: int | None) -> None:
         ["30"],
     ],
 )
-def test_malformed(value: object) -> None:
+def test_malformed_retry_after_is_ignored(value: object) -> None:
     assert parse_retry_after(value, NOW_US) is None  # type: ignore[arg-type]
 
 
@@ -137,13 +137,13 @@ def test_malformed(value: object) -> None:
         ("00", 2000),
     ],
 )
-def test_rfc_850_years_by_the_50_year_rule(year: str, full_year: int) -> None:
+def test_two_digit_years_follow_the_rfc_850_fifty_year_rule(year: str, full_year: int) -> None:
     delay_us = parse_retry_after(f"Friday, 21-Aug-{year} 02:00:00 GMT", NOW_US)
     ahead = int((NOW.replace(year=full_year) - NOW).total_seconds()) * S
     assert delay_us == min(max(0, ahead), TEN_YEARS)
 
 
-def test_rfc_850_boundary_is_to_the_second_and_spans_a_century() -> None:
+def test_two_digit_year_cutoff_is_exact_to_the_second_and_crosses_centuries() -> None:
     assert parse_retry_after("Friday, 21-Aug-76 02:00:01 GMT", NOW_US) == 0
     late = datetime(2099, 12, 31, 23, 59, 0, tzinfo=UTC)
     assert parse_retry_after("Friday, 01-Jan-00 00:00:00 GMT", int(late.timestamp()) * S) == 60 * S
@@ -152,18 +152,18 @@ def test_rfc_850_boundary_is_to_the_second_and_spans_a_century() -> None:
     assert parse_retry_after("Friday, 29-Feb-00 00:00:00 GMT", int(late.timestamp()) * S) is None
 
 
-def test_a_fraction_of_the_current_second_counts() -> None:
+def test_delay_until_a_date_accounts_for_fractional_seconds() -> None:
     assert parse_retry_after("Fri, 21 Aug 2026 02:00:01 GMT", NOW_US + 250_000) == 750_000
 
 
 @pytest.mark.promise("retry-after-grammar")
 @given(st.integers(min_value=0, max_value=10**30))
-def test_any_integer_is_clamped(seconds: int) -> None:
+def test_delay_in_seconds_is_capped_at_ten_years(seconds: int) -> None:
     assert parse_retry_after(str(seconds), NOW_US) == min(seconds * S, TEN_YEARS)
 
 
 @given(st.integers(0, 3_786_912_000), st.integers(0, 4 * 10**15))
-def test_all_three_forms_agree_with_the_instant(second: int, now_us: int) -> None:
+def test_http_date_formats_parse_to_the_same_delay(second: int, now_us: int) -> None:
     aware = datetime.fromtimestamp(second, UTC)
     expected_us = min(max(0, second * S - now_us), TEN_YEARS)
     assert parse_retry_after(email.utils.format_datetime(aware, usegmt=True), now_us) == expected_us
@@ -173,7 +173,7 @@ def test_all_three_forms_agree_with_the_instant(second: int, now_us: int) -> Non
 
 @pytest.mark.promise("retry-after-grammar")
 @given(st.one_of(st.text(), st.binary()), st.integers())
-def test_never_raises_and_stays_in_range(value: str | bytes, now_us: int) -> None:
+def test_parser_never_raises_and_returns_a_delay_in_range_for_any_input(value: str | bytes, now_us: int) -> None:
     delay_us = parse_retry_after(value, now_us)
     assert delay_us is None or 0 <= delay_us <= TEN_YEARS
 
@@ -185,6 +185,6 @@ def test_never_raises_and_stays_in_range(value: str | bytes, now_us: int) -> Non
     ),
     st.integers(-(10**18), 10**18),
 )
-def test_never_raises_on_what_looks_like_a_date(value: str, now_us: int) -> None:
+def test_parser_never_raises_on_date_like_input(value: str, now_us: int) -> None:
     delay_us = parse_retry_after(value, now_us)
     assert delay_us is None or 0 <= delay_us <= TEN_YEARS

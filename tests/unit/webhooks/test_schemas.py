@@ -75,7 +75,9 @@ def body(**change: Any) -> bytes:
         (b"[" * 100_000, "$: not JSON"),
     ],
 )
-def test_check(schemas: Schemas, payload: bytes, expected: str | None) -> None:
+def test_schema_validation_reports_the_path_and_rule_that_a_payload_violates(
+    schemas: Schemas, payload: bytes, expected: str | None
+) -> None:
     assert schemas.check("order.paid", payload) == expected
 
 
@@ -85,7 +87,7 @@ def test_event_types_without_a_schema_are_not_checked(schemas: Schemas) -> None:
     assert "order.lost" not in schemas
 
 
-def test_true_and_false_are_schemas(schemas: Schemas) -> None:
+def test_boolean_schemas_accept_or_reject_every_payload(schemas: Schemas) -> None:
     schemas.register("a", True)
     schemas.register("b", "false")
     assert schemas.check("a", b"1") is None
@@ -95,12 +97,12 @@ def test_true_and_false_are_schemas(schemas: Schemas) -> None:
 
 
 @pytest.mark.promise("errors-carry-no-data")
-def test_names_from_the_payload_are_not_shown(schemas: Schemas) -> None:
+def test_violation_path_hides_property_names_taken_from_the_payload(schemas: Schemas) -> None:
     schemas.register("map", {"additionalProperties": {"properties": {"n": {"type": "integer"}}}})
     assert schemas.check("map", b'{"bob@example.com": {"n": "x"}}') == "$.*.n: type"
 
 
-def test_the_result_is_bounded(schemas: Schemas) -> None:
+def test_violation_path_is_limited_in_length_and_depth(schemas: Schemas) -> None:
     name = "k" * 150
     schemas.register("deep", {"properties": {name: {"properties": {name: {"type": "null"}}}}})
     violation = schemas.check("deep", json.dumps({name: {name: 1}}).encode())
@@ -113,7 +115,7 @@ def test_the_result_is_bounded(schemas: Schemas) -> None:
 
 @pytest.mark.promise("publish-schema")
 @pytest.mark.parametrize("amount", [b"19.99", b"0.07", b"1.1e1", b"-4.35", b"1e300", b"1" + b"0" * 400, b"3"])
-def test_an_amount_of_whole_cents_is_a_multiple_of_a_cent(schemas: Schemas, amount: bytes) -> None:
+def test_multiple_of_a_cent_is_validated_without_float_rounding_errors(schemas: Schemas, amount: bytes) -> None:
     schemas.register("money", {"multipleOf": 0.01})
     assert schemas.check("money", amount) is None
     assert schemas.check("money", b"19.995") == "$: multipleOf"
@@ -162,7 +164,7 @@ def test_an_amount_of_whole_cents_is_a_multiple_of_a_cent(schemas: Schemas, amou
         3,
     ],
 )
-def test_refused_at_registration(schemas: Schemas, schema: Any) -> None:
+def test_invalid_schema_is_rejected_and_the_previous_one_is_kept(schemas: Schemas, schema: Any) -> None:
     with pytest.raises(InvalidInput) as caught:
         schemas.register("order.paid", schema)
     assert caught.value.param == "schema"
@@ -182,17 +184,17 @@ def test_refused_at_registration(schemas: Schemas, schema: Any) -> None:
         {"properties": {"next": {"$ref": "#"}}},
     ],
 )
-def test_accepted_at_registration(schemas: Schemas, schema: Any) -> None:
+def test_valid_schema_is_accepted_at_registration(schemas: Schemas, schema: Any) -> None:
     schemas.register("x", schema)
     assert "x" in schemas
 
 
-def test_bad_event_types(schemas: Schemas) -> None:
+def test_schema_cannot_be_registered_for_a_wildcard_event_type(schemas: Schemas) -> None:
     with pytest.raises(InvalidInput):
         schemas.register("order.*", {})
 
 
-def test_registered_schema_is_copied(schemas: Schemas) -> None:
+def test_registered_schema_is_unaffected_by_later_changes_to_its_dict(schemas: Schemas) -> None:
     schema: dict[str, Any] = {"properties": {"a": {"type": "integer"}}}
     schemas.register("x", schema)
     schema["properties"]["a"]["type"] = "string"
@@ -200,7 +202,9 @@ def test_registered_schema_is_copied(schemas: Schemas) -> None:
 
 
 @pytest.mark.promise("publish-schema")
-def test_nothing_is_ever_fetched(schemas: Schemas, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_remote_schema_references_are_rejected_without_network_access(
+    schemas: Schemas, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse(*_: object, **__: object) -> None:
         raise AssertionError("the network was used")
 
@@ -221,7 +225,7 @@ json_values = st.recursive(
 
 @pytest.mark.promise("publish-schema")
 @given(st.one_of(json_values.map(lambda value: json.dumps(value).encode()), st.binary(max_size=60)))
-def test_check_never_raises(payload: bytes) -> None:
+def test_validation_never_raises_on_arbitrary_payloads(payload: bytes) -> None:
     schemas = _SHARED
     violation = schemas.check("order.paid", payload)
     assert violation is None or (violation.startswith("$") and len(violation) <= MAX_LOCATION)

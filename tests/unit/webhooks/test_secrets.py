@@ -35,7 +35,7 @@ LITERAL = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
         ("file:/with space/ü:x", SecretRef("file", "/with space/ü:x")),
     ],
 )
-def test_references(text: str, expected: SecretRef) -> None:
+def test_secret_references_parse_and_round_trip(text: str, expected: SecretRef) -> None:
     assert parse_ref(text) == expected
     assert str(parse_ref(text)) == text
 
@@ -78,7 +78,7 @@ def test_references(text: str, expected: SecretRef) -> None:
         7,
     ],
 )
-def test_everything_else_is_refused_without_an_echo(text: object) -> None:
+def test_invalid_secret_reference_is_rejected_without_echoing_it(text: object) -> None:
     with pytest.raises(InvalidInput) as caught:
         parse_ref(text)  # type: ignore[arg-type]
     error_text = f"{caught.value!r} {caught.value.as_dict()} {caught.value.__cause__} {caught.value.__context__}"
@@ -88,7 +88,7 @@ def test_everything_else_is_refused_without_an_echo(text: object) -> None:
 
 
 @given(st.text(min_size=3, max_size=60))
-def test_no_refused_text_is_repeated(text: str) -> None:
+def test_error_never_echoes_arbitrary_rejected_input(text: str) -> None:
     marked = f"Zq{text}qZ"
     with pytest.raises(InvalidInput) as caught:
         parse_ref(marked)
@@ -96,7 +96,7 @@ def test_no_refused_text_is_repeated(text: str) -> None:
 
 
 @pytest.mark.promise("secrets-are-references")
-def test_a_secret_does_not_show_itself(caplog: pytest.LogCaptureFixture) -> None:
+def test_secret_is_masked_in_logs_and_cannot_be_copied_or_pickled(caplog: pytest.LogCaptureFixture) -> None:
     secret = Secret(b"hunter2")
     assert secret.reveal() == b"hunter2"
     logging.getLogger("test").warning("%s %r", secret, secret)
@@ -111,7 +111,7 @@ def test_a_secret_does_not_show_itself(caplog: pytest.LogCaptureFixture) -> None
     assert secret != b"hunter2"
 
 
-def test_env() -> None:
+def test_env_secret_resolves_unless_it_is_missing_empty_or_too_large() -> None:
     ref = parse_ref("env:ACME")
     assert resolve(ref, {"ACME": "s"}).reveal() == b"s"
     assert resolve(ref, {"ACME": "ü\n"}).reveal() == b"\xc3\xbc"
@@ -122,7 +122,7 @@ def test_env() -> None:
         assert "xx" not in str(caught.value)
 
 
-def test_env_is_read_from_the_process(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_env_secret_is_read_from_the_process_environment_by_default(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("REDRIVE_TEST_SECRET", "now")
     assert resolve(parse_ref("env:REDRIVE_TEST_SECRET")).reveal() == b"now"
 
@@ -143,14 +143,14 @@ def test_env_is_read_from_the_process(monkeypatch: pytest.MonkeyPatch) -> None:
         (b"x" * MAX_SECRET_BYTES + b"\r\n", b"x" * MAX_SECRET_BYTES),
     ],
 )
-def test_file(tmp_path: Path, content: bytes, expected: bytes) -> None:
+def test_file_secret_is_read_from_disk(tmp_path: Path, content: bytes, expected: bytes) -> None:
     path = tmp_path / "secret"
     path.write_bytes(content)
     assert resolve(SecretRef("file", str(path))).reveal() == expected
 
 
 @pytest.mark.parametrize("content", [b"", b"\n", b"\r\n", b"y" * (MAX_SECRET_BYTES + 1), b"y" * 200_000])
-def test_unusable_files(tmp_path: Path, content: bytes) -> None:
+def test_unusable_secret_file_raises_without_leaking_its_content(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "secret"
     path.write_bytes(content)
     with pytest.raises(SecretUnavailable) as caught:

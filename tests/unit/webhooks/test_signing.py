@@ -45,7 +45,7 @@ def b64(raw: bytes) -> str:
 
 @pytest.mark.promise("signing-vector", "signing-ed25519")
 @pytest.mark.parametrize("vector", VECTORS, ids=lambda vector: vector["name"])
-def test_vectors(vector: dict[str, Any]) -> None:
+def test_signatures_match_known_test_vectors(vector: dict[str, Any]) -> None:
     body = vector["body"].encode()
     assert Signer([vector["secret"]]).sign(vector["id"], vector["timestamp"], body) == vector["signature"]
     assert (
@@ -72,7 +72,7 @@ def test_vectors(vector: dict[str, Any]) -> None:
         b"\x00\xff\r\n.",
     ],
 )
-def test_raw_bytes_are_signed(body: bytes) -> None:
+def test_signature_covers_the_exact_body_bytes(body: bytes) -> None:
     secret = generate_secret()
     key = base64.b64decode(secret.removeprefix("whsec_"))
     expected_mac = hmac.new(key, f"{ID}.{AT}.".encode() + body, hashlib.sha256).digest()
@@ -114,7 +114,7 @@ def test_rotation_signs_with_every_secret_newest_first() -> None:
         10**30,
     ],
 )
-def test_integer_epochs_in_seconds_only(timestamp: object) -> None:
+def test_signing_timestamp_must_be_integer_epoch_seconds(timestamp: object) -> None:
     with pytest.raises(InvalidInput) as caught:
         Signer([V1["secret"]]).sign(ID, timestamp, b"")  # type: ignore[arg-type]
     assert caught.value.param == "timestamp"
@@ -123,20 +123,20 @@ def test_integer_epochs_in_seconds_only(timestamp: object) -> None:
 @pytest.mark.parametrize(
     "webhook_id", ["", "a.b", ".", "a b", "a\n", "a\r\nb", "ü", "a\x00", "x" * 256, None, 3, b"id"]
 )
-def test_ids(webhook_id: object) -> None:
+def test_signing_rejects_an_invalid_webhook_id(webhook_id: object) -> None:
     with pytest.raises(InvalidInput) as caught:
         Signer([V1["secret"]]).sign(webhook_id, AT, b"")  # type: ignore[arg-type]
     assert caught.value.param == "webhook_id"
 
 
 @pytest.mark.parametrize("body", ["text", {"a": 1}, None, bytearray(b"x")])
-def test_bodies_are_bytes(body: object) -> None:
+def test_signing_rejects_a_body_that_is_not_bytes(body: object) -> None:
     with pytest.raises(InvalidInput):
         Signer([V1["secret"]]).sign(ID, AT, body)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("size", [24, 32, 64])
-def test_key_sizes_allowed(size: int) -> None:
+def test_signing_accepts_keys_of_the_allowed_sizes(size: int) -> None:
     assert Signer(["whsec_" + b64(b"k" * size)]).sign(ID, AT, b"").startswith("v1,")
 
 
@@ -182,7 +182,7 @@ def test_unusable_secret_error_gives_the_reason_but_not_the_secret(secret: Any, 
     assert payload in ("", "whsec_", "!", "3") or payload not in error_text
 
 
-def test_how_many_secrets() -> None:
+def test_signer_rejects_zero_or_too_many_secrets() -> None:
     assert Signer([generate_secret() for _ in range(MAX_SECRETS)])
     for count in (0, MAX_SECRETS + 1):
         with pytest.raises(InvalidInput):
@@ -218,7 +218,7 @@ def test_how_many_secrets() -> None:
     ],
 )
 @pytest.mark.parametrize("key", [V1["secret"], V1A["public"]], ids=["v1", "v1a"])
-def test_requests_that_do_not_verify(change: dict[str, str], reason: str, key: str) -> None:
+def test_tampered_request_fails_verification_with_the_reason(change: dict[str, str], reason: str, key: str) -> None:
     signing = V1["secret"] if key == V1["secret"] else V1A["secret"]
     good = {
         "webhook-id": ID,
@@ -232,7 +232,7 @@ def test_requests_that_do_not_verify(change: dict[str, str], reason: str, key: s
 
 
 @pytest.mark.promise("signing-ed25519")
-def test_versions_are_not_interchangeable() -> None:
+def test_signature_with_the_wrong_version_prefix_fails_verification() -> None:
     signature = Signer([V1["secret"]]).sign(ID, AT, b"x").removeprefix("v1,")
     for text in (f"v2,{signature}", signature, f"V1,{signature}", f"v1a,{signature}"):
         with pytest.raises(SignatureInvalid):
@@ -276,7 +276,7 @@ def test_generated_keys_are_fresh_and_usable() -> None:
     st.integers(0, 253_402_300_799),
     st.from_regex(r"[!-\-/-~]{1,60}", fullmatch=True),
 )
-def test_whatever_is_signed_verifies(body: bytes, at: int, webhook_id: str) -> None:
+def test_any_signed_request_passes_verification(body: bytes, at: int, webhook_id: str) -> None:
     verify(V1["secret"], headers(Signer([V1["secret"]]).sign(webhook_id, at, body), webhook_id, at), body, now=at)
 
 

@@ -84,7 +84,9 @@ from redrive.webhooks.url import MAX_URL, inet_aton, looks_numeric, parse_url
         ("https://2130706433/", "https", "2130706433", 443, b"/", False, b"2130706433"),
     ],
 )
-def test_accepted(text: str, scheme: str, host: str, port: int, target: bytes, literal: bool, header: bytes) -> None:
+def test_valid_url_is_parsed_into_its_components(
+    text: str, scheme: str, host: str, port: int, target: bytes, literal: bool, header: bytes
+) -> None:
     parsed = parse_url(text)
     assert (parsed.scheme, parsed.host, parsed.port) == (scheme, host, port)
     assert (parsed.target, parsed.is_literal, parsed.host_header) == (target, literal, header)
@@ -216,7 +218,7 @@ MARK = "s3cretmark"
         3,
     ],
 )
-def test_refused(text: object) -> None:
+def test_invalid_url_is_rejected_without_echoing_it(text: object) -> None:
     with pytest.raises(InvalidInput) as caught:
         parse_url(text)  # type: ignore[arg-type]
     assert caught.value.param == "url"
@@ -246,7 +248,7 @@ def test_refused(text: object) -> None:
         ("https:///x", "no host"),
     ],
 )
-def test_refusals_say_why(text: str, pattern: str) -> None:
+def test_url_error_states_the_reason(text: str, pattern: str) -> None:
     with pytest.raises(InvalidInput, match=pattern):
         parse_url(text)
 
@@ -304,7 +306,7 @@ def test_accepted_urls_parse_the_same_as_in_urlsplit(text: str) -> None:
         ("١٢٧.0.0.1", None),
     ],
 )
-def test_inet_aton(text: str, expected: str | None) -> None:
+def test_legacy_ipv4_notations_are_parsed(text: str, expected: str | None) -> None:
     address = inet_aton(text)
     assert (None if address is None else str(address)) == expected
 
@@ -321,10 +323,10 @@ def test_inet_aton_agrees_with_the_c_library(text: str) -> None:
 
 
 @pytest.mark.parametrize("host", ["1", "a.1", "a.0x", "a.0x1f", "1.2.3.4", "127.1", "x.0177", "x.09", "1."])
-def test_numeric_last_labels(host: str) -> None:
+def test_host_ending_in_a_numeric_label_is_treated_as_an_ip_address(host: str) -> None:
     assert looks_numeric(host)
 
 
 @pytest.mark.parametrize("host", ["a", "a.example", "1.example", "0xg", "a.1a", "1-1", "a.xn--p1ai"])
-def test_other_last_labels(host: str) -> None:
+def test_host_ending_in_a_non_numeric_label_is_treated_as_a_name(host: str) -> None:
     assert not looks_numeric(host)

@@ -65,28 +65,28 @@ def test_invalid_names_are_refused_by_every_check(check: Any, value: object) -> 
     "value",
     ["acme", "Acme GmbH & Co. KG", "müller", "日本", "a/b", "*", "👩‍🚀", "x" * MAX_NAME, "-", "é", "e\u0301"],
 )
-def test_labels_are_kept_as_given(value: str) -> None:
+def test_valid_tenant_label_is_returned_unchanged(value: str) -> None:
     assert check_label(value, "tenant") == value
 
 
 @pytest.mark.parametrize("value", ["a", "A_1", "invoices.send", "acme:prod-1", "9lives", "_x"])
-def test_slugs(value: str) -> None:
+def test_valid_handler_names_are_accepted(value: str) -> None:
     assert check_slug(value, "handler") == value
 
 
 @pytest.mark.parametrize("value", ["a b", "-a", ".a", ":a", "a/b", "ä", "a*", "a,b", "a'b", "١"])
-def test_not_slugs(value: str) -> None:
+def test_invalid_handler_names_are_rejected(value: str) -> None:
     with pytest.raises(InvalidInput):
         check_slug(value, "handler")
 
 
 @pytest.mark.parametrize("value", ["order", "order.paid", "a.b_c-d", "A.B1.2-c.__", "-.-"])
-def test_event_types(value: str) -> None:
+def test_valid_event_types_are_accepted(value: str) -> None:
     assert check_event_type(value) == value
 
 
 @pytest.mark.parametrize("value", [".", "a.", ".a", "a..b", "a b", "a.*", "*", "a/b", "a:b", "ä.b", "a.b\u0661"])
-def test_not_event_types(value: str) -> None:
+def test_invalid_event_types_are_rejected(value: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         check_event_type(value)
     assert caught.value.param == "event_type"
@@ -115,7 +115,7 @@ def test_not_event_types(value: str) -> None:
         ("**", ["a", "a.b", "a.b.c"], []),
     ],
 )
-def test_filters(text: str, yes: list[str], no: list[str]) -> None:
+def test_event_filter_matches_only_the_expected_event_types(text: str, yes: list[str], no: list[str]) -> None:
     event_filter = EventFilter.parse(text)
     assert str(event_filter) == event_filter.text == text
     for event_type in yes:
@@ -145,7 +145,7 @@ def test_filters(text: str, yes: list[str], no: list[str]) -> None:
         "#",
     ],
 )
-def test_not_filters(text: str) -> None:
+def test_invalid_event_filter_is_rejected(text: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         EventFilter.parse(text)
     assert caught.value.param == "event_types"
@@ -155,7 +155,7 @@ event_types = st.lists(st.from_regex(r"[a-z]{1,3}", fullmatch=True), min_size=1,
 
 
 @given(event_types, event_types)
-def test_a_filter_without_wildcards_is_equality(one: str, other: str) -> None:
+def test_event_filter_without_wildcards_matches_only_the_exact_type(one: str, other: str) -> None:
     assert EventFilter.parse(one).matches(other) == (one == other)
     assert EventFilter.parse(f"{one}.**").matches(f"{one}.{other}")
     assert not EventFilter.parse(f"{one}.**").matches(one)
@@ -176,7 +176,7 @@ def test_filters_overlap_if_an_event_type_matches_both() -> None:
         )
 
 
-def test_any_of_several() -> None:
+def test_event_type_matches_if_any_filter_in_a_list_matches() -> None:
     filters = [EventFilter.parse("a.*"), EventFilter.parse("b")]
     assert matches_any(filters, "b")
     assert matches_any(filters, "a.x")
@@ -210,7 +210,7 @@ class Colour(enum.StrEnum):
         ({"a": {}}, b'{"a":{}}'),
     ],
 )
-def test_canonical_json(value: object, expected: bytes) -> None:
+def test_canonical_json_produces_the_expected_bytes(value: object, expected: bytes) -> None:
     assert canonical_json(value) == expected
     check_json_bytes(expected)
 
@@ -263,7 +263,7 @@ def test_refused_payloads_name_the_path(value: object, path: str) -> None:
     assert caught.value.param == "payload"
 
 
-def test_depth_is_exact() -> None:
+def test_payload_at_the_maximum_nesting_depth_is_accepted() -> None:
     assert canonical_json(nested(MAX_DEPTH)) == b"[" * MAX_DEPTH + b"1" + b"]" * MAX_DEPTH
 
 
@@ -315,7 +315,7 @@ def test_canonical_json_round_trips_and_is_stable(value: Any) -> None:
         b"[" + b"[]," * 500 + b"{}]",
     ],
 )
-def test_json_bytes_accepted(body: bytes) -> None:
+def test_valid_json_bytes_are_accepted(body: bytes) -> None:
     check_json_bytes(body)
     assert parse_json_bytes(body) == json.loads(body)
 
@@ -371,7 +371,7 @@ def test_json_bytes_accepted(body: bytes) -> None:
         (b'["x",' * 100_000, "nested deeper"),
     ],
 )
-def test_json_bytes_refused(body: bytes, expected: str) -> None:
+def test_invalid_json_bytes_are_rejected_without_leaking_the_payload(body: bytes, expected: str) -> None:
     with pytest.raises(PayloadInvalid) as caught:
         check_json_bytes(body)
     assert expected in str(caught.value)
@@ -380,7 +380,7 @@ def test_json_bytes_refused(body: bytes, expected: str) -> None:
     assert len(str(caught.value)) < 300
 
 
-def test_repeated_keys_on_request() -> None:
+def test_duplicate_json_keys_are_rejected_only_when_requested() -> None:
     assert parse_json_bytes(b'{"a":1,"a":2}') == {"a": 2}
     for body in (b'{"a":1,"a":2}', b'[{"b":{"a":1,"\\u0061":2}}]'):
         with pytest.raises(PayloadInvalid, match="duplicate key"):
@@ -397,7 +397,7 @@ def test_hostile_bodies_take_linear_time(body: bytes) -> None:
 
 
 @given(st.one_of(st.binary(max_size=60), st.text(max_size=60).map(lambda t: t.encode("utf-8", "surrogatepass"))))
-def test_json_bytes_never_raise_anything_else(body: bytes) -> None:
+def test_arbitrary_bytes_either_parse_or_raise_payload_invalid(body: bytes) -> None:
     try:
         value = parse_json_bytes(body)
     except PayloadInvalid:
@@ -407,7 +407,7 @@ def test_json_bytes_never_raise_anything_else(body: bytes) -> None:
 
 
 @given(st.text(alphabet='{}[]":,\\u dD8NaInfity019.eE+-', max_size=40).map(str.encode))
-def test_json_bytes_on_what_looks_like_json(body: bytes) -> None:
+def test_json_like_input_either_parses_or_raises_payload_invalid(body: bytes) -> None:
     try:
         value = parse_json_bytes(body)
     except PayloadInvalid:
@@ -431,13 +431,13 @@ def test_json_bytes_on_what_looks_like_json(body: bytes) -> None:
         (datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin")), 1_792_891_800_000_000),
     ],
 )
-def test_utc_us_is_exact(value: datetime, expected_us: int) -> None:
+def test_datetime_converts_exactly_to_utc_microseconds(value: datetime, expected_us: int) -> None:
     assert utc_us(value) == expected_us
 
 
 @pytest.mark.promise("bad-times")
 @pytest.mark.parametrize("value", [datetime(2026, 1, 1), date(2026, 1, 1), "2026-01-01T00:00:00Z", 0, None])  # noqa: DTZ001
-def test_naive_and_other_instants_are_refused(value: Any) -> None:
+def test_naive_datetimes_and_non_datetimes_are_rejected(value: Any) -> None:
     with pytest.raises(InvalidInput) as caught:
         utc_us(value, "at")
     assert caught.value.param == "at"
@@ -475,7 +475,7 @@ def test_naive_and_other_instants_are_refused(value: Any) -> None:
         (3660 * 86_400, TEN_YEARS),
     ],
 )
-def test_durations(value: Any, expected_us: int) -> None:
+def test_valid_durations_convert_to_microseconds(value: Any, expected_us: int) -> None:
     assert duration_us(value) == expected_us
 
 
@@ -538,7 +538,7 @@ def test_durations(value: Any, expected_us: int) -> None:
         "1s\x00",
     ],
 )
-def test_not_durations(value: Any) -> None:
+def test_invalid_durations_are_rejected(value: Any) -> None:
     with pytest.raises(InvalidInput) as caught:
         duration_us(value, "delay")
     assert caught.value.param == "delay"
@@ -556,7 +556,7 @@ def test_durations_are_in_range_or_refused(value: Any) -> None:
 
 
 @given(st.integers(0, TEN_YEARS))
-def test_timedeltas_are_exact(number: int) -> None:
+def test_durations_convert_to_microseconds_without_rounding(number: int) -> None:
     assert duration_us(timedelta(microseconds=number)) == number
     assert duration_us(f"{number}us") == number
     assert duration_us(f"{number // S}.{number % S:06d}s") == number

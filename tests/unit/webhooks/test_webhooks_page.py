@@ -61,7 +61,7 @@ def kind_and_category(outcome: Outcome) -> tuple[str, str]:
 
 
 @pytest.mark.promise("webhooks-page-true")
-def test_every_status_means_what_the_page_says() -> None:
+def test_documented_outcome_of_every_http_status_matches_the_code() -> None:
     table = rows("Status")
     observations: dict[str, Observation] = {str(status): Response(status) for status in range(1000)}
     check(table, observations, lambda row, name: covers(row[0], int(name)))
@@ -70,7 +70,7 @@ def test_every_status_means_what_the_page_says() -> None:
 
 
 @pytest.mark.promise("webhooks-page-true")
-def test_every_failure_means_what_the_page_says() -> None:
+def test_documented_outcome_of_every_transport_failure_matches_the_code() -> None:
     observations: dict[str, Observation] = {}
     for phase, fault, sent in product(Phase, Fault, (False, True)):
         observations[f"{'yes' if sent else 'no'} {phase} {fault}"] = TransportFailure(phase, fault, sent)
@@ -106,7 +106,7 @@ def test_documented_throttling_scope_matches_the_code() -> None:
 
 
 @pytest.mark.promise("webhooks-page-true")
-def test_the_headers_are_those_of_the_request() -> None:
+def test_documented_request_headers_match_the_code() -> None:
     listed = [row[0].strip("`").lower() for row in rows("Header")]
     assert listed == [name.decode().lower() for name in (*PER_REQUEST_HEADERS, SIGNATURE)]
 
