@@ -123,21 +123,22 @@ class Redrive(TaskRegistry, QueueRegistry):
         self._address_policy = address_policy
         self.check_schemas = check_schemas
         self._schema_catalog: DestinationCache | None = None
-        self._cleaning: CleanupPolicies | None = None
+        self._cleanup_policies: CleanupPolicies | None = None
         if cleanup:
             self.cleanup_policies.add(cleanup)
         if queues:
             self.add_queues(queues)
 
-    def _begin_anew(self) -> None:
-        super()._begin_anew()
+    def _reset_after_fork(self) -> None:
+        """Reset state in a forked child, including the cache of event schemas."""
+        super()._reset_after_fork()
         self._schema_catalog = None
 
     def close(self) -> None:
         """Finish queued writes and close the ledger. The object can be used again afterwards."""
         self._schema_catalog = None
-        if self._cleaning is not None:
-            self._cleaning.close()
+        if self._cleanup_policies is not None:
+            self._cleanup_policies.close()
         super().close()
 
     def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
@@ -229,7 +230,7 @@ class Redrive(TaskRegistry, QueueRegistry):
         """
         from redrive.insight.metrics import render_metrics
 
-        backlogs = dict if self._cleaning is None else self.sweeps.backlogs
+        backlogs = dict if self._cleanup_policies is None else self.sweeps.backlogs
         return render_metrics(self.ledger, backlogs, self.queue_status, self.retention)
 
     def queue_status(self) -> list[QueueStatus]:
@@ -285,11 +286,11 @@ class Redrive(TaskRegistry, QueueRegistry):
     @property
     def cleanup_policies(self) -> CleanupPolicies:
         """The application's cleanup policies."""
-        if self._cleaning is None:
+        if self._cleanup_policies is None:
             from redrive.runtime.sweep_handlers import CleanupPolicies
 
-            self._cleaning = CleanupPolicies(self)
-        return self._cleaning
+            self._cleanup_policies = CleanupPolicies(self)
+        return self._cleanup_policies
 
     @property
     def sweeps(self) -> Sweeps:

@@ -74,7 +74,7 @@ def rejections(app: Redrive) -> dict[str, int]:
 
 @pytest.mark.promise("admission-ceilings")
 @pytest.mark.full_except("sqlite")
-def test_full_tenant_is_rejected_with_retry_after_until_its_queue_drains(app: Redrive) -> None:
+def test_tenant_at_its_queue_depth_limit_is_rejected_with_retry_after_until_it_drains(app: Redrive) -> None:
     set_max_waiting(app, tenant("acme"), 2)
     app.enqueue_many([JobSpec("job", n, n, tenant="acme") for n in range(2)])
     with pytest.raises(TooMuchWaiting) as caught:

@@ -439,7 +439,7 @@ def test_schedules_can_be_run_paused_and_backfilled(api_rig: ApiRig) -> None:
 
 
 @pytest.mark.promise("api-operates")
-def test_a_sweep_is_planned_run_and_read_page_by_page(tmp_path: Path) -> None:
+def test_api_previews_and_runs_a_sweep_and_paginates_its_results(tmp_path: Path) -> None:
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     tenants = [f"t{number}" for number in range(5)]
     held = [shop.add(tenant, 200, 2)[0] for tenant in tenants][3]

@@ -175,7 +175,9 @@ def seed_work(desk: ApiRig, tenant: str, family: str | None = None) -> dict[str,
 
 @pytest.mark.promise("api-tenants", "api-event-types")
 @pytest.mark.parametrize("restriction", ["tenant", "event type"])
-def test_restricted_token_cannot_see_count_or_infer_other_work(access_rig: ApiRig, restriction: str) -> None:
+def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_types(
+    access_rig: ApiRig, restriction: str
+) -> None:
     """Of another tenant; of the same tenant's other events."""
     other_scope = ("zoe", None) if restriction == "tenant" else ("acme", "invoice")
     own_ids = seed_work(access_rig, "acme", None if restriction == "tenant" else "order")

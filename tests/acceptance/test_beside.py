@@ -124,7 +124,9 @@ def test_name_collision_is_reported_and_changes_nothing(shop: Path, statement: s
 
 
 @pytest.mark.promise("ledger-beside-tables")
-def test_later_migrations_are_checked_for_name_collisions(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_upgrade_fails_if_a_new_ledger_table_has_the_name_of_an_application_table(
+    shop: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     migrations = migrate.migrations()
     monkeypatch.setattr(migrate.migration_rules, "load", lambda package: migrations[:2])
     with Redrive(f"sqlite:///{shop}") as app:
@@ -137,7 +139,7 @@ def test_later_migrations_are_checked_for_name_collisions(shop: Path, monkeypatc
         assert len(app.init()) == len(migrations) - 2
 
 
-def test_printed_migration_sql_works_in_a_shared_file(shop: Path) -> None:
+def test_printed_migration_sql_works_in_a_sqlite_file_with_application_tables(shop: Path) -> None:
     text = opening.migration_script(f"sqlite:///{shop}", "development")
     with contextlib.closing(sqlite3.connect(shop)) as conn:
         conn.executescript(text)

@@ -109,7 +109,7 @@ def test_resend_reads_ids_from_a_file_and_stdin(testbed: ConsoleRig) -> None:
     assert ok("resend", "@ids.txt", "-", "-o", "json", stdin=ids[2]).json["selected"] == 3
 
 
-def test_discard_approval_expires_and_covers_only_one_selection_and_other_users(
+def test_discard_approval_is_invalid_if_expired_used_by_the_approver_or_the_selection_changed(
     testbed: ConsoleRig, address: str
 ) -> None:
     testbed.publish(3)
@@ -222,7 +222,7 @@ def test_console_corrects_a_payload(testbed: ConsoleRig) -> None:
 
 
 @pytest.mark.parametrize("name", ["key", "scope", "tenant", "destination", "handler"])
-def test_console_filters_by_the_literal_value_all(testbed: ConsoleRig, name: str) -> None:
+def test_console_bulk_filter_treats_the_word_all_as_a_name_and_not_a_wildcard(testbed: ConsoleRig, name: str) -> None:
     base_job: dict[str, Any] = {"handler": "export", "key": "one", "policy": SLOW, "allow_unknown": True}
     ids = [testbed.app.enqueue(**job).delivery_id for job in (base_job, {**base_job, "key": "two", name: "all"})]
     browser = testbed.browser()

@@ -141,7 +141,9 @@ def test_scheduled_run_starts_a_sweep_that_deletes_expired_rows(shop: Shop) -> N
     ]
 
 
-def test_sweep_without_its_tables_suggests_retention_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sweep_run_suggests_retention_install_when_the_bookkeeping_tables_are_missing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")

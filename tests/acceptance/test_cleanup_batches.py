@@ -19,7 +19,7 @@ NOTES: dict[str, Any] = {"table": "note", "tenant": "tenant_id", "age": "created
 
 
 @pytest.mark.promise("sweep-marker")
-def test_failed_batch_rolls_back_its_deletions_receipt_and_progress_together(shop: Shop) -> None:
+def test_failed_sweep_batch_rolls_back_its_deletes_deletion_receipt_and_progress_together(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         app.sweeps.run("notes")

@@ -30,7 +30,9 @@ YEAR = datetime(2026, 1, 1, tzinfo=UTC)
 @pytest.mark.promise("sweep-divided")
 @pytest.mark.parametrize("own_function", [False, True])
 @pytest.mark.full_except("sqlite-True", "postgres-False")
-def test_sweep_uses_the_partitions_yielded_by_a_custom_divide_function(shop: Shop, own_function: bool) -> None:
+def test_sweep_is_split_into_the_jobs_that_a_custom_partitioning_function_yields(
+    shop: Shop, own_function: bool
+) -> None:
     cutoffs: list[datetime] = []
 
     def divide(db: sa.Connection, before: datetime) -> Iterator[dict[str, Any]]:
@@ -78,7 +80,7 @@ def test_sweep_uses_the_partitions_yielded_by_a_custom_divide_function(shop: Sho
 
 @pytest.mark.promise("sweep-divided")
 @pytest.mark.full
-def test_invalid_output_of_a_custom_divide_function_starts_no_sweep(tmp_path: Path, monkeypatch: Any) -> None:
+def test_invalid_output_of_a_custom_partitioning_function_starts_no_sweep(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")
@@ -112,7 +114,7 @@ def test_invalid_output_of_a_custom_divide_function_starts_no_sweep(tmp_path: Pa
 
 @pytest.mark.promise("sweep-divided")
 @pytest.mark.full
-def test_custom_divide_function_runs_once_even_if_the_sweep_start_is_killed(shop: Shop) -> None:
+def test_custom_partitioning_function_runs_once_even_if_sweep_run_is_killed_and_rerun(shop: Shop) -> None:
     module = f"divided_{shop.engine.name}"  # one is imported once in a process
     (shop.folder / f"{module}.py").write_text(
         "import uuid\nfrom redrive import Redrive\n"

@@ -24,7 +24,7 @@ def digest(secret: str, rows: Any) -> str:
 @pytest.mark.promise("sweep-receipts")
 @pytest.mark.parametrize("extra_toml", ["", 'anonymise = ["body"]\n'])
 @pytest.mark.full_except("sqlite-")
-def test_receipts_store_a_keyed_hmac_of_the_row_ids(shop: Shop, extra_toml: str) -> None:
+def test_deletion_receipts_store_an_hmac_of_the_deleted_row_ids(shop: Shop, extra_toml: str) -> None:
     shop.do("ALTER TABLE note ADD COLUMN body TEXT", "CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER)")
     shop.do("CREATE INDEX line_note ON line (note)")
     notes = shop.add("acme", 200, 12)
@@ -125,7 +125,7 @@ def test_policy_disabled_mid_sweep_reports_remaining_rows(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-receipts")
 @pytest.mark.full
-def test_verify_detects_missing_partitions(shop: Shop) -> None:
+def test_sweep_verify_detects_deleted_per_tenant_progress_records(shop: Shop) -> None:
     for tenant, count in (("acme", 5), ("banks", 2), ("quay", 3)):
         shop.add(tenant, 200, count)
     ok("sweep", "run", "notes", "--at", AT)

@@ -307,7 +307,7 @@ def test_sweep_attempt_that_lost_its_lease_deletes_nothing(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-waits-for-health")
-def test_health_checks_read_the_server_state(shop: Shop) -> None:
+def test_sweep_health_check_reports_a_lagging_replication_slot_and_missing_privileges(shop: Shop) -> None:
     health = {"replica_lag": "10s", "vacuum": True, "wal_backlog": 1}
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "health": health}}) as app:
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")

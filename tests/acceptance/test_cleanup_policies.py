@@ -36,7 +36,7 @@ def tenants(sweep: str = SWEEP) -> dict[str, Any]:
 
 @pytest.mark.promise("sweep-dead-tenant")
 @pytest.mark.full_except("sqlite")
-def test_failed_tenant_becomes_a_dead_letter_with_its_reason(shop: Shop) -> None:
+def test_failed_sweep_job_of_one_tenant_is_dead_lettered_with_its_reason(shop: Shop) -> None:
     shop.do(*LINES)
     shop.refuse_notes_with_lines()
     bad = shop.add("northgate", 200, 3)
@@ -140,7 +140,7 @@ def test_policy_change_does_not_turn_an_anonymising_sweep_into_a_delete(shop: Sh
 
 @pytest.mark.promise("sweep-no-ops")
 @pytest.mark.full
-def test_no_op_partition_reports_its_reason_and_is_not_retried(shop: Shop) -> None:
+def test_sweep_job_that_deletes_nothing_reports_why_and_is_not_retried(shop: Shop) -> None:
     shop.add("gone", 200, 2)
     shop.add("kept", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
@@ -304,7 +304,7 @@ def test_check_warns_about_cascades_from_a_child_table(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-receipts")
 @pytest.mark.full_except("postgres")
-def test_verify_detects_changed_and_removed_receipts(shop: Shop) -> None:
+def test_sweep_verify_detects_changed_and_removed_deletion_receipts(shop: Shop) -> None:
     shop.settings(POLICY + "batch = 2\n")
     shop.add("acme", 200, 6)
     shop.add("other", 200, 1)

@@ -61,7 +61,7 @@ def test_audit_export_writes_the_requested_format_to_stdout() -> None:
 
 
 @pytest.mark.promise("audit-damage-found")
-def test_audit_verify_exit_codes_with_checkpoints(folder: Path) -> None:
+def test_audit_verify_detects_a_truncated_log_only_when_given_a_checkpoint(folder: Path) -> None:
     intact = ok("audit", "verify")
     assert "intact: 3 entries" in intact.out
     assert "redrive audit checkpoint" in intact.err

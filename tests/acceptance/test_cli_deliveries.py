@@ -164,7 +164,7 @@ def test_enqueue_rejects_invalid_options(folder: Path, flags: list[str]) -> None
 
 
 @pytest.mark.promise("job-unknown-handler-enqueue")
-def test_unknown_handler_requires_allow_unknown_and_a_policy(folder: Path) -> None:
+def test_enqueue_for_an_unknown_handler_requires_the_allow_unknown_flag_and_a_retry_policy(folder: Path) -> None:
     for flags, expected in (([], "--app MODULE:ATTR"), (["--app", "shop:app"], "shop:app has: die, hang, work")):
         result = run("enqueue", "other", "--key", "1", *flags)
         assert (result.code, result.out) == (2, "")

@@ -374,7 +374,7 @@ def test_disabling_a_destination_requires_confirmation_and_a_reason(local_receiv
 
 @pytest.mark.promise("publish-schema")
 @pytest.mark.full
-def test_schemas_are_set_enforced_and_removed(folder: Path, local_receiver: Receiver) -> None:
+def test_event_payload_schemas_are_set_enforced_and_removed(folder: Path, local_receiver: Receiver) -> None:
     add("orders", local_receiver.url("/ok"))
     (folder / "schema.json").write_text('{"type": "object", "required": ["order"]}')
     ok("schema", "set", "order.paid", "@schema.json")

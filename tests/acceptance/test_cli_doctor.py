@@ -38,7 +38,7 @@ def test_json_output_lists_every_retry_budget() -> None:
 
 
 @pytest.mark.promise("doctor-no-false-alarm")
-def test_log_without_a_loop_exits_0_and_notes_missing_columns(tmp_path: Path) -> None:
+def test_doctor_exits_0_and_notes_missing_columns_for_a_job_log_without_a_retry_loop(tmp_path: Path) -> None:
     log = tmp_path / "log.csv"
     log.write_text("when,job\n2026-12-01,\x1b[31ma\n2026-12-02,b\n")
     result = run("doctor", "--from", str(log), "--column", "time=when", "--column", "id=job")
@@ -48,7 +48,9 @@ def test_log_without_a_loop_exits_0_and_notes_missing_columns(tmp_path: Path) ->
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
-def test_doctor_examines_the_ledger_when_no_log_is_given(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_doctor_command_diagnoses_the_ledger_when_no_log_file_is_given(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     ok("init", "-q")
     assert "nothing suspicious" in ok("doctor").out
@@ -75,7 +77,7 @@ def test_usage_errors_are_reported(arguments: list[str], expected: str) -> None:
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
-def test_skipped_log_lines_are_reported() -> None:
+def test_doctor_command_reports_log_lines_that_it_cannot_parse() -> None:
     lines = ['{"id": 1, "time": 1766491200}', '{"id": 2, "time": 1766491260,}', '{"id": 3, "time": 1766491300}']
     result = run("doctor", "--from", "-", "-o", "json", stdin="\n".join(lines))
     assert result.json["entries"] == 2

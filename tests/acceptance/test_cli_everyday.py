@@ -230,7 +230,7 @@ def test_full_disk_and_closed_stdout_are_handled_cleanly(folder: Path) -> None:
     assert (closed.returncode, closed.stderr) == (0, b"")
 
 
-def test_an_interrupt_while_loading_ends_without_a_traceback() -> None:
+def test_sigint_while_the_cli_imports_its_modules_exits_130_without_a_traceback() -> None:
     script = f"""
 import os, signal, sys
 class Interrupt:

@@ -217,7 +217,7 @@ def test_status_due_prints_one_line_for_autoscalers(ledger: str) -> None:
 
 @pytest.mark.promise("worker-registry")
 @pytest.mark.full
-def test_worker_list_shows_running_silent_and_stale_workers(ledger: str, tmp_path: Path) -> None:
+def test_worker_list_marks_a_worker_silent_then_stale_as_its_last_heartbeat_ages(ledger: str, tmp_path: Path) -> None:
     assert ok("worker", "list").out == ""
     enqueue("a", handler="hang", payload="30")
     process = spawn("worker", *JOBS, "--drain", "0s", cwd=tmp_path)

@@ -77,7 +77,7 @@ def test_ambiguous_or_unknown_destination_name_is_rejected(command: tuple[str, .
 @pytest.mark.promise("gates-by-name")
 @pytest.mark.parametrize("kind", ["handler", "tenant", "credential"])
 @pytest.mark.full_except("sqlite-tenant")
-def test_unknown_name_fails_a_pause_but_only_warns_for_a_limit(kind: str) -> None:
+def test_pausing_an_unknown_name_fails_but_setting_a_limit_on_it_only_warns(kind: str) -> None:
     add("shop", "trial", "--credential-scope", "trial")
     ok("enqueue", "trial", "1", "--key", "a", *JOB)
     ok("pause", f"--{kind}", "trial", *REASON)
@@ -106,7 +106,7 @@ def test_pausing_a_job_destination_that_was_never_used_requires_the_as_is_flag()
 
 @pytest.mark.promise("gates-by-name")
 @pytest.mark.full
-def test_job_destination_can_be_resumed_after_a_webhook_takes_its_name() -> None:
+def test_paused_job_destination_can_be_resumed_after_a_same_named_webhook_is_added() -> None:
     ok("pause", "--destination", "acme", "--as-is", *REASON)
     ok("limit", "set", "--destination", "acme", "--rate", "1/s")
     acme = add("acme")

@@ -76,7 +76,9 @@ def imported_modules(folder: Path, *arguments: str, **env: str) -> set[str]:
     ],
     ids=["help", "version", "completion"],
 )
-def test_top_level_imports_no_command_or_ledger(tmp_path: Path, arguments: list[str], env: dict[str, str]) -> None:
+def test_help_version_and_completion_import_no_subcommand_or_database_modules(
+    tmp_path: Path, arguments: list[str], env: dict[str, str]
+) -> None:
     modules = imported_modules(tmp_path, *arguments, **env)
     assert "redrive.cli.main" in modules
     unused = {"redrive.cli.commands", "redrive.config", "redrive.ledger.records", "redrive.app", "redrive.cleanup"}

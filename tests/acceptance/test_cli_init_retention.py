@@ -21,7 +21,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delenv(name)
 
 
-def test_new_project_gets_a_period_for_every_final_state() -> None:
+def test_init_gives_a_new_project_a_retention_period_for_every_final_delivery_state() -> None:
     assert ok("init", "-o", "json").json["config_written"] == "redrive.toml"
     assert load().retention == RetentionRules(delivered=30 * DAY, no_op=30 * DAY, dead=90 * DAY, cancelled=30 * DAY)
     (size,) = [check for check in ok("check", "-o", "json").json["checks"] if check["check"] == "size"]
@@ -50,7 +50,9 @@ def test_retention_setting_replaces_the_default(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("argument", "days"), [("", 30), ("retention='delivered=900d'", 900)])
-def test_default_applies_to_an_application_without_its_own_retention(tmp_path: Path, argument: str, days: int) -> None:
+def test_retention_written_by_init_applies_unless_the_application_sets_its_own(
+    tmp_path: Path, argument: str, days: int
+) -> None:
     ok("init")
     (tmp_path / "shop.py").write_text(f"from redrive import Redrive\napp = Redrive({argument})\n")
     result = call("purge", "--dry-run", "-o", "json", cwd=tmp_path, REDRIVE_APP="shop:app")

@@ -412,7 +412,7 @@ def test_pooler_startup_errors_are_reported_as_config_errors(refusal: str) -> No
 
 @pytest.mark.promise("postgres-check")
 @pytest.mark.full
-def test_check_on_a_sqlite_ledger(folder: Path) -> None:
+def test_check_command_passes_on_a_sqlite_ledger_only_after_init(folder: Path) -> None:
     assert run("check").code == 1
     (folder / "redrive.db").touch()
     assert run_check()["schema"]["advice"] == "run: redrive init"

@@ -129,7 +129,7 @@ def test_invalid_limit_is_rejected_with_a_hint_and_changes_nothing(
 
 
 @pytest.mark.full
-def test_limit_accepts_a_destination_name_id_or_job_label(ledger: str) -> None:
+def test_limit_set_accepts_a_webhook_destination_name_or_id_or_a_job_destination_name(ledger: str) -> None:
     ok("destination", "add", "acme", "https://example.com/a", "--tenant", "t1", "--no-input")
     destination = ok("destination", "show", "acme", "--tenant", "t1", "-o", "json").json
     identity = destination["destination_id"]
@@ -147,7 +147,7 @@ def test_limit_accepts_a_destination_name_id_or_job_label(ledger: str) -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_blocked_scope_is_listed_and_unblocked_with_a_reason(ledger: str) -> None:
+def test_tenant_blocked_by_a_429_is_listed_and_unblocking_it_requires_a_reason(ledger: str) -> None:
     with Redrive(ledger) as app:
         until = app.ledger.estimate() + 3_600_000_000
         app.ledger.transact_sync(lambda tx, now: gates.block(tx, now, ACME, until, "http_429"))

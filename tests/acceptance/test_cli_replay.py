@@ -108,7 +108,7 @@ def test_replay_exits_5_when_some_dead_letters_are_excluded(shop: Path) -> None:
     assert result.code == 5
 
 
-def test_replay_by_id_and_errors_for_invalid_selections(shop: Path) -> None:
+def test_replay_accepts_delivery_ids_and_rejects_invalid_selections(shop: Path) -> None:
     dead_letters = ok("dead", "list", "-o", "json").json["items"]
     two_ids = [dead_letter["delivery"] for dead_letter in dead_letters[3:5]]
     assert [
@@ -235,7 +235,7 @@ def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
 
 @pytest.mark.promise("redrive-by-people")
 @pytest.mark.full
-def test_repeat_replay_without_a_prompt_is_refused_until_the_app_version_changes(shop: Path) -> None:
+def test_unattended_replay_of_jobs_that_failed_again_is_refused_until_the_app_version_changes(shop: Path) -> None:
     replay_args = (
         "replay",
         *ACCOUNTING,

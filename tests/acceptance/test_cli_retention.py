@@ -78,7 +78,7 @@ def test_purge_previews_deletes_and_reports_its_rules(ledger: str, tmp_path: Pat
 
 @pytest.mark.promise("identity-tombstone-horizon")
 @pytest.mark.full
-def test_the_deduplication_window_is_stated(ledger: str, tmp_path: Path) -> None:
+def test_check_command_reports_the_deduplication_window_set_by_retention_rules(ledger: str, tmp_path: Path) -> None:
     finding = retention_finding()
     assert finding["state"] == "ok"
     assert re.match(r"off: .*never expire", finding["value"])

@@ -27,7 +27,7 @@ def test_exported_built_in_scenario_simulates_to_the_same_results() -> None:
     assert [path.name for path in Path().iterdir()] == ["mine.toml"]
 
 
-def test_the_manual_shows_the_real_output_and_every_json_field() -> None:
+def test_simulate_docs_show_the_real_output_and_every_json_field() -> None:
     manual = MANUAL.read_text()
     assert ok("simulate", "outage", "--fleet", "warm").out in manual
     Path("mine.toml").write_text(manual.split("```toml")[1].split("```")[0])
@@ -35,7 +35,7 @@ def test_the_manual_shows_the_real_output_and_every_json_field() -> None:
     assert [field for field in fields if f"`{field}`" not in manual] == []
 
 
-def test_the_report_is_self_contained_and_escapes_text() -> None:
+def test_simulation_html_report_is_self_contained_and_escapes_text() -> None:
     source = ok("simulate", "outage", "--print").out.replace("A receiver", "<script>x</script> 東京")
     Path("<i>.toml").write_text(source, encoding="utf-8")
     results = ok("simulate", "<i>.toml", "--html", "report.html", "-o", "json").json["results"]

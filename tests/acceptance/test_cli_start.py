@@ -119,7 +119,7 @@ TABLES = ("queues", "limits", "breaker", "schedules", "recovery", "cleanup")
 
 
 @pytest.mark.promise("cli-precedence")
-def test_every_setting_has_a_flag_and_a_variable() -> None:
+def test_every_setting_has_a_cli_flag_and_an_environment_variable() -> None:
     text = ok("config", "--help", env={"COLUMNS": "200", "TERM": "dumb"}).out
     for name in (name for name in NAMES if name not in TABLES):
         assert f"--{name.replace('_', '-')}" in text.replace("--no-", "")
@@ -209,7 +209,7 @@ def test_missing_ledger_exits_1_and_suggests_init(folder: Path) -> None:
 
 @pytest.mark.promise("ledger-refuses-newer", "ledger-refuses-foreign")
 @pytest.mark.parametrize("kind", ["text", "other database", "newer"])
-def test_foreign_or_newer_files_are_rejected_unchanged(folder: Path, kind: str) -> None:
+def test_commands_reject_a_non_ledger_file_or_newer_schema_without_modifying_the_file(folder: Path, kind: str) -> None:
     path = folder / "redrive.db"
     if kind == "text":
         path.write_text("not a database at all, and long enough to be read as a header of one\n" * 20)
@@ -312,7 +312,9 @@ def test_keyboard_interrupt_exits_130(folder: Path, monkeypatch: pytest.MonkeyPa
     assert (result.code, result.out, result.err) == (130, "", "error: interrupted\n")
 
 
-def test_internal_error_is_one_line_without_its_message(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unexpected_exception_is_reported_by_class_and_location_without_its_message(
+    folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     from redrive.cli import session
 
     def broken(self: object, *, handlers: bool = False) -> None:

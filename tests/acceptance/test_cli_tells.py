@@ -77,7 +77,9 @@ def test_destination_disabled_by_http_410_is_shown_in_the_log_status_and_timelin
 
 @pytest.mark.promise("gone-told")
 @pytest.mark.full
-def test_overridden_410_does_not_disable_the_destination(folder: Path, local_receiver: Receiver) -> None:
+def test_http_410_configured_as_a_permanent_failure_does_not_disable_the_destination(
+    folder: Path, local_receiver: Receiver
+) -> None:
     ok("destination", "add", "orders", local_receiver.url("/gone"), "--allow-http", "--override", "410=permanent")
     local_receiver.answers["/gone"] = 410
     delivery = publish(1)

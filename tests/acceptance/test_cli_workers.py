@@ -141,7 +141,7 @@ def test_worker_processes_split_the_jobs_and_exit_when_idle(folder: Path) -> Non
 
 @pytest.mark.promise("worker-processes")
 @pytest.mark.full
-def test_signal_to_the_supervisor_shuts_down_every_child_gracefully(
+def test_signal_to_the_supervisor_shuts_down_every_worker_process_gracefully(
     folder: Path, running: list[subprocess.Popen[str]]
 ) -> None:
     for number in range(2):
@@ -183,7 +183,9 @@ def test_sigterm_to_all_worker_processes_at_once_still_shuts_down_gracefully(
 
 @pytest.mark.promise("worker-second-signal")
 @pytest.mark.full
-def test_a_second_signal_kills_every_child(folder: Path, running: list[subprocess.Popen[str]]) -> None:
+def test_second_signal_to_the_supervisor_kills_every_worker_process(
+    folder: Path, running: list[subprocess.Popen[str]]
+) -> None:
     for number in range(2):
         enqueue(folder, "hang", "60", str(number))
     process = spawn("worker", "--processes", "2", "--slots", "1", "--drain", "60s", cwd=folder)
@@ -205,7 +207,7 @@ def test_a_second_signal_kills_every_child(folder: Path, running: list[subproces
 
 @pytest.mark.promise("worker-processes")
 @pytest.mark.full
-def test_a_child_that_dies_is_replaced(folder: Path, running: list[subprocess.Popen[str]]) -> None:
+def test_supervisor_replaces_a_worker_process_that_dies(folder: Path, running: list[subprocess.Popen[str]]) -> None:
     process = spawn("worker", "--processes", "2", cwd=folder)
     running.append(process)
     first = until(lambda: len(pids := children(process.pid)) == 2 and pids)
@@ -219,7 +221,7 @@ def test_a_child_that_dies_is_replaced(folder: Path, running: list[subprocess.Po
 
 @pytest.mark.promise("budget-poison-handler")
 @pytest.mark.full
-def test_a_poison_job_kills_its_worker_exactly_as_often_as_its_budget(folder: Path) -> None:
+def test_poison_job_kills_one_worker_then_only_isolated_processes_until_it_is_dead_lettered(folder: Path) -> None:
     """O-01: every start is charged before user code runs; the third death is a dead letter, and no fourth start."""
     enqueue(folder, "die", "null", "a")
     enqueue(folder, "work", "1", "b")
@@ -326,7 +328,7 @@ def test_child_that_ignores_sigterm_is_killed_after_the_shutdown_timeout(
 
 
 @pytest.mark.promise("worker-processes")
-def test_temporary_restart_failure_does_not_stop_other_children(
+def test_failure_to_restart_one_worker_process_does_not_stop_the_others(
     folder: Path, running: list[subprocess.Popen[str]]
 ) -> None:
     """A deploy replaces the program at that moment; or the host has no process to spare."""
@@ -367,7 +369,9 @@ def test_supervisor_exits_when_no_child_can_be_started(folder: Path, running: li
     assert "in a row" in result.out
 
 
-def test_supervisor_exits_with_the_worst_child_status(folder: Path, running: list[subprocess.Popen[str]]) -> None:
+def test_supervisor_exits_with_the_exit_code_of_a_worker_process_that_fails_at_shutdown(
+    folder: Path, running: list[subprocess.Popen[str]]
+) -> None:
     """Both drain, and one of them ends badly."""
     child = (
         "import os, signal, sys, time; fd = os.open('first', os.O_CREAT | os.O_WRONLY | os.O_APPEND); "

@@ -125,7 +125,7 @@ def test_replay_is_planned_and_approved_through_the_client(testbed: ConsoleRig, 
 
 
 @pytest.mark.promise("redrive-by-people", "api-recovery")
-def test_second_replay_of_the_same_failure_is_refused_without_a_fix_or_an_operator_present(
+def test_client_refuses_an_unattended_second_replay_without_evidence_of_a_fix(
     testbed: ConsoleRig, address: str
 ) -> None:
     testbed.publish(1, "default")
@@ -143,7 +143,9 @@ def test_second_replay_of_the_same_failure_is_refused_without_a_fix_or_an_operat
 
 
 @pytest.mark.promise("client-as-library")
-def test_plan_and_discard_reject_a_stale_preview(testbed: ConsoleRig, address: str) -> None:
+def test_replay_and_discard_are_rejected_if_the_selection_changed_since_the_preview(
+    testbed: ConsoleRig, address: str
+) -> None:
     """Also by a token for one tenant, and where as many are dead as before."""
     testbed.destination("portal", "acme")
     selection = Selection(DeadLetterFilter(tenant="acme"))

@@ -78,7 +78,9 @@ def test_forked_client_opens_its_own_connection() -> None:
 
 
 @pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
-def test_child_inherits_no_swept_database_connection(dialect: str, tmp_path: Path, postgres: PostgresServer) -> None:
+def test_forked_process_inherits_no_connection_to_the_database_being_swept(
+    dialect: str, tmp_path: Path, postgres: PostgresServer
+) -> None:
     (tmp_path / "shop.db").touch()
     url = f"sqlite:///{tmp_path}/shop.db" if dialect == "sqlite" else postgres.url("postgres")
     with closing(SweptDatabase(url, url)) as target:
@@ -106,7 +108,9 @@ def test_child_inherits_no_swept_database_connection(dialect: str, tmp_path: Pat
         (502, b'{"error": "Bad Gateway"}', errors.LedgerUnavailable),
     ],
 )
-def test_proxy_response_fails_without_a_retry(status: int, body: bytes, expected: type[Exception]) -> None:
+def test_client_raises_without_retrying_on_a_response_that_is_not_from_the_api(
+    status: int, body: bytes, expected: type[Exception]
+) -> None:
     with client_of((status, body)) as client, pytest.raises(expected, match=f"HTTP {status}"):
         client.get("/")
 
@@ -119,7 +123,7 @@ def test_only_idempotent_requests_wait_for_a_restart_behind_a_proxy() -> None:
 
 
 @both_loops
-def test_child_inherits_no_webhook_connection(run) -> None:
+def test_forked_process_inherits_no_webhook_connection(run) -> None:
     async def main() -> None:
         sender = Sender()
         before = open_files()

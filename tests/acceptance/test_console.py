@@ -243,7 +243,9 @@ def test_overview_tells_a_read_only_user_to_contact_an_operator(testbed: Console
     assert mentions(page, "--reason '", "401", "08:00 UTC' --tenant acme"), "other tenants may have a portal too"
 
 
-def test_uncounted_unknown_outcomes_are_not_shown_as_zero(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unknown_outcomes_show_as_not_counted_when_there_are_too_many_dead_letters(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     testbed.destination("portal")
     testbed.publish(6)
     testbed.work(UNSURE)
@@ -256,7 +258,9 @@ def test_uncounted_unknown_outcomes_are_not_shown_as_zero(testbed: ConsoleRig, m
     assert "possible effects not counted" in page_text(ops, f"/destinations/{testbed.ids['portal']}")
 
 
-def test_truncated_backlog_is_not_shown_as_empty(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_backlog_beyond_the_scan_limit_is_shown_as_not_counted_instead_of_empty(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("redrive.ledger.stats.load.MAX_SCANNED", 5)
     testbed.destination("portal")
     testbed.publish(9)
@@ -334,7 +338,7 @@ def test_replay_page_does_not_count_discarded_dead_letters_as_remaining(testbed:
     assert "skipped discarded" in page
 
 
-def test_requester_cannot_approve_and_confirmation_accepts_commas(testbed: ConsoleRig) -> None:
+def test_replay_requester_cannot_approve_and_approver_can_confirm_a_name_with_a_comma(testbed: ConsoleRig) -> None:
     for tenant in ("Acme, Inc", "zoe"):
         testbed.destination("bank", tenant)
     testbed.publish(12, "Acme, Inc")
@@ -535,7 +539,9 @@ def test_large_preview_runs_once_in_the_background(testbed: ConsoleRig, monkeypa
 
 @pytest.mark.promise("console-late")
 @pytest.mark.full
-def test_large_plan_is_created_once_in_the_background(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_replay_plan_is_created_once_in_the_background(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     testbed.destination("portal")
     testbed.publish(3)
     testbed.work(INVALID)
@@ -561,7 +567,9 @@ def test_large_plan_is_created_once_in_the_background(testbed: ConsoleRig, monke
 
 
 @pytest.mark.promise("console-late")
-def test_previews_do_not_block_plan_creation(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_background_previews_do_not_block_creating_a_replay_plan(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     testbed.destination("portal")
     testbed.publish(3)
     testbed.work(INVALID)
@@ -578,7 +586,9 @@ def test_previews_do_not_block_plan_creation(testbed: ConsoleRig, monkeypatch: p
 
 @pytest.mark.promise("console-late")
 @pytest.mark.full
-def test_background_error_is_shown_until_retried(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_error_of_a_background_replay_query_is_shown_until_the_user_retries(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     testbed.destination("portal")
     testbed.publish(12)
     testbed.work(INVALID)
@@ -603,7 +613,7 @@ def test_background_error_is_shown_until_retried(testbed: ConsoleRig, monkeypatc
     assert "Nothing has changed" in visible(wait_for_page(ops, ops.get(link(error_page, "Check again")).text))
 
 
-def test_double_submission_creates_one_plan(testbed: ConsoleRig) -> None:
+def test_submitting_the_replay_form_twice_creates_one_replay_plan(testbed: ConsoleRig) -> None:
     testbed.destination("portal")
     testbed.publish(3)
     testbed.work(INVALID)
@@ -646,7 +656,9 @@ def test_secret_rotation_is_offered_only_to_unrestricted_admins(testbed: Console
 
 @pytest.mark.promise("console-as-shown")
 @pytest.mark.parametrize("quick", [3_000, 1], ids=["few", "very many"])
-def test_stale_preview_creates_no_plan(testbed: ConsoleRig, quick: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replay_form_creates_no_plan_if_its_preview_is_out_of_date(
+    testbed: ConsoleRig, quick: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("redrive.console.background_queries.MAX_INLINE_DELIVERIES", quick)
     for name in ("portal", "bank"):
         testbed.destination(name)
@@ -936,7 +948,7 @@ def test_dead_letter_can_be_discarded_or_replayed_after_review(testbed: ConsoleR
 
 
 @pytest.mark.full
-def test_preview_warns_about_duplicates(testbed: ConsoleRig) -> None:
+def test_replay_preview_warns_of_duplicates_unless_the_receiver_is_known_to_deduplicate(testbed: ConsoleRig) -> None:
     """A webhook's policy replays unknown outcomes, whether or not the receiver deduplicates."""
     identifier = testbed.destination("bank")
     testbed.publish(2)
@@ -1111,7 +1123,7 @@ def test_limits_form_preserves_concurrent_changes(testbed: ConsoleRig) -> None:
 
 
 @pytest.mark.full
-def test_settings_change_invalidates_the_last_test(testbed: ConsoleRig) -> None:
+def test_changing_a_paused_destinations_settings_prompts_for_a_new_test_request(testbed: ConsoleRig) -> None:
     bank = testbed.destination("bank")
     testbed.publish(3)
     testbed.work(UNAUTHORISED)
@@ -1423,7 +1435,9 @@ def test_delivery_and_audit_lists_filter_by_a_custom_time_range(testbed: Console
 
 
 @pytest.mark.promise("console-halts-all")
-def test_halt_all_is_offered_during_a_ledger_outage(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_halt_all_replays_button_works_on_the_ledger_unavailable_error_page(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     testbed.destination("portal")
     dead = testbed.publish(3)
     testbed.work(INVALID)
@@ -1451,7 +1465,7 @@ def test_halt_all_is_offered_during_a_ledger_outage(testbed: ConsoleRig, monkeyp
 
 
 @pytest.mark.full
-def test_approver_sees_checks_and_canary_results(testbed: ConsoleRig) -> None:
+def test_replay_page_shows_preflight_checks_before_approval_and_canary_results_after(testbed: ConsoleRig) -> None:
     testbed.destination("portal")
     dead = testbed.publish(25)
     testbed.work(INVALID)

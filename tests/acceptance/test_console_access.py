@@ -65,7 +65,7 @@ def test_every_page_requires_sign_in(testbed: ConsoleRig) -> None:
 
 
 @pytest.mark.promise("console-closed")
-def test_link_works_once_and_sign_out_ends_the_session(testbed: ConsoleRig) -> None:
+def test_sign_in_link_works_once_and_sign_out_ends_the_session(testbed: ConsoleRig) -> None:
     browser = TestClient(Console(testbed.app), headers=SAME_ORIGIN, follow_redirects=False)
     link = f"/sign-in/{testbed.app.tokens.create_sign_in_link('ada', Role.ADMIN)}"
     assert browser.head(link).status_code == 200, "to look whether it is there uses nothing up"
@@ -232,7 +232,9 @@ def test_cross_site_posts_are_audited_at_a_limited_rate(testbed: ConsoleRig, mon
 
 
 @pytest.mark.promise("console-refusals")
-def test_excess_denials_are_counted_instead_of_audited(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_access_denials_over_the_audit_rate_limit_are_counted_instead_of_logged_singly(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     clock = [0.0]
     monkeypatch.setattr("redrive.auth.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
     refusals, before = DenialRecorder(testbed.app), audit_count(testbed)

@@ -129,7 +129,7 @@ with Redrive() as app:
 
 
 @pytest.mark.promise("console-mounts")
-def test_a_synchronous_resolver_can_read_a_django_session(tmp_path: Path) -> None:
+def test_synchronous_authentication_callback_can_read_a_django_session(tmp_path: Path) -> None:
     command = [sys.executable, "-c", SESSION_AUTHENTICATION]
     result = python.run(command, cwd=tmp_path, env=environment(), capture_output=True, text=True, check=False)
     assert result.stdout.split() == ["200", "403", "200", "401"], result.stderr

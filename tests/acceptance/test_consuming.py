@@ -104,7 +104,7 @@ def test_poison_messages_are_dead_lettered_and_block_nothing(source: Source, url
 
 
 @pytest.mark.promise("consume-one-budget")
-def test_a_redelivered_message_gets_no_new_budget(source: Source, app: Redrive) -> None:
+def test_redelivered_broker_message_is_deduplicated_and_gets_no_extra_attempts(source: Source, app: Redrive) -> None:
     queues = source.create(quick_redelivery=True)
     source.publish([1])
     Path("shipping.py").write_text(APP.replace("max_attempts=30", "max_attempts=3"))
@@ -321,7 +321,7 @@ def test_an_unresponsive_broker_is_reported_and_stops_no_other_job(source: Sourc
     assert "hunter2" not in check.out + check.err + explanation.out + explanation.err + log.getvalue()
 
 
-def test_printed_definitions_match_the_queues_that_setup_creates(source: Source) -> None:
+def test_queue_setup_prints_broker_definitions_that_match_the_queues_it_creates(source: Source) -> None:
     source.configure()
     printed = ok("queue", "setup", "orders", "--definitions").out
     if source.kind == "redis-stream":

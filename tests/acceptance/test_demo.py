@@ -91,7 +91,7 @@ def row(output: str, destination: str) -> list[int]:
 
 
 @pytest.mark.promise("demo", "demo-verify")
-def test_demo_passes_in_under_a_minute(demo: Demo) -> None:
+def test_crash_demo_finishes_in_under_a_minute_with_no_guarantee_violated(demo: Demo) -> None:
     assert (demo.status, demo.errors) == (0, ""), demo.output + demo.errors
     assert demo.took < 60
     assert violation_counts(demo.output) == dict.fromkeys(LINES, 0)
@@ -99,7 +99,7 @@ def test_demo_passes_in_under_a_minute(demo: Demo) -> None:
 
 
 @pytest.mark.promise("demo-shows")
-def test_destination_table_reports_consistent_counts(demo: Demo) -> None:
+def test_demo_prints_consistent_delivery_and_attempt_counts_for_each_destination(demo: Demo) -> None:
     accepted, delivered, dead, attempts, retryable, unknown, permanent, requests = row(demo.output, "orders")
     assert (accepted, delivered, dead, retryable, permanent) == (240, 240, 0, 0, 0)
     assert attempts == 240 + unknown
@@ -184,7 +184,7 @@ def test_demo_refuses_to_write_to_a_non_empty_directory(demo: Demo) -> None:
     assert sorted(path.name for path in demo.folder.iterdir()) == before
 
 
-def test_demo_check_fails_on_a_folder_without_a_ledger(tmp_path: Path) -> None:
+def test_verifying_demo_results_fails_on_a_directory_without_a_ledger(tmp_path: Path) -> None:
     result = run("--check", tmp_path)
     assert result.returncode == 2
     assert not list(tmp_path.iterdir())
@@ -251,7 +251,7 @@ def meet_a_stranger(log: Requests) -> None:
     ],
     ids=lambda value: value.__name__ if callable(value) else "",
 )
-def test_a_tampered_receiver_log_fails_the_check(
+def test_verifying_demo_results_fails_if_the_receiver_log_was_tampered_with(
     demo_copy: Path, tamper: Callable[[Requests], None], line: str
 ) -> None:
     log = requests(demo_copy)
@@ -264,7 +264,7 @@ def test_a_tampered_receiver_log_fails_the_check(
 
 
 @pytest.mark.promise("demo")
-def test_acknowledged_but_missing_delivery_fails_the_check(demo_copy: Path) -> None:
+def test_verifying_demo_results_fails_if_an_accepted_delivery_is_missing_from_the_ledger(demo_copy: Path) -> None:
     line = {"kind": "acknowledged", "deliveries": ["dlv_" + "0" * 26], "event": None, "body_sha256": None}
     with (demo_copy / "producer.jsonl").open("a") as log:
         log.write(json.dumps(line) + "\n")
@@ -274,7 +274,7 @@ def test_acknowledged_but_missing_delivery_fails_the_check(demo_copy: Path) -> N
 
 
 @pytest.mark.promise("demo")
-def test_demo_check_passes_on_unmodified_output(demo_copy: Path) -> None:
+def test_verifying_demo_results_passes_if_the_files_are_unmodified(demo_copy: Path) -> None:
     result = run("--check", demo_copy)
     assert result.returncode == 0, result.stdout + result.stderr
 

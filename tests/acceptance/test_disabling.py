@@ -365,7 +365,7 @@ def test_idle_destination_with_an_open_breaker_is_not_disabled(url: str) -> None
 
 
 @pytest.mark.promise("disabled-taken-over")
-def test_manual_enable_stops_probing(tmp_path: Path) -> None:
+def test_manually_enabling_a_destination_cancels_its_health_probes(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'l.db'}"
     with app_with_receiver(url, lambda request, number: 410 if number == 1 else 200) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver))

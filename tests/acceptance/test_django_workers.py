@@ -267,7 +267,7 @@ def test_long_database_outage_exhausts_task_retries_and_reports_one_failure(site
 
 
 @pytest.mark.full
-def test_a_default_pool_has_a_connection_for_every_job(site: Site) -> None:
+def test_default_django_connection_pool_has_a_connection_for_every_running_job(site: Site) -> None:
     site.configure(pool=True)
     names = [f"{kind} {number}" for kind in IN_WORKER for number in range(3)][:16]
     site.enqueue(*names, until="all started")
@@ -282,7 +282,7 @@ def test_a_default_pool_has_a_connection_for_every_job(site: Site) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("pool", [{"min_size": 2}, {"min_size": 1, "max_size": 2}], ids=["fixed", "growing"])
-def test_jobs_wait_in_the_ledger_for_a_small_pool(site: Site, pool: dict[str, int]) -> None:
+def test_worker_claims_no_more_jobs_than_the_django_connection_pool_can_serve(site: Site, pool: dict[str, int]) -> None:
     site.configure(pool=pool)
     with (site.project.folder / "shop/urls.py").open("a") as urls:  # this import keeps a connection for good
         urls.write("from django.db import connection; connection.ensure_connection()")
@@ -298,7 +298,7 @@ def test_jobs_wait_in_the_ledger_for_a_small_pool(site: Site, pool: dict[str, in
 
 
 @pytest.mark.full
-def test_explicit_slots_are_kept_with_a_warning_about_the_pool(site: Site) -> None:
+def test_slots_option_larger_than_the_django_connection_pool_is_honoured_with_a_warning(site: Site) -> None:
     site.configure(pool={"min_size": 2})
     site.enqueue(*IN_WORKER, until="all leased")
     site.start_worker("--slots", "6")

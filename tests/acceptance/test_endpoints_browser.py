@@ -13,7 +13,7 @@ from redrive.domain.actor import Role
 
 
 @pytest.mark.full
-def test_backfill_resend_and_remove_from_the_console(tmp_path: Path) -> None:
+def test_operator_backfills_and_resends_events_and_removes_a_destination_in_a_browser(tmp_path: Path) -> None:
     with console_rig(tmp_path / "ledger.db") as rig:
         rig.publish(12)
         crm = rig.destination("crm")

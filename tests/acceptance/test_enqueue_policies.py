@@ -95,7 +95,7 @@ def test_unknown_handler_requires_a_policy_which_the_worker_applies(tmp_path: Pa
 
 
 @pytest.mark.parametrize("policy", ["hold", 5, {"max_attempts": 2}, FAST.spec()])
-def test_non_policy_value_is_rejected(tmp_path: Path, policy: Any) -> None:
+def test_enqueue_rejects_a_retry_policy_argument_of_the_wrong_type(tmp_path: Path, policy: Any) -> None:
     with make_job_app(tmp_path) as app, pytest.raises(InvalidInput) as caught:
         app.enqueue("job", key=1, policy=policy)
     assert caught.value.param == "policy"

@@ -120,7 +120,7 @@ def test_duplicates_are_listed_up_to_a_limit_and_all_are_counted(tmp_path: Path)
 
 
 @pytest.mark.promise("ledger-duplicates-listed")
-def test_key_conflicts_are_recorded_with_their_interface_and_producer(tmp_path: Path) -> None:
+def test_idempotency_key_conflict_is_recorded_with_the_producer_name_and_enqueue_path(tmp_path: Path) -> None:
     with make_job_app(tmp_path, producer="shop-2") as app:
         app.enqueue("job", {"n": 1}, key=1)
         with pytest.raises(Conflict):
@@ -190,7 +190,7 @@ def test_bad_delays_are_refused(tmp_path: Path, delay: Any) -> None:
 
 @pytest.mark.promise("bad-times")
 @pytest.mark.parametrize("at", [datetime(2030, 1, 1), "2030-01-01T00:00:00Z", 1_893_456_000])  # noqa: DTZ001
-def test_naive_datetimes_and_other_times_are_refused(tmp_path: Path, at: Any) -> None:
+def test_enqueue_rejects_a_run_time_that_is_not_a_timezone_aware_datetime(tmp_path: Path, at: Any) -> None:
     with make_job_app(tmp_path) as app, pytest.raises(InvalidInput) as caught:
         app.enqueue("job", key=1, at=at)
     assert caught.value.param == "at"
@@ -377,6 +377,6 @@ def test_enqueue_rejects_invalid_names_and_reports_the_field(tmp_path: Path, fie
     assert caught.value.param == field
 
 
-def test_webhooks_are_published_and_not_enqueued(tmp_path: Path) -> None:
+def test_enqueue_rejects_the_built_in_webhook_handler(tmp_path: Path) -> None:
     with make_job_app(tmp_path) as app, pytest.raises(InvalidInput):
         app.enqueue("webhook", {}, key=1, allow_unknown=True)

@@ -277,7 +277,7 @@ def test_an_async_connection_needs_the_async_method(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("job-enqueue-django")
-def test_django_needs_a_transaction_on_the_ledgers_file(tmp_path: Path) -> None:
+def test_enqueue_on_a_django_connection_requires_a_transaction_on_the_ledger_database(tmp_path: Path) -> None:
     async def enqueue_async(app: Redrive, conn: Any) -> None:
         await app.enqueue_async("job", key=1, connection=conn)
 

@@ -230,7 +230,9 @@ def test_payload_version_list_shows_when_an_old_decoder_can_be_removed(url: str)
 
 
 @pytest.mark.promise("envelope-list")
-def test_capped_backlog_counts_still_list_every_version(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_payload_version_list_includes_every_handler_when_backlog_counts_are_capped(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(fleet, "ENVELOPE_CAP", 3)
     with make_fleet_app(url) as app:
         for name in ("a", "b", "c"):

@@ -127,7 +127,7 @@ def keys(app: Redrive) -> list[str]:
 
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
-def test_child_can_write_after_its_parent_closes_the_file(
+def test_forked_process_can_enqueue_after_its_parent_closes_the_sqlite_ledger(
     app: Redrive, app_connection: sqlite3.Connection, tmp_path: Path
 ) -> None:
     """SQLite believes the child to have the locks of the connection that came along."""
@@ -151,7 +151,7 @@ def test_child_can_write_after_its_parent_closes_the_file(
 
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
-def test_late_starting_child_can_write_after_its_parent_closes_the_file(tmp_path: Path) -> None:
+def test_slow_starting_forked_process_can_enqueue_after_its_parent_closes_the_sqlite_ledger(tmp_path: Path) -> None:
     """On a busy machine the parent goes on first. Its log would go with its last connection."""
     late = threading.Event()
     fork.register_after_fork(late, lambda _: time.sleep(0.3))

@@ -37,7 +37,9 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
             value.dispose()
 
 
-def test_jobs_are_deduplicated_by_typed_key(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
+def test_jobs_example_deduplicates_by_key_and_distinguishes_int_from_string_keys(
+    load: Load, capsys: pytest.CaptureFixture[str]
+) -> None:
     app = load("jobs").app
     app.run(burst=True)
     assert capsys.readouterr().out == "invoice for A-1\n"

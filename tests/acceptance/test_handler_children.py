@@ -46,7 +46,7 @@ if __name__ == "__main__":
 
 @pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
 @pytest.mark.full
-def test_stopping_a_child_does_not_stop_the_worker(tmp_path: Path, method: str) -> None:
+def test_handler_that_terminates_its_own_subprocess_does_not_stop_the_worker(tmp_path: Path, method: str) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     command = [sys.executable, "program.py", method]
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)

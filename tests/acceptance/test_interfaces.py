@@ -90,7 +90,9 @@ def test_client_rejects_a_filter_that_it_cannot_send(testbed: ConsoleRig, client
     assert len(client.operations.dead_letters().items) == 1
 
 
-def test_every_interface_names_the_operator_who_confirmed_the_effect(testbed: ConsoleRig, client: Client) -> None:
+def test_every_interface_names_the_operator_who_resolved_an_unknown_outcome_as_applied(
+    testbed: ConsoleRig, client: Client
+) -> None:
     (delivery,) = testbed.publish()
     testbed.work(UNSURE)
     page = testbed.browser("grace").post(

@@ -128,7 +128,7 @@ def test_job_timeout_or_crash_kills_only_its_child_process(app: Redrive, kind: s
 @pytest.mark.promise("isolated-job")
 @pytest.mark.full_except("sqlite-SIGKILL")
 @pytest.mark.parametrize("name", ["SIGKILL", "SIGTERM"])
-def test_the_child_and_its_descendants_die_with_the_worker(app: Redrive, name: str) -> None:
+def test_isolated_job_process_and_its_descendants_die_with_the_worker(app: Redrive, name: str) -> None:
     enqueue(app, "job", "hang")
     with worker("script") as process:
         until(Path("started").exists)
@@ -149,7 +149,7 @@ def test_the_job_is_retried_after_its_worker_is_killed(app: Redrive, kind: str) 
         assert app.results.wait(job, 90)[1:] == [True, "hang"]
 
 
-def test_a_worker_refuses_an_application_that_a_child_cannot_import(tmp_path: Path) -> None:
+def test_worker_refuses_isolated_handlers_if_a_subprocess_cannot_import_the_application(tmp_path: Path) -> None:
     with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
         app.init()
         app.handler("job", isolate=True)(print)
@@ -158,7 +158,7 @@ def test_a_worker_refuses_an_application_that_a_child_cannot_import(tmp_path: Pa
     assert raised.value.param == "isolate"
 
 
-def test_a_child_that_fails_to_start_uses_no_attempt(tmp_path: Path) -> None:
+def test_job_uses_no_attempt_when_its_isolated_process_fails_to_start(tmp_path: Path) -> None:
     with Redrive(f"sqlite:///{tmp_path}/ledger.db", worker=WorkerSettings(solo_app="missing:app")) as app:
         app.init()
         app.handler("job", isolate=True)(print)

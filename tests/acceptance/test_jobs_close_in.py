@@ -98,7 +98,7 @@ def close_in_handler(app: Redrive, kind: str, *, no_op: bool = False, after: Any
 
 @pytest.mark.promise("close-in-transaction")
 @pytest.mark.parametrize("kind", CONNECTION_KINDS)
-def test_effect_and_outcome_commit_together(tmp_path: Path, kind: str) -> None:
+def test_handler_writes_and_job_completion_commit_together(tmp_path: Path, kind: str) -> None:
     with with_effects(tmp_path) as app:
         observed: list[tuple[Any, Any]] = []
 
@@ -120,7 +120,7 @@ def test_effect_and_outcome_commit_together(tmp_path: Path, kind: str) -> None:
 @pytest.mark.promise("close-in-transaction")
 @pytest.mark.parametrize("kind", CONNECTION_KINDS)
 @pytest.mark.full_except("sqlite3")
-def test_effect_and_outcome_are_rolled_back_together(tmp_path: Path, kind: str) -> None:
+def test_handler_writes_and_job_completion_are_rolled_back_together(tmp_path: Path, kind: str) -> None:
     with with_effects(tmp_path) as app:
 
         def fail_first(context: Context) -> None:

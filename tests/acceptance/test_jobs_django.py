@@ -107,7 +107,7 @@ def test_a_transaction_left_open_does_not_affect_later_jobs(tmp_path: Path, data
 
 @pytest.mark.promise("job-django-connections", "job-few-threads")
 @pytest.mark.full
-def test_a_worker_on_defaults_opens_few_connections_and_leaves_none(tmp_path: Path, database: str) -> None:
+def test_default_worker_opens_at_most_16_django_connections_and_closes_them_all(tmp_path: Path, database: str) -> None:
     """PostgreSQL takes 100 in all, and a worker for each of its slots took them."""
     connection_counts: list[int] = []
     with django_connection(database) as connection, make_app(tmp_path, worker=WorkerSettings()) as app:

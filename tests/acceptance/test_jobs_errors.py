@@ -132,7 +132,7 @@ def test_side_effect_check_runs_before_retrying_a_handler_that_raised(tmp_path: 
 
 
 @pytest.mark.promise("job-dead-letter-told")
-def test_the_log_names_the_delivery_of_a_traceback(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_logged_handler_traceback_includes_the_delivery_id(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     with make_app(tmp_path) as app:
 
         @app.handler("charge", policy=FAST)

@@ -207,7 +207,7 @@ def test_job_is_not_retried_before_its_retry_after_delay(tmp_path: Path, kind: s
 
 
 @pytest.mark.promise("outcome-total", "job-other-exceptions")
-def test_outcomes_map_exceptions_by_most_derived_class(tmp_path: Path) -> None:
+def test_exception_to_outcome_mapping_uses_the_most_derived_matching_class(tmp_path: Path) -> None:
     class Ours(Exception):
         pass
 
@@ -277,7 +277,7 @@ def test_async_handler_is_cancelled_at_its_timeout_with_an_unknown_outcome(tmp_p
 
 
 @pytest.mark.promise("worker-handler-timeout")
-def test_timeout_error_raised_by_a_handler_is_a_handler_error(tmp_path: Path) -> None:
+def test_timeout_error_raised_by_a_handler_is_an_ordinary_failure_and_not_a_job_timeout(tmp_path: Path) -> None:
     async def times_out_internally(context: Context, payload: Any) -> None:
         async with asyncio.timeout(0.01):
             await asyncio.sleep(60)
@@ -394,7 +394,7 @@ def test_unknown_outcome_is_retried_under_the_same_id_with_the_retry_policy(tmp_
 
 
 @pytest.mark.promise("unknown-hold", "job-unknown")
-def test_unknown_outcome_is_dead_lettered_at_once_under_the_hold_policy(tmp_path: Path) -> None:
+def test_unknown_outcome_is_dead_lettered_without_a_retry_when_unknown_is_set_to_hold(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:
         app.handler("job", policy=FAST, unknown="hold")(raising_handler("async", Unknown))
         app.enqueue("job", key=1)

@@ -46,7 +46,7 @@ def test_results_are_in_order_and_report_duplicates(app):
     assert not any(job.created for job in app.enqueue_many(specs))
 
 
-def test_random_keys_return_the_ids_that_were_stored(app):
+def test_large_batch_with_generated_unique_keys_returns_the_stored_delivery_ids(app):
     jobs = app.enqueue_many([JobSpec("job", key=UNIQUE)] * LARGE_BATCH)
     assert len({job.delivery_id for job in jobs}) == delivery_count(app) == LARGE_BATCH
     assert app.operations.show(jobs[-1].delivery_id).disposition == "waiting"

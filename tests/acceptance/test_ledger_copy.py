@@ -186,7 +186,7 @@ def test_a_running_worker_prevents_the_copy(source_app: Redrive, database: str) 
     assert execute(database, "SELECT to_regnamespace('redrive')") == [(None,)]
 
 
-def test_copying_a_ledger_again_requires_a_reopened_source_and_an_empty_target(
+def test_second_ledger_copy_requires_a_source_made_writable_again_and_an_empty_target(
     source_app: Redrive, database: str
 ) -> None:
     other_target = f"{database.partition('?')[0]}?schema=other"

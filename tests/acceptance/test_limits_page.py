@@ -41,7 +41,7 @@ def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     return str(published["deliveries"][0])
 
 
-def test_every_command_of_the_page_runs(ledger: str) -> None:
+def test_every_command_in_the_limits_docs_runs(ledger: str) -> None:
     commands = [line[2:] for block in blocks("console") for line in block.splitlines() if line.startswith("$ ")]
     assert len(commands) >= 13
     for text in commands:
@@ -62,7 +62,7 @@ def test_the_configuration_example_is_valid() -> None:
     assert len(parse_limits(limits["limits"])) == 4
 
 
-def test_documented_numbers_match_the_code() -> None:
+def test_documented_limit_lease_and_retry_defaults_match_the_code() -> None:
     assert f"`retry_share = {WorkerSettings().retry_share}`" in FLAT
     fleet = (DOCS / "fleet.md").read_text()
     assert f"after {WorkerSettings().lease_s:g} seconds by default" in fleet
@@ -85,7 +85,7 @@ def test_capacity_example_in_the_docs_matches_the_computed_values() -> None:
     assert "at most 15 in any second and 605 in any minute" in FLAT
 
 
-def test_page_links_resolve_and_the_readme_links_to_the_page() -> None:
+def test_limits_docs_have_no_broken_links_and_are_linked_from_the_readme() -> None:
     root = Path(__file__).parents[2]
     for target in re.findall(r"\]\(([^)#]+)\)", PAGE):
         assert (root / "docs" / target).is_file(), target

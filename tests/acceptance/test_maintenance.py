@@ -28,7 +28,7 @@ JOBS = {
 
 
 @pytest.mark.promise("worker-maintenance")
-def test_no_background_job_ends_on_an_unexpected_exception(
+def test_every_worker_maintenance_task_recovers_from_an_unexpected_exception(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     broken = threading.Event()

@@ -122,7 +122,7 @@ def test_every_query_uses_exported_metrics_and_labels(page: Page) -> None:
 
 
 @pytest.mark.promise("metrics-asked-for")
-def test_the_page_has_every_metric_and_its_labels(page: Page) -> None:
+def test_metrics_docs_list_every_exported_metric_and_its_labels(page: Page) -> None:
     documented = {}
     for row in re.findall(r"^\| (`redrive_.*)$", (ROOT / "docs" / "metrics.md").read_text(), re.MULTILINE):
         names, labels, _ = re.split(r"\s*\|\s*", row, maxsplit=2)

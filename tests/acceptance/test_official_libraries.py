@@ -39,7 +39,7 @@ def node_modules() -> Path:
 
 
 @pytest.mark.promise("signing-official")
-def test_official_libraries_verify_both_signature_schemes(node_modules: Path) -> None:
+def test_standard_webhooks_libraries_verify_symmetric_and_asymmetric_signatures(node_modules: Path) -> None:
     secret, (private, public) = generate_secret(), generate_keypair()
     now = int(time.time())
     headers = {
@@ -63,7 +63,7 @@ def test_official_libraries_verify_both_signature_schemes(node_modules: Path) ->
 
 
 @pytest.mark.promise("signing-official")
-def test_official_signature_verifies_only_for_its_endpoint() -> None:
+def test_standard_webhooks_asymmetric_signature_verifies_only_for_its_endpoint() -> None:
     private, public = generate_keypair()
     at = datetime.now(UTC)
     signer = standardwebhooks.WebhookAsymmetricSigner(private)

@@ -81,7 +81,7 @@ def test_update_to_a_pending_job_commits_or_rolls_back_with_the_sqlite_transacti
 
 
 @pytest.mark.promise("pending-key-reruns")
-def test_a_job_does_not_start_before_a_merged_enqueue_commits(url: str) -> None:
+def test_pending_job_does_not_start_until_a_transaction_that_enqueued_its_duplicate_commits(url: str) -> None:
     async def run_until_delivered(delivery_id: str) -> None:
         async with running_worker(app):
             await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
@@ -139,7 +139,7 @@ def test_debounced_job_still_runs_while_transactions_keep_enqueuing_its_key(url:
         list(producers)
 
 
-def test_the_client_passes_options_and_returns_states(tmp_path: Path) -> None:
+def test_api_client_supports_if_pending_and_debounce_and_returns_the_duplicates_state(tmp_path: Path) -> None:
     with (
         console_rig(tmp_path / "l.db") as scenario,
         closing(AsgiServer(Api(scenario.app), "127.0.0.1", 0, only=True)) as server,

@@ -208,7 +208,7 @@ def test_enqueue_blocked_by_an_open_transaction_does_not_block_others(url: str, 
 
 @pytest.mark.promise("postgres-coalesced")
 @pytest.mark.full
-def test_concurrent_enqueues_share_statements_and_get_their_own_results(url: str) -> None:
+def test_concurrent_enqueues_are_batched_into_few_queries_and_each_gets_its_own_result(url: str) -> None:
     async def main(app: Redrive) -> list[Any]:
         return await asyncio.gather(
             *(app.enqueue_async("job", n, key=n) for n in range(1000)),
@@ -289,7 +289,7 @@ def test_batch_statement_cost_is_linear_in_batch_size(url: str) -> None:
 
 
 @pytest.mark.promise("postgres-coalesced")
-def test_single_enqueues_from_threads_share_statements(url: str) -> None:
+def test_enqueues_from_many_threads_are_batched_into_fewer_queries(url: str) -> None:
     with Proxy.start(url) as proxy, application(proxy.url_of(url)) as app, ThreadPoolExecutor(40) as threads:
         jobs = list(threads.map(lambda n: app.enqueue("job", n % 500, key=n % 500), range(1000)))
         assert sum(job.created for job in jobs) == 500

@@ -223,7 +223,7 @@ def test_psycopg_connection_works_with_any_options(url: str, options: Any) -> No
 
 
 @pytest.mark.promise("postgres-caller-commits")
-def test_asyncpg_without_prepared_statements_and_sqlalchemy_with_streaming(url: str) -> None:
+def test_enqueue_works_on_asyncpg_without_a_statement_cache_and_on_streaming_sqlalchemy(url: str) -> None:
     async def asynchronous(app: Any) -> None:
         conn = await asyncpg.connect(url, statement_cache_size=0)
         async with conn.transaction():
@@ -282,7 +282,7 @@ def transactional_handler(url: str, driver: str, after_close: Any) -> Any:
 @pytest.mark.promise("postgres-close-in")
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("psycopg")
-def test_effect_and_outcome_commit_together_or_not_at_all(url: str, driver: str) -> None:
+def test_handler_writes_and_job_completion_commit_together_or_not_at_all(url: str, driver: str) -> None:
     def assert_uncommitted(context: Context) -> None:
         assert count(url, "mine") == 0
         assert query(url, "SELECT disposition FROM redrive.delivery_state") == [(1,)]

@@ -227,7 +227,7 @@ def test_failed_worker_notification_does_not_fail_the_operation(database: str, m
         assert app.operations.show(job.delivery_id).disposition == "cancelled"
 
 
-def test_last_enqueue_is_notified_before_the_app_closes(database: str) -> None:
+def test_app_sends_the_postgres_notify_for_its_last_enqueue_before_closing(database: str) -> None:
     with psycopg.connect(database, autocommit=True) as listener:
         listener.execute("LISTEN redrive")
         with application(database) as app:

@@ -76,7 +76,7 @@ def call_on_both(apps: tuple[Redrive, Redrive], method: str, *arguments: Any, **
 
 
 @pytest.mark.promise("postgres-same-text")
-def test_both_ledgers_store_text_identically(both_apps: tuple[Redrive, Redrive]) -> None:
+def test_sqlite_and_postgres_store_text_identically(both_apps: tuple[Redrive, Redrive]) -> None:
     for n, text in enumerate(TEXTS):
         call_on_both(both_apps, "enqueue", "job", {"text": text, text: [text]}, key=text)
         call_on_both(
@@ -105,7 +105,7 @@ def test_both_ledgers_store_text_identically(both_apps: tuple[Redrive, Redrive])
 
 
 @pytest.mark.promise("postgres-same-text")
-def test_both_ledgers_reject_invalid_text(both_apps: tuple[Redrive, Redrive]) -> None:
+def test_sqlite_and_postgres_both_reject_invalid_text(both_apps: tuple[Redrive, Redrive]) -> None:
     for bad in ("\ud800", "a\udfff"):
         assert call_on_both(both_apps, "enqueue", "job", 1, key=bad)[0] is InvalidInput
         assert call_on_both(both_apps, "enqueue", "job", 1, key=1, tenant=bad)[0] is InvalidInput
@@ -132,7 +132,7 @@ payloads = st.recursive(
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(keys, payloads, text | st.just("t"))
 @pytest.mark.full
-def test_both_ledgers_return_the_same_results(
+def test_sqlite_and_postgres_return_the_same_results_for_arbitrary_keys_and_payloads(
     both_apps: tuple[Redrive, Redrive], key: Any, payload: Any, tenant: str
 ) -> None:
     job = call_on_both(both_apps, "enqueue", "job", payload, key=key, tenant=tenant)
@@ -146,7 +146,9 @@ def test_both_ledgers_return_the_same_results(
 
 @pytest.mark.promise("postgres-same-text")
 @pytest.mark.parametrize("bad", ["a\0b", "\ud800"])
-def test_both_ledgers_reject_unstorable_reasons_and_actors(both_apps: tuple[Redrive, Redrive], bad: str) -> None:
+def test_sqlite_and_postgres_both_reject_invalid_text_in_reasons_and_actor_names(
+    both_apps: tuple[Redrive, Redrive], bad: str
+) -> None:
     for n, kwargs in enumerate(({"reason": bad}, {"reason": "fine", "actor": bad})):
         refused = []
         for app in both_apps:

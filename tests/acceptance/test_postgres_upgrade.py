@@ -166,7 +166,7 @@ def test_upgraded_ledger_has_the_same_schema_as_a_new_one(
 
 @pytest.mark.promise("postgres-functions")
 @pytest.mark.full_except(LATEST)
-def test_an_earlier_release_works_on_a_new_ledger_and_undoes_nothing(
+def test_older_version_runs_jobs_on_the_current_schema_without_altering_it(
     old: Release, database: str, fresh_catalogue: dict[str, list[Any]]
 ) -> None:
     opening.create(database, "development")

@@ -46,7 +46,9 @@ def query(address: str, expression: str) -> list[float] | None:
 
 @pytest.mark.promise("alerts-fire")
 @pytest.mark.full
-def test_a_sudden_outage_fires_the_destination_alert(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_burst_of_webhook_failures_fires_the_prometheus_destination_failing_alert(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOOK_SECRET", SECRET)
     alert = 'ALERTS{alertname="RedriveDestinationFailing", destination="crm", alertstate="firing"}'

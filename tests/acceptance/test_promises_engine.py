@@ -162,7 +162,9 @@ ENGINE_ONLY_OUTCOMES = [Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT), INTER
 @pytest.mark.parametrize("outcome", ENGINE_ONLY_OUTCOMES, ids=lambda outcome: outcome.kind.value)
 @pytest.mark.parametrize("kind", ["async", "sync"])
 @pytest.mark.full_except("async-deferred")
-def test_handlers_cannot_produce_engine_only_outcomes(tmp_path: Path, kind: str, outcome: Outcome) -> None:
+def test_handler_cannot_trigger_worker_internal_outcomes_by_returning_or_raising_them(
+    tmp_path: Path, kind: str, outcome: Outcome
+) -> None:
     def sync(context: Context, payload: Any) -> Any:
         if payload == "raise":
             raise Withdrawn

@@ -51,7 +51,7 @@ def post(receiver: Receiver, path: str, delivery: str, *, signed: bytes | None =
         connection.close()
 
 
-def test_responses_follow_the_script_and_requests_are_logged(tmp_path: Path) -> None:
+def test_mock_receiver_returns_its_configured_responses_in_order_and_logs_each_request(tmp_path: Path) -> None:
     answers = [
         {"status": 503},
         {"status": 429, "headers": {"Retry-After": "1"}},

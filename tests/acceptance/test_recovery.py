@@ -57,7 +57,9 @@ def replay_and_report(*selection: str) -> str:
 
 @pytest.mark.promise("recovery-whole")
 @pytest.mark.full_except("sqlite")
-def test_a_payment_reaches_the_corrected_destination_under_its_old_id(endpoint: Receiver) -> None:
+def test_replay_after_a_destination_url_change_reaches_the_new_url_with_the_same_delivery_id(
+    endpoint: Receiver,
+) -> None:
     endpoint.answers["/old"] = 503
     ok("destination", "add", "accounting", endpoint.url("/old"), *QUICK, "--max-attempts", "3")
     (payment,) = ok(*PAYMENT).json["deliveries"]

@@ -60,7 +60,7 @@ def client(site: Deployment) -> Iterator[httpx2.Client]:
         yield client
 
 
-def test_the_manual_shows_the_tested_configuration() -> None:
+def test_deployment_docs_contain_the_tested_nginx_configuration() -> None:
     assert (EXAMPLES / "nginx.conf").read_text() in (EXAMPLES.parents[1] / "docs" / "deploy.md").read_text()
 
 
@@ -95,13 +95,15 @@ def test_an_etag_weakened_by_gzip_allows_one_edit(client: httpx2.Client, token: 
     assert [client.patch(path, json=change, headers={"if-match": etag}).status_code for _ in range(2)] == [200, 412]
 
 
-def test_the_server_uses_the_rules_of_its_profile(client: httpx2.Client, token: str) -> None:
+def test_api_server_uses_the_replay_approval_threshold_of_its_config_profile(client: httpx2.Client, token: str) -> None:
     response = client.get("/api/v1/redrives/rules", headers={"authorization": f"Bearer {token}"})
     assert response.json()["approve_over"] == 7
 
 
 @pytest.mark.parametrize(("proxy", "statuses"), [("127.0.0.2", {401}), ("127.0.0.1", {401, 429})])
-def test_only_a_trusted_proxy_can_name_the_client(site: Deployment, proxy: str, statuses: set[int]) -> None:
+def test_x_forwarded_for_is_honoured_only_from_a_trusted_proxy(
+    site: Deployment, proxy: str, statuses: set[int]
+) -> None:
     required("127.0.0.2")
     transport = httpx2.HTTPTransport(local_address=proxy)
     with httpx2.Client(base_url=site.upstream, transport=transport, headers=SAME_ORIGIN, timeout=60) as client:
@@ -118,7 +120,7 @@ def test_the_log_contains_no_sign_in_link(site: Deployment) -> None:
     assert "/sign-in/" not in site.log.read_text()
 
 
-def test_server_options_are_not_passed_to_isolated_workers() -> None:
+def test_http_server_options_are_not_passed_to_worker_subprocesses() -> None:
     flags = {"console": "off", "public_url": "/redrive", "trusted_proxies": ["127.0.0.2"], "sign_in_link": False}
     assert child_arguments(CliSession(flags), False) == child_arguments(CliSession({}), False)
 
@@ -135,7 +137,7 @@ def test_remote_publish_is_limited_by_max_payload(
     assert accepted or result.error["code"] == PayloadTooLarge.code
 
 
-def test_a_remote_correction_is_limited_by_max_payload(tmp_path: Path) -> None:
+def test_correcting_a_dead_letter_payload_over_the_api_is_limited_by_max_payload(tmp_path: Path) -> None:
     with console_rig(tmp_path / "ledger.db") as scenario:
         scenario.destination("crm")
         (dead,) = scenario.publish()

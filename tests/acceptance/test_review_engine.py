@@ -441,7 +441,7 @@ def test_job_keeps_its_side_effect_check_requirement_after_the_handler_drops_it(
         assert_verified(last)
 
 
-def test_dead_letter_is_not_ambiguous_once_a_check_finds_no_side_effect(tmp_path: Path) -> None:
+def test_dead_letter_is_not_marked_as_possibly_applied_after_a_check_found_no_side_effect(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:
 
         @app.handler(

@@ -117,7 +117,7 @@ def test_assert_enqueued_sees_jobs_in_an_open_transaction(kind: str, request: py
 
 
 @pytest.mark.promise("sandbox-has-a-receiver")
-def test_inbox_receives_signed_webhooks_and_responds_as_configured() -> None:
+def test_sandbox_mock_receiver_gets_signed_webhooks_and_responds_as_configured() -> None:
     app, _ = application()
     with Sandbox(app) as sandbox:
         orders, everything = sandbox.inbox("order.*"), sandbox.inbox()

@@ -84,7 +84,9 @@ def test_a_worker_killed_while_it_starts_a_run_neither_loses_nor_repeats_it(
 
 
 @pytest.mark.promise("schedule-commands")
-def test_cli_lists_runs_and_shows_the_history_of_schedules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cli_can_list_and_trigger_schedules_and_show_their_history(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "cron_shop.py").write_text(APP)
     (tmp_path / "redrive.toml").write_text(

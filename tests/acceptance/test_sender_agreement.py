@@ -106,7 +106,7 @@ async def uvicorn_server(received: ReceivedRequests):  # type: ignore[no-untyped
 @pytest.mark.promise("http-parser")
 @both_loops
 @pytest.mark.parametrize("serve", [aiohttp_server, uvicorn_server])
-def test_each_server_receives_the_exact_request(run, serve):
+def test_aiohttp_and_uvicorn_servers_receive_the_exact_request(run, serve):
     async def main() -> None:
         received: ReceivedRequests = []
         async with serve(received) as port:

@@ -241,7 +241,7 @@ def test_unresponsive_address_leaves_time_to_try_the_next_address(run):
 
 
 @both_loops
-def test_file_descriptor_exhaustion_is_a_local_fault(run):
+def test_file_descriptor_exhaustion_is_attributed_to_the_sender_and_not_the_receiver(run):
     async def main() -> None:
         sender = Sender()
         outgoing = request(endpoint(9))

@@ -39,7 +39,7 @@ def test_hanging_destination_does_not_block_another_on_the_same_host(run):
     assert len(receiver.to("/hang")) == 2
 
 
-def test_admission_that_is_granted_and_cancelled_in_one_iteration_passes_to_the_next_request():
+def test_connection_slot_granted_to_a_just_cancelled_request_passes_to_the_next_request():
     async def main() -> None:
         loop = asyncio.get_running_loop()
         pools = pool.Pools(loop, max_connections=9, max_per_endpoint=1, idle_s=3.0, max_age_s=9.0)
@@ -60,7 +60,7 @@ def test_admission_that_is_granted_and_cancelled_in_one_iteration_passes_to_the_
 
 
 @pytest.mark.promise("worker-slow-does-not-block")
-def test_many_hanging_names_do_not_block_a_lookup(monkeypatch):
+def test_many_hanging_dns_lookups_do_not_block_resolving_another_host(monkeypatch):
     release = threading.Event()
     stuck_names: list[str] = []
 

@@ -238,7 +238,7 @@ def _write_unguarded_script(shop: Shop, end: str) -> Path:
 @pytest.mark.parametrize("script_tail", UNGUARDED.values(), ids=UNGUARDED)
 @pytest.mark.parametrize("launch_args", [["shop_tasks.py"], ["-m", "shop_tasks"]], ids=["script", "module"])
 @pytest.mark.full_except("sqlite-module-no guard", "postgres-module-no guard")
-def test_module_without_a_main_guard_is_not_rerun_by_a_child(
+def test_module_without_a_main_guard_is_not_rerun_in_an_isolated_process(
     shop: Shop, script_tail: str, launch_args: list[str]
 ) -> None:
     top_level_log = _write_unguarded_script(shop, script_tail)

@@ -79,7 +79,7 @@ def rig() -> Iterator[Rig]:
 
 
 @pytest.mark.promise("children-as-they-are-needed")
-def test_child_count_doubles_up_to_the_limit_while_work_remains(rig: Rig) -> None:
+def test_isolated_process_count_doubles_up_to_the_limit_while_work_remains(rig: Rig) -> None:
     children = rig(max_children=5)
     counts = []
     for _ in range(5):
@@ -90,7 +90,7 @@ def test_child_count_doubles_up_to_the_limit_while_work_remains(rig: Rig) -> Non
 
 
 @pytest.mark.promise("children-as-they-are-needed")
-def test_no_child_is_started_while_another_is_starting(rig: Rig) -> None:
+def test_no_isolated_process_is_started_while_another_is_starting(rig: Rig) -> None:
     """One suspect is one child, however often a busy worker is told of it meanwhile."""
     rig.script = SLOW
     children = rig(hello=b"")
@@ -103,7 +103,7 @@ def test_no_child_is_started_while_another_is_starting(rig: Rig) -> None:
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_no_child_is_started_while_another_has_found_no_work(rig: Rig) -> None:
+def test_no_isolated_process_is_started_while_another_has_found_no_work(rig: Rig) -> None:
     """What is due is behind a gate, or another worker's children have it."""
     rig.script = WAITS
     children = rig()
@@ -114,7 +114,7 @@ def test_no_child_is_started_while_another_has_found_no_work(rig: Rig) -> None:
 
 
 @pytest.mark.promise("children-as-they-are-needed")
-def test_children_that_exit_after_working_are_restarted(rig: Rig) -> None:
+def test_isolated_processes_that_exit_after_running_jobs_are_restarted(rig: Rig) -> None:
     """They end when they have nothing to do. That is no fault, years long."""
     rig.script = WORKS
     children = rig(max_children=2)
@@ -126,7 +126,7 @@ def test_children_that_exit_after_working_are_restarted(rig: Rig) -> None:
 
 @pytest.mark.promise("children-as-they-are-needed")
 @pytest.mark.parametrize("script", [DIES, "begin(); os.kill(os.getpid(), 9)"])
-def test_child_killed_by_its_job_does_not_count_as_a_startup_failure(rig: Rig, script: str) -> None:
+def test_isolated_process_killed_by_its_job_does_not_count_as_a_startup_failure(rig: Rig, script: str) -> None:
     """However it dies: a library may end the process with a status."""
     rig.script = script
     children = rig()
@@ -137,7 +137,7 @@ def test_child_killed_by_its_job_does_not_count_as_a_startup_failure(rig: Rig, s
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_worker_falls_back_when_children_cannot_start_and_retries_later(
+def test_worker_stops_starting_isolated_processes_after_repeated_failures_and_retries_later(
     rig: Rig, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(isolation, "PAUSE_S", 0.3)
@@ -194,7 +194,7 @@ def test_file_descriptor_exhaustion_counts_as_a_startup_failure(rig: Rig) -> Non
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_child_that_never_reports_ready_is_killed(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_isolated_process_that_never_reports_ready_is_killed(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     """An application that serves as it is imported never comes to the point."""
     monkeypatch.setattr(isolation, "START_TIMEOUT_S", 0.2)
     rig.script = "time.sleep(600)"
@@ -206,7 +206,9 @@ def test_child_that_never_reports_ready_is_killed(rig: Rig, monkeypatch: pytest.
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_idle_children_are_restarted_with_exponential_backoff(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_isolated_processes_that_find_no_work_are_restarted_with_exponential_backoff(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A paused suspect is due all the time, and cannot be had."""
     monkeypatch.setattr(isolation, "IDLE_TIMEOUT_S", 0.2)
     rig.script = IDLES
@@ -320,7 +322,7 @@ def test_worker_cannot_start_in_a_child_process(monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_worker_does_not_stop_claiming_again_right_after_finding_no_job_to_isolate() -> None:
+def test_waiting_to_run_a_job_in_isolation_backs_off_after_an_empty_claim_or_a_timeout() -> None:
     now = 1000.0
     quiet = IdleBarrier(lambda: now)
     assert quiet.begin(30.0)

@@ -214,7 +214,7 @@ def test_sql_enqueue_notifies_workers_only_when_the_notify_setting_is_on(ledger:
 
 
 @pytest.mark.promise("sql-functions")
-def test_enqueue_many_reports_a_decision_for_each_job(ledger: Ledger) -> None:
+def test_sql_enqueue_many_reports_each_job_as_created_duplicate_or_conflict(ledger: Ledger) -> None:
     ledger.app.enqueue("job", {"n": 1}, key=("old", 1))
     items: list[dict[str, Any]] = [
         {"handler": "job", "key": ["old", 1], "payload": {"n": 1}},

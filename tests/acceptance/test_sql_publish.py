@@ -36,7 +36,7 @@ def empty_ledger(postgres: PostgresServer) -> Iterator[Ledger]:
 
 
 @pytest.mark.promise("sql-functions")
-def test_sql_publish_fixes_the_recipients_at_the_first_publish_of_an_event(ledger: Ledger) -> None:
+def test_sql_republish_of_an_event_creates_no_deliveries_for_destinations_added_later(ledger: Ledger) -> None:
     first, second = subscribe(ledger, "a", "order.*"), subscribe(ledger, "b", "order.paid", "**")
     subscribe(ledger, "c", "user.*")
     subscribe(ledger, "other", "**", tenant="acme")
@@ -82,7 +82,7 @@ def test_bytes_are_published_as_they_are(ledger: Ledger) -> None:
 
 
 @pytest.mark.promise("sql-functions")
-def test_publish_many_reports_a_decision_for_each_event(ledger: Ledger) -> None:
+def test_sql_publish_many_reports_each_event_as_created_duplicate_or_conflict(ledger: Ledger) -> None:
     subscribe(ledger, "a", "order.*")
     events = [
         {"event_type": "order.paid", "payload": {"n": 1}, "event_id": "e1"},

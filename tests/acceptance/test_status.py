@@ -30,7 +30,9 @@ def scenario(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest
 
 
 @pytest.mark.parametrize("outcome", [INVALID, BUSY], ids=["dead", "waiting"])
-def test_a_destination_is_failing_until_it_recovers(scenario: ConsoleRig, outcome: Outcome) -> None:
+def test_status_reports_a_destination_as_failing_until_a_delivery_succeeds(
+    scenario: ConsoleRig, outcome: Outcome
+) -> None:
     for _ in range(5):
         scenario.publish()
         scenario.desk.attempt(outcome)

@@ -74,7 +74,7 @@ def test_sandbox_names_the_stuck_handler(app: Redrive) -> None:
 
 
 @pytest.mark.full
-def test_other_work_continues_when_the_retry_after_a_restart_is_stuck(
+def test_other_jobs_run_when_a_hung_job_hangs_again_after_a_worker_restart(
     app: Redrive, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The retry of an expired lease runs alone, but only until its timeout."""

@@ -117,7 +117,9 @@ def test_replay_starts_a_new_trace_linked_to_the_first(endpoint: Receiver, spans
 
 
 @pytest.mark.promise("traces-from-publish-to-request")
-def test_every_worker_samples_the_same_deliveries(endpoint: Receiver, spans: Spans, provider: TracerProvider) -> None:
+def test_worker_traces_only_the_deliveries_that_were_sampled_at_publish(
+    endpoint: Receiver, spans: Spans, provider: TracerProvider
+) -> None:
     provider.sampler = ParentBased(TraceIdRatioBased(0.5))
     tracing.enable(provider)
     for number in range(20):

@@ -94,7 +94,9 @@ def deliver(
     ],
 )
 @pytest.mark.full_except("200-delivered-ok")
-def test_http_status_maps_to_outcome_and_category(tmp_path: Path, status: int, outcome: str, category: str) -> None:
+def test_http_status_determines_the_attempt_outcome_and_error_category(
+    tmp_path: Path, status: int, outcome: str, category: str
+) -> None:
     recorded, final_state, _ = deliver(tmp_path, reply_sequence(status), policy=Policy(max_attempts=1))
     assert recorded == [(outcome, category)]
     assert final_state == ("delivered" if outcome == "delivered" else "dead")
@@ -326,7 +328,7 @@ def test_incomplete_response_is_an_unknown_outcome_and_is_retried(tmp_path: Path
 
 
 @pytest.mark.promise("unknown-hold", "destination-registry")
-def test_timed_out_webhook_is_dead_lettered_at_once_under_the_hold_policy(tmp_path: Path) -> None:
+def test_timed_out_webhook_is_dead_lettered_without_a_retry_when_unknown_is_set_to_hold(tmp_path: Path) -> None:
     with rig(tmp_path, reply_sequence(None)) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, policy=HOLD, timeouts=SHORT_TIMEOUTS))
         app.publish("order.paid", 1, event_id=1)

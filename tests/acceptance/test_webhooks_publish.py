@@ -144,7 +144,7 @@ def test_publish_many_accepts_all_or_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("job-scope")
-def test_delivery_inherits_the_destination_scope_unless_the_event_sets_one(tmp_path: Path) -> None:
+def test_delivery_inherits_its_destinations_scope_field_unless_publish_sets_one(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, "/a", scope="shop-1"))
         first_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
@@ -153,7 +153,7 @@ def test_delivery_inherits_the_destination_scope_unless_the_event_sets_one(tmp_p
 
 
 @pytest.mark.promise("duplicates-none-without-faults")
-def test_many_tasks_publish_one_event_once(tmp_path: Path) -> None:
+def test_concurrent_async_publishes_of_one_event_create_one_delivery(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, "/a"))
 

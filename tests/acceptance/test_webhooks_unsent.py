@@ -151,7 +151,7 @@ def test_missing_ca_store_defers_the_webhook_without_using_an_attempt(
 
 @pytest.mark.promise("unsent-exact")
 @pytest.mark.parametrize("reason", ["refused", "no name"])
-def test_connect_and_dns_failures_are_retried_and_not_ambiguous(
+def test_connect_and_dns_failures_are_retried_and_not_marked_as_possibly_delivered(
     tmp_path: Path, reason: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with socket.socket() as sock:

@@ -310,7 +310,7 @@ def test_unusable_secret_defers_without_using_an_attempt(
 
 @pytest.mark.promise("deferred-own-fault-charged")
 @pytest.mark.full
-def test_twentieth_consecutive_local_fault_counts_as_an_attempt(
+def test_every_twentieth_consecutive_deferral_for_a_missing_secret_counts_as_an_attempt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from redrive.worker.settings import WorkerSettings

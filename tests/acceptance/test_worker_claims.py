@@ -99,7 +99,9 @@ def test_claimed_leases_survive_a_handler_that_blocks_the_event_loop(url: str) -
 
 @pytest.mark.promise("claims-not-forgotten", "worker-held-loop")
 @pytest.mark.full
-def test_leases_are_extended_before_the_event_loop_receives_them(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_heartbeat_extends_new_leases_while_the_event_loop_is_blocked_right_after_the_claim(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with make_fleet_app(url, worker=SHORT) as app, reaping(url):
         claim = app.ledger.claim
 

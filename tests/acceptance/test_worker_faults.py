@@ -40,7 +40,7 @@ from redrive.worker.settings import WorkerSettings
 
 
 @pytest.mark.promise("worker-raising-row")
-def test_outcome_with_a_missing_policy_does_not_block_others(tmp_path: Path) -> None:
+def test_job_whose_retry_policy_row_is_missing_does_not_block_storing_other_outcomes(tmp_path: Path) -> None:
     """Its policy is gone, so that nothing can be decided about it: no outcome is invented, and the rest goes on."""
     with make_app(tmp_path) as app:
 

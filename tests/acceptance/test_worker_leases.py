@@ -388,7 +388,7 @@ def test_every_sync_job_that_is_leased_has_a_thread_of_its_own_by_default(tmp_pa
 
 
 @pytest.mark.promise("deferred-nothing-started")
-def test_started_attempt_cannot_be_withdrawn_and_withdrawn_attempt_cannot_start() -> None:
+def test_attempt_cannot_be_given_back_once_started_or_started_once_given_back() -> None:
     started, withdrawn = RunningAttempt(Mock(), 0.0), RunningAttempt(Mock(), 0.0)
     started.start()
     assert (started.withdraw(), withdrawn.withdraw()) == (False, True)

@@ -39,7 +39,7 @@ def _run_until_idle(app: Any) -> None:
 
 @pytest.mark.promise("block-on-retry-after", "worker-claims-free-slots")
 @pytest.mark.full_except("sqlite")
-def test_job_withdrawn_before_it_starts_frees_its_slot(url: str) -> None:
+def test_claimed_job_that_is_requeued_before_it_starts_frees_its_worker_slot(url: str) -> None:
     """The first of a claim asks everybody to wait before the others have begun."""
     payloads: list[int] = []
     with make_fleet_app(url, worker=replace(FAST_WORKER, slots=SLOTS)) as app:

@@ -27,7 +27,7 @@ BILLING = Selection(DeadLetterFilter(destination="billing"))
 
 @pytest.mark.parametrize("kind", ["rabbitmq", "sqs"])
 @pytest.mark.full_except("rabbitmq")
-def test_source_queue_guessed_by_an_earlier_import_is_corrected_or_not_replayed(
+def test_replay_corrects_or_rejects_a_source_queue_guessed_by_an_older_versions_import(
     request: pytest.FixtureRequest, tmp_path: Path, kind: str
 ) -> None:
     billing = new_queue(request, kind, idempotent=True)

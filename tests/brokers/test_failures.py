@@ -83,7 +83,7 @@ def relay(url: str, tls: ssl.SSLContext | None = None) -> Iterator[Relay]:
 )
 @pytest.mark.promise("send-no-hidden-retry")
 @pytest.mark.full_except("connection_lost-60-redis-stream")
-def test_a_lost_response_is_unknown_and_the_client_does_not_retry(
+def test_lost_broker_response_is_an_unknown_outcome_and_the_broker_client_does_not_retry(
     request: pytest.FixtureRequest, kind: str, body: bytes, category: str, timeout: int
 ) -> None:
     table = new_queue(request, kind, timeout=timeout)
@@ -105,7 +105,9 @@ def test_an_unreachable_broker_is_retryable(request: pytest.FixtureRequest, kind
 
 @pytest.mark.parametrize("kind", FIXTURES)
 @pytest.mark.promise("broker-tls-verified")
-def test_tls_verifies_the_authority_and_the_host(request: pytest.FixtureRequest, tmp_path: Path, kind: str) -> None:
+def test_broker_tls_verifies_the_certificate_authority_and_the_hostname(
+    request: pytest.FixtureRequest, tmp_path: Path, kind: str
+) -> None:
     table, authority = new_queue(request, kind), Authority(tmp_path, "authority")
     client_pair = authority.issue("client", host="client.test")
     identity = {} if kind == "sqs" else {"cert_file": client_pair.cert_file, "key_file": client_pair.key_file}

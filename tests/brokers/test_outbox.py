@@ -69,7 +69,7 @@ def test_only_committed_messages_are_published(
 
 
 @pytest.mark.full
-def test_a_node_worker_runs_a_sent_job(request: pytest.FixtureRequest, create: Factory) -> None:
+def test_job_sent_to_a_bullmq_queue_is_run_by_a_nodejs_worker(request: pytest.FixtureRequest, create: Factory) -> None:
     table = new_queue(request, "bullmq")
     node_worker(table, 0)
     app = create(table)
@@ -78,7 +78,9 @@ def test_a_node_worker_runs_a_sent_job(request: pytest.FixtureRequest, create: F
     assert node_worker(table, 1) == [{"id": job.delivery_id, "name": "ship", "data": {"n": 1}, "attempts": 3}]
 
 
-def test_postgres_transactions_and_sql_enqueue(request: pytest.FixtureRequest, create: Factory, database: str) -> None:
+def test_messages_enqueued_in_a_postgres_transaction_by_sql_or_python_reach_the_broker(
+    request: pytest.FixtureRequest, create: Factory, database: str
+) -> None:
     table = new_queue(request, "redis-stream", max_message=10)
     app = create(table, database)
     asyncio.run(app.work(burst=True))  # registers the handler's policy for SQL

@@ -47,7 +47,9 @@ def test_copied_ledger_still_deduplicates_and_completes_its_pending_jobs(
 
 @pytest.mark.full
 @pytest.mark.parametrize("build", record.commits(since="0.4.0"))
-def test_a_ledger_written_by_a_later_release_is_copied(build: str, tmp_path: Path, database: str) -> None:
+def test_sqlite_ledger_written_by_each_build_since_0_4_0_can_be_copied_to_postgres(
+    build: str, tmp_path: Path, database: str
+) -> None:
     source, url = tmp_path / "source", f"sqlite:///{tmp_path}/shop.db"
     record.extract(record.commits()[build], source)
     transcript.lay_out(HERE / "0.3.0", tmp_path)

@@ -19,7 +19,7 @@ def test_timeline_item_keeps_its_field_order() -> None:
     assert Item._fields == ("kind", "when", "at", "icon", "tone", "lead", "bold", "code", "rest", "small")
 
 
-def test_released_request_classes_keep_their_filter_fields() -> None:
+def test_query_classes_keep_the_filter_fields_of_earlier_versions() -> None:
     shared = "tenant scope destination handler event_type category since until ambiguous redrive"
     for request, extra_filters in ((Which, ""), (Wanted, "event_id key"), (DeadOnes, "cause status generation")):
         for name in f"{shared} {extra_filters}".split():
@@ -27,7 +27,7 @@ def test_released_request_classes_keep_their_filter_fields() -> None:
             assert getattr(request(**{name: "given"}), name) == "given"
 
 
-def test_explain_still_accepts_the_released_served_and_paused_fields(tmp_path: Path) -> None:
+def test_explain_still_accepts_the_served_and_paused_arguments_of_earlier_versions(tmp_path: Path) -> None:
     with opened(tmp_path / "ledger.db") as desk:
         seq, now = desk.enqueue("a").seq, desk.now
         view = desk.ledger.read_sync(lambda tx: timeline.load_delivery(tx, seq))

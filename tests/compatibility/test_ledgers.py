@@ -118,7 +118,9 @@ def unblock_all_work(app: Redrive, url: str) -> None:
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.full_except("0.3.0")
-def test_released_sqlite_ledger_upgrades_intact_and_its_pending_jobs_complete(release: str, tmp_path: Path) -> None:
+def test_sqlite_ledger_of_an_earlier_version_upgrades_intact_and_its_pending_jobs_complete(
+    release: str, tmp_path: Path
+) -> None:
     with closing(sqlite3.connect(tmp_path / "ledger.db")) as connection:
         connection.executescript((HERE / release / "sqlite.sql").read_text(encoding="utf-8"))
     check(release, (HERE / release / "sqlite.json").read_text(encoding="utf-8"), f"sqlite:///{tmp_path / 'ledger.db'}")
@@ -127,7 +129,9 @@ def test_released_sqlite_ledger_upgrades_intact_and_its_pending_jobs_complete(re
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("release", RELEASES[1:])
 @pytest.mark.full_except("0.3.0")
-def test_released_postgresql_ledger_upgrades_intact_and_its_pending_jobs_complete(release: str, database: str) -> None:
+def test_postgres_ledger_of_an_earlier_version_upgrades_intact_and_its_pending_jobs_complete(
+    release: str, database: str
+) -> None:
     with psycopg.connect(database) as connection:
         connection.execute((HERE / release / "postgresql.sql").read_bytes())
     check(release, (HERE / release / "postgresql.json").read_text(encoding="utf-8"), database)
@@ -136,7 +140,9 @@ def test_released_postgresql_ledger_upgrades_intact_and_its_pending_jobs_complet
 @pytest.mark.full
 @pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
 @pytest.mark.parametrize("build", record.commits(since="0.3.0+26d8899"))
-def test_a_ledger_written_by_a_later_build_is_upgraded(build: str, dialect: str, database: str, tmp_path: Path) -> None:
+def test_ledger_written_by_each_build_after_0_3_0_upgrades_intact(
+    build: str, dialect: str, database: str, tmp_path: Path
+) -> None:
     """Each build runs the 0.3.0 session from its own source, so it needs no recording."""
     source = tmp_path / "source"
     url = database if dialect == "postgresql" else f"sqlite:///{tmp_path}/shop.db"

@@ -102,7 +102,7 @@ def _is_as_wide(key: str, before: Any, now: Any) -> bool:
 
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("release", RELEASES)
-def test_api_keeps_every_released_route_and_field(release: str) -> None:
+def test_api_keeps_every_route_and_field_of_earlier_versions(release: str) -> None:
     facts = guarantees(json.loads(released(release)))
     assert "post /redrives (plan_redrive) requestBody application/json schema category = dns" in facts
     assert sorted(facts - guarantees(openapi())) == []

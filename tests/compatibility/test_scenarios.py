@@ -27,7 +27,7 @@ def check(scenario: Path, dialect: str, folder: Path, request: pytest.FixtureReq
 @pytest.mark.promise("earlier-programs")
 @pytest.mark.parametrize(("scenario", "dialect"), CASES)
 @pytest.mark.full_except("client-sqlite")
-def test_recorded_scenarios_produce_unchanged_output(
+def test_client_django_and_cli_commands_recorded_on_an_earlier_version_give_the_same_output(
     scenario: Path, dialect: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     check(scenario, dialect, tmp_path / "project", request)
@@ -36,7 +36,7 @@ def test_recorded_scenarios_produce_unchanged_output(
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize(("scenario", "dialect"), CASES)
 @pytest.mark.full_except("django-sqlite")
-def test_current_code_interoperates_with_the_released_baseline_version(
+def test_current_code_interoperates_with_processes_running_an_earlier_version(
     scenario: Path, dialect: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     """The baseline runs the commands marked ``[released]``: it writes the ledger, relays, or calls the API."""
@@ -44,7 +44,7 @@ def test_current_code_interoperates_with_the_released_baseline_version(
     check(scenario, dialect, tmp_path / "project", request, RELEASED_SOURCE=str(tmp_path / "released" / "src"))
 
 
-def test_scenario_command_marked_as_released_runs_with_the_old_version(tmp_path: Path) -> None:
+def test_transcript_runner_uses_the_old_version_only_for_commands_tagged_released(tmp_path: Path) -> None:
     record.extract(record.commits()["0.5.0"], tmp_path / "released")
     (tmp_path / "version.py").write_text("import redrive; print(redrive.__version__)")
     commands = ["[released] python version.py", "[released] redrive version -o json", "python version.py"]
@@ -54,7 +54,7 @@ def test_scenario_command_marked_as_released_runs_with_the_old_version(tmp_path:
     assert program.answer == [command.answer["redrive"]] == ["0.5.0"] != current.answer
 
 
-def test_the_client_scenario_calls_every_released_method() -> None:
+def test_recorded_client_transcript_calls_every_client_method_of_version_0_5_0() -> None:
     library = ast.parse((record.HERE / "0.5.0" / "library.pyi").read_text(encoding="utf-8"))
     classes = {node.name: node.body for node in library.body if isinstance(node, ast.ClassDef)}
 

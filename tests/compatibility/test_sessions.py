@@ -49,7 +49,7 @@ def check(release: str, folder: Path, ledger: str) -> None:
 @pytest.mark.promise("earlier-programs")
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.full_except("0.3.0+35eea32", "0.5.0")
-def test_released_sqlite_session_produces_the_same_output(release: str, tmp_path: Path) -> None:
+def test_cli_transcript_of_an_earlier_version_produces_the_same_output_on_sqlite(release: str, tmp_path: Path) -> None:
     check(release, tmp_path, f"sqlite:///{tmp_path}/shop.db")
 
 
@@ -58,11 +58,13 @@ def test_released_sqlite_session_produces_the_same_output(release: str, tmp_path
     "release", [*RELEASES[1:3], *(pytest.param(version, marks=pytest.mark.full) for version in RELEASES[3:])]
 )
 @pytest.mark.full_except("0.3.0")
-def test_released_postgresql_session_produces_the_same_output(release: str, tmp_path: Path, database: str) -> None:
+def test_cli_transcript_of_an_earlier_version_produces_the_same_output_on_postgres(
+    release: str, tmp_path: Path, database: str
+) -> None:
     check(release, tmp_path, database)
 
 
-def test_every_command_is_covered_by_a_recorded_session() -> None:
+def test_every_cli_command_of_earlier_versions_appears_in_a_recorded_transcript() -> None:
     lists = "".join(path.read_text() for path in HERE.glob("*/command_line.txt"))
     commands = {line for line in lists.splitlines() if line[0] != " "}
     typed = "".join(path.read_text() for path in HERE.glob("*/session.txt"))

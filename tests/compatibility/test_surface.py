@@ -77,7 +77,7 @@ def test_public_api_snapshot_excludes_engine_and_console_internals() -> None:
 
 
 @pytest.mark.full
-def test_interfaces_of_the_latest_release_are_unchanged_without_a_stored_snapshot(tmp_path: Path) -> None:
+def test_python_api_and_cli_stay_compatible_with_the_source_of_the_latest_version(tmp_path: Path) -> None:
     commits = record.commits()
     latest = max(commits, key=Version)
     record.extract(commits[latest], tmp_path / "source")

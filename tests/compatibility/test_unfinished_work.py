@@ -73,14 +73,18 @@ def check_upgrade(dialect: str, url: str, monkeypatch: pytest.MonkeyPatch, descr
 
 
 @pytest.mark.promise("deploy-earlier-ledger")
-def test_unfinished_work_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unfinished_replays_schedules_and_sweeps_continue_after_an_upgrade_on_sqlite(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
         connection.executescript((BASELINE / "sqlite.sql").read_text(encoding="utf-8"))
     check_upgrade("sqlite", f"sqlite:///{tmp_path}/shop.db", monkeypatch)
 
 
 @pytest.mark.promise("deploy-earlier-ledger")
-def test_unfinished_work_completes_on_postgresql(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unfinished_replays_schedules_and_sweeps_continue_after_an_upgrade_on_postgres(
+    database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with psycopg.connect(database) as connection:
         connection.execute((BASELINE / "postgresql.sql").read_bytes())
     check_upgrade("postgresql", database, monkeypatch)
@@ -90,7 +94,7 @@ def test_unfinished_work_completes_on_postgresql(database: str, monkeypatch: pyt
 @pytest.mark.full
 @pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
 @pytest.mark.parametrize("build", record.commits(since="0.4.0"))
-def test_unfinished_work_of_a_later_build_completes(
+def test_unfinished_replays_schedules_and_sweeps_of_builds_since_0_4_0_survive_an_upgrade(
     build: str, dialect: str, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each build runs the baseline's session from its own source, and so installs its own tables for sweeps."""

@@ -150,7 +150,7 @@ def test_roles_and_tenants_are_enforced_on_every_change(harness: LedgerHarness) 
 
 
 @pytest.mark.promise("roles-in-use-cases", "api-tenants")
-def test_plan_diff_ignores_dead_letters_of_other_tenants(harness: LedgerHarness) -> None:
+def test_replay_plan_diff_omits_new_dead_letters_of_tenants_the_user_cannot_access(harness: LedgerHarness) -> None:
     create_dead_letter(harness, "acme")
     plans = Plans(harness.ledger)
     plan = plans.create(Selection(), reason="mended")
@@ -160,7 +160,7 @@ def test_plan_diff_ignores_dead_letters_of_other_tenants(harness: LedgerHarness)
 
 
 @pytest.mark.promise("roles-in-use-cases")
-def test_replay_that_includes_other_tenants_is_not_found(harness: LedgerHarness) -> None:
+def test_replay_is_hidden_from_a_user_who_cannot_access_all_of_its_tenants(harness: LedgerHarness) -> None:
     create_dead_letter(harness, "acme")
     create_dead_letter(harness, "zoe")
     plans, releases = Plans(harness.ledger), Releases(harness.ledger)

@@ -240,7 +240,7 @@ def test_retry_after_is_estimated_from_recent_throughput(harness: LedgerHarness)
 
 
 @pytest.mark.promise("admission-ceilings")
-def test_retry_hint_reflects_pauses_and_unknown_throughput(harness: LedgerHarness) -> None:
+def test_queue_full_retry_after_accounts_for_pauses_and_unknown_throughput(harness: LedgerHarness) -> None:
     """Nothing leaves a ceiling while a pause or a block stands over it."""
     set_depth_limit(harness, ACME, 1)
     set_depth_limit(harness, Gate(GateKind.HANDLER, "job2"), 1)

@@ -156,7 +156,7 @@ def test_purge_records_its_rules_and_deleted_counts(harness: LedgerHarness, app:
 
 
 @pytest.mark.promise("audit-tells-each-decision", "cli-destination-test")
-def test_destination_test_is_audited(harness: LedgerHarness) -> None:
+def test_sending_a_test_webhook_records_its_result_in_the_audit_log(harness: LedgerHarness) -> None:
     with receiver() as server:
         guard = AddressPolicy.build(["127.0.0.0/8"], [server.port], allow_http=True)
         server.answers["/down"] = 503
@@ -242,7 +242,7 @@ def test_pagination_is_stable_while_entries_are_added(harness: LedgerHarness, au
 
 @pytest.mark.promise("audit-searched")
 @pytest.mark.full_except("postgres")
-def test_an_export_can_be_checked_without_redrive(
+def test_documented_script_verifies_an_audit_export_and_detects_tampering(
     harness: LedgerHarness, app: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     perform_every_action(app, harness)
@@ -285,7 +285,7 @@ def test_csv_export_escapes_formulas_for_every_separator(harness: LedgerHarness,
 
 @pytest.mark.promise("audit-searched", "audit-damage-found")
 @pytest.mark.full
-def test_a_long_audit_is_read_a_page_at_a_time(harness: LedgerHarness, audit: Audit) -> None:
+def test_large_audit_log_is_verified_and_exported_in_bounded_memory(harness: LedgerHarness, audit: Audit) -> None:
     def append_entries(tx: Tx, now: int) -> None:
         for number in range(2000):
             append_audit(tx, now, ANN, "event_type.schema", f"t{number}", None, None, f"{number}".ljust(6000, "."))

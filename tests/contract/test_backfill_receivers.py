@@ -93,7 +93,9 @@ def test_backfill_to_a_recreated_destination_sends_only_the_missed_events(scenar
         ("https://example.org/hooks", 0),
     ],
 )
-def test_receiver_is_identified_by_its_url(scenario: ConsoleRig, url: str, excluded: int) -> None:
+def test_backfill_treats_destinations_with_the_same_normalized_url_as_one_receiver(
+    scenario: ConsoleRig, url: str, excluded: int
+) -> None:
     add_destination(scenario, "invoices")
     deliver(scenario, 1)
     add_destination(scenario, "billing", url)
@@ -116,7 +118,7 @@ def test_backfill_skips_an_event_with_a_pending_delivery_to_the_same_url(scenari
     assert preview(scenario) == (0, {"already_received": 1})
 
 
-def test_backfill_skips_an_event_whose_corrected_delivery_reached_the_same_url(scenario: ConsoleRig) -> None:
+def test_backfill_skips_an_event_already_sent_to_the_same_url_with_a_corrected_payload(scenario: ConsoleRig) -> None:
     add_destination(scenario, "invoices")
     (rejected,) = scenario.publish()
     scenario.work(INVALID)

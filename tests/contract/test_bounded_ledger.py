@@ -62,7 +62,9 @@ def test_keyless_jobs_leave_no_tombstones(harness: LedgerHarness, app: Redrive) 
     assert not app.enqueue("job", key="order-1").created
 
 
-def test_keys_that_look_generated_keep_their_tombstones(harness: LedgerHarness, app: Redrive) -> None:
+def test_caller_supplied_keys_that_resemble_generated_ones_still_deduplicate_after_a_purge(
+    harness: LedgerHarness, app: Redrive
+) -> None:
     app.enqueue("job", key=UNIQUE)
     app.enqueue("job", key=keyless.request_key(secrets.token_bytes(16)))
     texts = [row[0] for row in harness.ask("SELECT key FROM @delivery ORDER BY seq")]
@@ -89,7 +91,7 @@ def test_seqs_are_not_reused_after_every_job_is_deleted(harness: LedgerHarness, 
     assert harness.enqueue("next").seq == 4
 
 
-def test_keyless_event_is_forgotten_only_with_its_last_delivery(harness: LedgerHarness, app: Redrive) -> None:
+def test_event_with_a_generated_id_is_purged_only_with_its_last_delivery(harness: LedgerHarness, app: Redrive) -> None:
     for name in ("a", "b"):
         app.destinations.add(name, DestinationSettings(url="https://example.com/", event_types=("*",)))
     app.publish("order.paid", {}, event_id="order-1")
@@ -107,7 +109,7 @@ def test_keyless_event_is_forgotten_only_with_its_last_delivery(harness: LedgerH
     assert harness.ask("SELECT seq FROM @identity ORDER BY 1") == [(1,), (2,), (5,), (6,)]
 
 
-def test_event_published_without_an_id_leaves_nothing(harness: LedgerHarness, app: Redrive) -> None:
+def test_purge_leaves_no_tombstone_for_an_event_published_without_an_id(harness: LedgerHarness, app: Redrive) -> None:
     app.publish("order.paid", {}, event_id=UNIQUE)
     app.publish("order.paid", {}, event_id="order-1")
     assert finish_and_purge(harness) == PurgeCounts(events=2)
@@ -120,7 +122,7 @@ def test_generated_ids_sort_by_time() -> None:
     assert (len(earlier), earlier < later) == (16, True)
 
 
-def test_old_workers_are_deleted_unless_history_names_them(harness: LedgerHarness) -> None:
+def test_purge_deletes_old_worker_rows_that_are_no_longer_referenced(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "kept")
     harness.worker = harness.register("finished")
     harness.enqueue("done")

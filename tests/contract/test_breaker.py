@@ -81,7 +81,7 @@ def test_breaker_opens_when_a_worker_reports_enough_failures_and_records_why(que
 
 
 @pytest.mark.promise("credential-refused")
-def test_breaker_reason_names_the_refused_credential(queue: QueueHarness) -> None:
+def test_open_breaker_reason_mentions_the_credential_after_authentication_failures(queue: QueueHarness) -> None:
     report(queue, tally(0, 9))
     queue.desk.pass_time(HEARD_US)
     report(queue, tally(0, 9)._replace(refused=9))
@@ -131,7 +131,7 @@ def test_healthy_destination_has_no_breaker_window_row(queue: QueueHarness) -> N
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
-def test_a_breaker_opens_only_once_every_worker_has_had_the_time_to_report(queue: QueueHarness) -> None:
+def test_breaker_opens_only_after_all_workers_had_time_to_report_their_failure_counts(queue: QueueHarness) -> None:
     assert report(queue, tally(0, 500)) == frozenset()
     queue.desk.pass_time(HEARD_US - 1)
     assert report(queue, tally(0, 1)) == frozenset()
@@ -292,7 +292,7 @@ def test_attempts_started_before_the_probe_do_not_affect_a_half_open_breaker(que
     assert report(queue, tally(1, at=probe.started_at)) == frozenset()
 
 
-def test_late_failure_reports_do_not_extend_an_open_breaker(queue: QueueHarness) -> None:
+def test_failures_from_before_the_breaker_opened_do_not_keep_it_open_longer(queue: QueueHarness) -> None:
     open_breaker_and_wait(queue)
     assert report(queue, tally(0, 100, at=START)) == {"d"}
     assert breaker_state(queue) == (Breaker.OPEN, queue.desk.now, 1), "and for no longer"
@@ -416,7 +416,7 @@ def blocked_gates(queue: QueueHarness) -> list[tuple[Any, ...]]:
         retry_outcome(Category.RETRY_REQUESTED, None, RETRY_AFTER, block_destination=True),
     ],
 )
-def test_retry_after_blocks_the_destination(queue: QueueHarness, outcome: Outcome) -> None:
+def test_retry_after_header_suspends_claims_for_the_whole_destination(queue: QueueHarness, outcome: Outcome) -> None:
     queue.add(3, destination="d")
     queue.add(2, destination="other")
     (lease,) = queue.claim(1).leases
@@ -525,7 +525,7 @@ def test_jitter_and_retry_after_are_capped(queue: QueueHarness) -> None:
     assert blocked_gates(queue)[0][2] == START + 10 * MINUTE + int(0.999 * gates.MAX_JITTER_US)
 
 
-def test_longest_retry_after_wins_and_small_extensions_are_not_recorded(queue: QueueHarness) -> None:
+def test_longest_retry_after_applies_and_small_extensions_add_no_throttling_history(queue: QueueHarness) -> None:
     leases = [queue.claim(1).leases[0] for _ in queue.add(4, destination="d")]
     waits = (20, 5, 20.5, 40)
     untils = []

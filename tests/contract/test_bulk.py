@@ -88,7 +88,7 @@ def test_bulk_retry_is_rate_limited_oldest_first_and_adds_no_extra_attempt(harne
 
 
 @pytest.mark.promise("retry-now")
-def test_retry_skips_deliveries_that_must_wait(harness: LedgerHarness) -> None:
+def test_bulk_retry_skips_throttled_held_paused_scheduled_and_dead_deliveries(harness: LedgerHarness) -> None:
     bulk, pausing = Bulk(harness.ledger), Operations(harness.ledger).pausing
     dead = failed_delivery(harness, "dead", REFUSED)
     delayed = failed_delivery(harness, "delayed", replace(BUSY, retry_after_us=MINUTE), destination="slow")
@@ -107,7 +107,7 @@ def test_retry_skips_deliveries_that_must_wait(harness: LedgerHarness) -> None:
 
 
 @pytest.mark.promise("retry-now")
-def test_limits_apply_to_retried_deliveries(harness: LedgerHarness) -> None:
+def test_concurrency_limit_applies_to_bulk_retried_deliveries(harness: LedgerHarness) -> None:
     ids = [failed_delivery(harness, key) for key in "abc"]
     Limits(harness.ledger, {}).set(Gate(GateKind.DESTINATION, "job"), concurrency=2)
     assert Bulk(harness.ledger).retry(ids, reason="fixed").count == 3
@@ -219,7 +219,7 @@ def test_postgres_rejects_an_earlier_due_time_that_has_no_history_entry(harness:
         harness.change("UPDATE @delivery_state SET available_at = ?", harness.now)
 
 
-def test_preview_warns_about_a_success_that_was_reported_late(harness: LedgerHarness) -> None:
+def test_bulk_cancel_preview_warns_if_an_attempt_succeeded_after_its_lease_expired(harness: LedgerHarness) -> None:
     harness.enqueue("a", policy=replace(SLOW, max_attempts=3))
     (lost,) = harness.reserve()
     harness.pass_time(HOUR)

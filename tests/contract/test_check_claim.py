@@ -26,7 +26,7 @@ def claim_state(url: str) -> str:
     return {finding.check: finding.state for finding in opening.run_checks(url, "test")}["claim"]
 
 
-def test_check_leaves_a_sqlite_ledger_unchanged(tmp_path: Path) -> None:
+def test_health_check_of_the_claim_query_leaves_a_sqlite_ledger_unchanged(tmp_path: Path) -> None:
     url = ledger_with_job(f"sqlite:///{tmp_path}/ledger.db")
     with closing(sqlite3.connect(tmp_path / "ledger.db")) as conn:
         before = list(conn.iterdump())
@@ -34,7 +34,7 @@ def test_check_leaves_a_sqlite_ledger_unchanged(tmp_path: Path) -> None:
         assert list(conn.iterdump()) == before
 
 
-def test_check_runs_a_postgres_claim_without_leasing_work(database: str) -> None:
+def test_health_check_runs_the_postgres_claim_query_without_leasing_jobs(database: str) -> None:
     url = ledger_with_job(database)
     with psycopg.connect(url, autocommit=True) as conn:
         before = conn.execute("TABLE redrive.delivery_state").fetchall()
@@ -49,7 +49,7 @@ def test_check_runs_a_postgres_claim_without_leasing_work(database: str) -> None
     [("json((SELECT", "('' || (SELECT"), ("s.hold = 0", "0"), ("json_each", "missing_function")],
     ids=["nested JSON becomes text", "no rows", "SQL error"],
 )
-def test_check_fails_if_sqlite_cannot_claim(
+def test_health_check_fails_if_the_sqlite_claim_query_is_broken(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, correct: str, faulty: str
 ) -> None:
     url = ledger_with_job(f"sqlite:///{tmp_path}/ledger.db")

@@ -59,7 +59,7 @@ def test_suggested_cleanup_policy_respects_legal_holds_and_child_tables(
 
 
 @pytest.mark.full_except("sqlite")
-def test_suggest_finds_composite_keys_and_numeric_expiry_times(swept: Swept) -> None:
+def test_suggested_cleanup_policy_detects_composite_keys_and_numeric_expiry_columns(swept: Swept) -> None:
     swept.do(
         "CREATE TABLE token (tenant_id INTEGER, id INTEGER, expires_at BIGINT, PRIMARY KEY (tenant_id, id))",
         "INSERT INTO token VALUES (1, 1, 1600000000000)",
@@ -88,7 +88,9 @@ def test_suggested_policy_does_not_mistake_a_poll_closing_date_for_row_expiry(sw
     "options", [{"children": [{"table": "line", "column": "note"}]}, {"soft_delete": "deleted", "where": "id > 0"}]
 )
 @pytest.mark.full_except("options0")
-def test_the_printed_grants_are_enough_to_sweep(swept_postgres: Swept, options: dict[str, Any]) -> None:
+def test_grants_suggested_by_the_policy_check_let_a_new_role_run_a_sweep(
+    swept_postgres: Swept, options: dict[str, Any]
+) -> None:
     swept, role = swept_postgres, f"sweeper_{secrets.token_hex(4)}"
     swept.make()
     swept.do(

@@ -36,7 +36,9 @@ def test_batch_waiting_on_an_update_respects_the_new_legal_hold_and_archives_new
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_running_worker_erases_archives_without_a_schedule(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_running_worker_erases_expired_archives_even_if_the_policy_has_no_schedule(
+    swept: Swept, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(periodic, "ARCHIVE_INTERVAL_S", 0.05)
     swept.make()
     add_notes(swept, 1)

@@ -78,7 +78,7 @@ def test_row_expires_only_when_its_timestamp_is_before_the_cutoff(swept: Swept, 
 
 @pytest.mark.parametrize("option", ["column", "released"])
 @pytest.mark.full_except("sqlite-released", "postgres-released")
-def test_legal_hold_ends_only_at_a_past_timestamp_that_is_not_a_placeholder(swept: Swept, option: str) -> None:
+def test_legal_hold_ends_at_a_past_timestamp_but_not_at_a_zero_date(swept: Swept, option: str) -> None:
     now, policies, expected = datetime.now(UTC), {}, {}
     for number, (kind, unit, resolution, store) in enumerate(TYPES):
         name = f"note{number}"

@@ -46,7 +46,7 @@ def test_sweep_partitions_use_the_retry_budget_of_their_cleanup_policy(
 
 
 @pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
-def test_a_failing_partition_exhausts_max_attempts(swept: Swept) -> None:
+def test_failing_sweep_partition_is_dead_lettered_after_max_attempts(swept: Swept) -> None:
     add_notes(swept, 1)
     swept.do("CREATE TRIGGER keep BEFORE DELETE ON note BEGIN SELECT RAISE(IGNORE); END")
     clock, states = Clock(), []

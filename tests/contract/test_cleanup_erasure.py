@@ -54,7 +54,7 @@ def record_jobs(app: Redrive) -> list[tuple[str, int, str]]:
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_worker_erases_the_archive_even_after_the_policy_drops_the_option(swept: Swept) -> None:
+def test_worker_erases_an_expired_archive_after_archiving_is_removed_from_the_policy(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2)
     with swept.app(notes=ARCHIVED) as app:
@@ -274,7 +274,7 @@ def test_after_delete_jobs_run_for_child_rows_deleted_with_their_parent(swept: S
 
 
 @pytest.mark.full_except("postgres")
-def test_check_reports_the_archives_of_a_renamed_policy(swept: Swept) -> None:
+def test_policy_check_reports_archives_left_under_a_policys_old_name(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2)
     with swept.app(notes=ARCHIVED) as app:

@@ -236,7 +236,7 @@ def test_tenant_at_its_queue_depth_limit_does_not_block_a_sweep(swept: Swept) ->
 
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("postgres")
-def test_resume_reenqueues_partitions_missing_from_a_restored_ledger(swept: Swept) -> None:
+def test_resuming_a_sweep_reenqueues_partition_jobs_lost_in_a_ledger_restore(swept: Swept) -> None:
     swept.make()
     swept.do(f"INSERT INTO note VALUES (1, 'acme', '{OLD}'), (2, 'zoe', '{OLD}')")
     with swept.app(notes=NOTES) as app:

@@ -99,7 +99,7 @@ def test_check_detects_a_broken_legal_hold_setup_by_inserting_a_test_hold(swept:
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full_except("postgres")
-def test_test_legal_hold_copies_required_columns_from_an_existing_hold(swept: Swept) -> None:
+def test_policy_check_fills_required_columns_of_its_trial_legal_hold_from_an_existing_row(swept: Swept) -> None:
     swept.make()
     swept.do(
         "ALTER TABLE hold ADD COLUMN court INTEGER NOT NULL DEFAULT 0",

@@ -101,7 +101,7 @@ def test_allow_scans_option_does_not_change_the_policy_version() -> None:
     assert len({(policy.version, policy.subject) for policy in policies}) == 1
 
 
-def test_an_invalid_index_is_not_accepted(swept_postgres: Swept) -> None:
+def test_index_left_invalid_by_a_failed_concurrent_build_counts_as_missing(swept_postgres: Swept) -> None:
     make_notes(swept_postgres)
     fill_notes(swept_postgres)
     swept_postgres.do("UPDATE note SET parent = id - 1")

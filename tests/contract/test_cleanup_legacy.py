@@ -17,7 +17,7 @@ from redrive.cleanup.schema import Schema, columns_of, read_schema, with_sources
 from redrive.errors import ConfigError
 
 
-def test_legacy_helper_functions_still_find_legal_holds_and_delete_children(swept: Swept) -> None:
+def test_deprecated_sweep_query_helpers_still_respect_legal_holds_and_delete_child_rows(swept: Swept) -> None:
     swept.make(hold="unused")
     swept.do(
         "CREATE TABLE hold (tenant TEXT, note INTEGER REFERENCES note, released TIMESTAMP)",

@@ -85,7 +85,7 @@ def test_install_removes_a_legal_hold_trigger_that_no_policy_needs(swept: Swept)
         assert not is_guarded(swept)
 
 
-def test_legal_hold_trigger_of_another_app_stays_until_its_policy_is_forgotten(
+def test_legal_hold_trigger_of_another_app_stays_until_install_unregisters_its_policy(
     swept: Swept, caplog: pytest.LogCaptureFixture
 ) -> None:
     swept.make()

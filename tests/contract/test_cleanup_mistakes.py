@@ -170,7 +170,7 @@ def test_null_parts_of_a_composite_legal_hold_key_match_any_value(swept: Swept) 
 
 
 @pytest.mark.full_except("postgres")
-def test_a_child_reached_by_several_paths_is_counted_once(swept: Swept) -> None:
+def test_sweep_preview_counts_a_child_row_once_if_several_of_its_columns_reference_parents(swept: Swept) -> None:
     make_notes(swept)
     swept.do(
         "CREATE TABLE link (a INTEGER, b INTEGER, weight INTEGER)",

@@ -69,7 +69,9 @@ def sweep(swept: Swept, policy: dict[str, Any], **other_policies: dict[str, Any]
     ],
 )
 @pytest.mark.full_except("postgres-TIMESTAMP-options1-ages1")
-def test_zero_value_times_never_expire(swept: Swept, kind: str, options: Any, ages: Any) -> None:
+def test_rows_with_zero_negative_or_epoch_timestamps_never_expire(
+    swept: Swept, kind: str, options: Any, ages: Any
+) -> None:
     table(swept, "note", f"{ID}, at {kind}", *enumerate(ages, 1), indexes=("at",))
     sweep(swept, {**UNTENANTED, **options})
     assert swept.notes() == [1, 2, 3]
@@ -171,7 +173,7 @@ def test_legal_hold_twelve_cascade_levels_down_protects_the_root_row(swept: Swep
 
 
 @pytest.mark.full_except("postgres")
-def test_rows_deleted_together_do_not_block_each_other(swept: Swept) -> None:
+def test_foreign_keys_between_child_rows_deleted_together_do_not_block_the_sweep(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None, None)
     columns = f"{ID}, note INTEGER REFERENCES note, up INTEGER REFERENCES line {CASCADE}"
     table(swept, "line", columns, (1, 1, None), (2, 1, 1), (3, 2, None), indexes=("note", "up"))

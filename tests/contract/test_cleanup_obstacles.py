@@ -62,7 +62,7 @@ def test_table_in_a_replication_publication_requires_a_replica_identity(swept_po
     assert swept.notes() == []
 
 
-def test_rules_that_prevent_the_deletion_are_refused(swept_postgres: Swept) -> None:
+def test_policy_check_rejects_tables_with_postgres_on_delete_rewrite_rules(swept_postgres: Swept) -> None:
     swept = swept_postgres
     make_notes(swept, "CREATE RULE audit AS ON DELETE TO note DO ALSO INSERT INTO hold (id) VALUES (old.id)")
     assert blocking_flags(swept, "rules") == [True]
@@ -75,7 +75,7 @@ def test_rules_that_prevent_the_deletion_are_refused(swept_postgres: Swept) -> N
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_trigger_that_can_reject_the_deletion_is_noted(swept: Swept) -> None:
+def test_policy_check_warns_about_a_trigger_that_can_reject_deletes(swept: Swept) -> None:
     make_notes(swept)
     if swept.engine.name == "sqlite":
         swept.do("CREATE TRIGGER frozen BEFORE DELETE ON note BEGIN SELECT RAISE (ABORT, 'no'); END")
@@ -133,7 +133,7 @@ def test_constraints_that_anonymising_violates_are_refused(swept: Swept) -> None
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_nullable_key_is_neither_suggested_nor_accepted(swept: Swept) -> None:
+def test_nullable_column_is_neither_suggested_nor_accepted_as_a_cleanup_policy_key(swept: Swept) -> None:
     swept.do(
         f"CREATE TABLE note (code TEXT, id INTEGER NOT NULL, tenant TEXT NOT NULL, at {swept.time} NOT NULL)",
         "CREATE UNIQUE INDEX a_code ON note (code)",

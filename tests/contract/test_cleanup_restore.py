@@ -184,7 +184,7 @@ def test_row_that_conflicts_on_restore_stays_in_the_archive_with_its_children(sw
 
 
 @pytest.mark.full_except("sqlite")
-def test_schema_changes_are_reported_and_no_column_is_missed(swept: Swept) -> None:
+def test_archive_includes_newly_added_columns_and_restore_reports_schema_conflicts(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2)
     add_lines(swept, 1)
@@ -230,7 +230,7 @@ def test_restore_does_not_overwrite_a_foreign_key_that_the_application_changed(s
 
 @pytest.mark.parametrize("policy", [ARCHIVED, {**POLICY, "holds": False}], ids=["archive", "plain"])
 @pytest.mark.full_except("sqlite-plain", "postgres-archive")
-def test_a_batch_is_rolled_back_if_a_cascade_is_newer_than_the_cached_schema(swept: Swept, policy: Any) -> None:
+def test_sweep_batch_is_rolled_back_if_a_cascading_foreign_key_was_added_mid_sweep(swept: Swept, policy: Any) -> None:
     swept.make()
     add_notes(swept, 1, 2)
     swept.do("UPDATE note SET at = '2999-01-01' WHERE id = 2")
@@ -248,7 +248,7 @@ def test_a_batch_is_rolled_back_if_a_cascade_is_newer_than_the_cached_schema(swe
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_row_that_a_trigger_keeps_is_not_archived(swept: Swept) -> None:
+def test_row_is_not_archived_if_a_trigger_skips_its_deletion(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2)
     add_lines(swept, 1, 2)

@@ -56,7 +56,9 @@ def _wait_for_blocked_lock(swept: Swept) -> None:
 
 
 @pytest.mark.promise("retention-check")
-def test_check_reports_a_cascade_when_the_policy_names_a_partition(swept_postgres: Swept) -> None:
+def test_policy_check_reports_a_cascading_foreign_key_when_the_policy_targets_a_table_partition(
+    swept_postgres: Swept,
+) -> None:
     swept_postgres.make(note="other")
     swept_postgres.do(
         "CREATE TABLE note (id INTEGER, tenant TEXT, at TIMESTAMPTZ, PRIMARY KEY (id, tenant)) "
@@ -124,7 +126,7 @@ def test_legal_hold_with_an_end_date_lasts_until_the_day_ends_in_every_time_zone
 
 @pytest.mark.promise("sweep-one-set")
 @pytest.mark.full_except("postgres")
-def test_rows_without_a_tenant_do_not_hide_those_of_tenants(swept: Swept) -> None:
+def test_sweep_skips_rows_with_a_null_tenant_and_still_deletes_the_others(swept: Swept) -> None:
     swept.make()
     swept.do(
         f"CREATE TABLE letter (id INTEGER PRIMARY KEY, tenant TEXT, at {swept.time})",
@@ -166,7 +168,7 @@ def test_lock_timeout_above_the_deadlock_timeout_is_refused(swept_postgres: Swep
 
 
 @pytest.mark.promise("sweep-gives-way")
-def test_test_legal_hold_uses_a_lock_timeout_below_the_deadlock_timeout(swept_postgres: Swept) -> None:
+def test_policy_check_uses_a_lock_timeout_below_the_deadlock_timeout(swept_postgres: Swept) -> None:
     swept_postgres.make()
     names = "'deadlock_timeout', 'lock_timeout'"
     timeouts_query = sa.text(f"SELECT CAST(setting AS integer) FROM pg_settings WHERE name IN ({names}) ORDER BY name")

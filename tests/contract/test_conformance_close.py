@@ -266,7 +266,7 @@ def test_unknown_outcome_counts_as_an_attempt_and_is_retried(bench: Bench) -> No
 
 
 @pytest.mark.promise("unknown-hold")
-def test_unknown_outcome_is_dead_lettered_under_the_hold_policy(bench: Bench) -> None:
+def test_unknown_outcome_is_dead_lettered_when_on_unknown_is_set_to_hold(bench: Bench) -> None:
     job = bench.enqueue(policy=replace(PATIENT, on_unknown=OnUnknown.HOLD))
     bench.close(bench.lease(), UNKNOWN)
     dead_letter = bench.dead_letter(job.seq)
@@ -292,7 +292,7 @@ def test_recording_a_batch_of_outcomes_returns_one_result_per_lease_in_order(ben
 
 
 @pytest.mark.promise("worker-batched-closes")
-def test_one_bad_success_in_a_batch_does_not_undo_the_others(bench: Bench) -> None:
+def test_already_recorded_success_in_a_batch_does_not_affect_the_other_outcomes(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(3)])
     leases = bench.reserve()
     bench.close(leases[1], DELIVERED)

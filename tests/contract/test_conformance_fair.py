@@ -201,7 +201,7 @@ def test_jobs_of_one_tenant_are_claimed_by_priority_then_by_age(queue: QueueHarn
 
 
 @pytest.mark.promise("order-inside-a-flow")
-def test_delayed_work_comes_in_order_once_it_is_due(queue: QueueHarness) -> None:
+def test_delayed_jobs_are_claimed_in_order_of_due_time(queue: QueueHarness) -> None:
     harness = queue.desk
     delays = [5, 1, 4, 2, 3]
     seqs = [queue.add(1, delay_us=delay * SECOND)[0] for delay in delays]
@@ -231,7 +231,9 @@ def test_retry_is_not_claimed_until_it_is_due(queue: QueueHarness) -> None:
 
 @pytest.mark.promise("retry-not-early", "contract-on-postgresql")
 @pytest.mark.full_except("sqlite")
-def test_queued_job_that_is_not_yet_due_is_set_aside_and_blocks_nothing(queue: QueueHarness) -> None:
+def test_future_jobs_queued_by_an_older_version_are_marked_delayed_and_do_not_block_due_jobs(
+    queue: QueueHarness,
+) -> None:
     """As an older release leaves it."""
     later = queue.add_each({"delay_us": MINUTE, "destination": f"d{n}", "priority": 0} for n in range(100))
     queue.change_state(later, stage=0)
@@ -251,7 +253,7 @@ def test_queued_job_that_is_not_yet_due_is_set_aside_and_blocks_nothing(queue: Q
 # --- what older releases accepted
 
 
-def test_deliveries_from_an_older_release_count_as_one_extra_tenant(queue: QueueHarness) -> None:
+def test_round_robin_treats_deliveries_enqueued_by_an_older_version_as_one_tenant(queue: QueueHarness) -> None:
     old = queue.add(30, tenant="a", destination="x") + queue.add(30, tenant="b", destination="y")
     queue.change_state(old, share=0)
     queue.add(30, tenant="c")
@@ -324,7 +326,7 @@ def test_unused_quota_is_shared_among_first_attempts_retries_and_replays(
         assert counts == expected
 
 
-def test_retries_fill_a_claim_when_fresh_work_is_scarce(queue: QueueHarness) -> None:
+def test_retries_fill_a_claim_when_few_first_attempts_are_due(queue: QueueHarness) -> None:
     enqueue_in_lane(queue, 0, 2)
     enqueue_each_in_lane(queue, 1, ({"tenant": f"t{number}"} for number in range(200)))
     assert lane_counts(queue, queue.take(LaneDemand(6, 1, 1))) == {0: 2, 1: 6}
@@ -341,7 +343,7 @@ def test_quotas_for_first_attempts_and_retries_apply_across_all_handlers(queue: 
 
 
 @pytest.mark.promise("retry-share")
-def test_retries_fill_a_claim_when_fresh_work_is_paused(queue: QueueHarness) -> None:
+def test_retries_fill_a_claim_when_all_first_attempts_are_paused(queue: QueueHarness) -> None:
     enqueue_in_lane(queue, 0, 50, tenant="paused")
     queue.pause(GateKind.TENANT, "paused")
     enqueue_each_in_lane(queue, 1, ({"tenant": f"t{number}"} for number in range(100)))
@@ -364,7 +366,7 @@ def test_retries_that_fill_unused_claim_capacity_count_as_attempts(queue: QueueH
 
 
 @pytest.mark.promise("retry-share")
-def test_fresh_work_of_any_handler_comes_before_retries_of_another(queue: QueueHarness) -> None:
+def test_first_attempts_keep_their_claim_quota_against_another_handlers_retries(queue: QueueHarness) -> None:
     enqueue_in_lane(queue, 1, 60, handler="a", tenant="x")
     enqueue_in_lane(queue, 2, 60, handler="a", tenant="y")
     queue.add(60, handler="b")
@@ -375,7 +377,7 @@ def test_fresh_work_of_any_handler_comes_before_retries_of_another(queue: QueueH
 @pytest.mark.promise("retry-share")
 @pytest.mark.parametrize("limit", [{"rate": "10/s", "burst": 1}, {"concurrency": 3}, {"rate": "100/s", "burst": 10}])
 @pytest.mark.full_except("sqlite-limit0")
-def test_first_attempts_keep_their_portion_of_capacity_under_a_limit(
+def test_first_attempts_keep_their_claim_quota_under_a_destination_limit(
     queue: QueueHarness, limit: dict[str, object]
 ) -> None:
     """A claim gets what the gate lets through, and whoever is asked for first has all of it."""

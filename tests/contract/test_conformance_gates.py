@@ -237,7 +237,7 @@ def test_rate_tokens_are_used_as_they_refill_and_set_the_next_poll_time(queue: Q
     assert queue.gate_row("tat_ns") == ((START * 1000 + 29 * interval),)
 
 
-def test_rate_tokens_are_not_refunded(queue: QueueHarness) -> None:
+def test_rate_limit_tokens_are_not_refunded_when_shutdown_requeues_a_job(queue: QueueHarness) -> None:
     queue.add(10)
     queue.limit(GateKind.ALL, rate="1/min", burst=2)
     for lease in queue.claim(10).leases:

@@ -198,7 +198,7 @@ def test_success_after_the_last_lease_was_lost_leaves_the_delivery_dead_lettered
 
 
 @pytest.mark.promise("delivered-is-final")
-def test_later_reports_do_not_change_a_delivered_state(bench: Bench) -> None:
+def test_recording_another_outcome_does_not_change_a_delivered_job(bench: Bench) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     bench.close(lease, DELIVERED)

@@ -61,7 +61,7 @@ def test_saturated_concurrency_limit_does_not_block_other_work(queue: QueueHarne
     assert destinations(queue.claim(20).leases) == {"free": 12}
 
 
-def test_claim_below_the_limit_reports_no_throttling(queue: QueueHarness) -> None:
+def test_claim_below_the_concurrency_limit_is_not_marked_as_throttled(queue: QueueHarness) -> None:
     queue.add(3, destination="d")
     queue.limit(GateKind.DESTINATION, "d", concurrency=5)
     claimed = queue.claim(10)

@@ -201,7 +201,7 @@ def test_oldest_expired_lease_is_recovered_first(bench: Bench) -> None:
 
 
 @pytest.mark.promise("unknown-hold")
-def test_lost_worker_causes_a_dead_letter_under_the_hold_policy(bench: Bench) -> None:
+def test_worker_crash_dead_letters_the_job_when_on_unknown_is_set_to_hold(bench: Bench) -> None:
     job = bench.enqueue(policy=replace(PATIENT, on_unknown=OnUnknown.HOLD))
     bench.lose(bench.lease())
     dead_letter = bench.dead_letter(job.seq)

@@ -26,7 +26,7 @@ def test_claim_counts_the_attempt_and_increments_the_fencing_token(bench: Bench)
 
 
 @pytest.mark.promise("postgres-pooler")
-def test_a_lease_carries_all_that_its_handler_needs(bench: Bench) -> None:
+def test_lease_includes_the_jobs_identifiers_payload_and_retry_policy(bench: Bench) -> None:
     item = work("k", scope="shop-4", payload=b"\x00\xff", content_type="application/octet-stream")
     (job,) = bench.enqueue_all([item])
     lease = bench.lease()

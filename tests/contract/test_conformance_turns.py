@@ -80,7 +80,7 @@ def test_destinations_of_many_tenants_are_served_round_robin(queue: QueueHarness
 
 
 @pytest.mark.promise("retry-share")
-def test_retry_older_than_the_last_claimed_work_is_not_skipped(queue: QueueHarness) -> None:
+def test_retry_that_was_due_before_already_claimed_jobs_is_still_claimed(queue: QueueHarness) -> None:
     (retry,) = queue.add(1)
     queue.change_state([retry], lane=1)
     queue.desk.pass_time(SECOND)
@@ -89,14 +89,14 @@ def test_retry_older_than_the_last_claimed_work_is_not_skipped(queue: QueueHarne
     assert [lease.seq for lease in queue.claim(5).leases] == [retry]
 
 
-def test_work_that_sorts_before_the_last_claim_position_is_found(queue: QueueHarness) -> None:
+def test_higher_priority_job_enqueued_after_a_claim_is_returned_by_the_next_claim(queue: QueueHarness) -> None:
     queue.add(5)
     assert len(queue.claim(5).leases) == 5
     (urgent,) = queue.add(1, priority=0)
     assert [lease.seq for lease in queue.claim(5).leases] == [urgent]
 
 
-def test_claim_is_filled_after_more_urgent_work_arrives(queue: QueueHarness) -> None:
+def test_claim_returns_a_full_batch_after_higher_priority_jobs_arrive(queue: QueueHarness) -> None:
     queue.add(100, priority=2)
     assert len(queue.claim(10).leases) == 10
     queue.add(3, priority=0)

@@ -261,7 +261,7 @@ def test_halting_and_resuming_a_replay_is_not_reported_as_a_loop(where: Path | s
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
-def test_expired_plan_finding_counts_only_remaining_dead_letters(where: Path | str) -> None:
+def test_doctor_counts_only_unreplayed_dead_letters_of_an_expired_replay_plan(where: Path | str) -> None:
     with opened(where) as harness:
         first, _ = create_dead_letters(harness, "a", "b")
         Plans(harness.ledger).create(Selection(), reason="mended")

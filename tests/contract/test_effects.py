@@ -126,7 +126,7 @@ def test_dead_job_shows_its_exception_and_possible_side_effects(harness: LedgerH
 @pytest.mark.promise("effect-judged", "replay-leaves-out")
 @pytest.mark.parametrize("release", ["0.3.0", "this"])
 @pytest.mark.full_except("sqlite")
-def test_replay_treats_a_raised_exception_as_ambiguous(
+def test_replay_excludes_jobs_that_raised_until_their_side_effects_are_confirmed_as_checked(
     harness: LedgerHarness, release: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also where an earlier release has not noted the doubt with the delivery."""

@@ -169,7 +169,9 @@ def test_resend_with_an_underspecified_filter_is_rejected(fields: dict[str, Any]
         Resend(**fields)
 
 
-def test_removal_stops_fan_out_cancels_pending_deliveries_and_keeps_history(scenario: ConsoleRig) -> None:
+def test_removing_a_destination_stops_fan_out_cancels_pending_deliveries_and_keeps_history(
+    scenario: ConsoleRig,
+) -> None:
     registry, crm = scenario.app.destinations, scenario.ids["crm"]
     publish_and_deliver(scenario, 1)
     scenario.publish()
@@ -199,7 +201,9 @@ def test_removal_stops_fan_out_cancels_pending_deliveries_and_keeps_history(scen
     assert len(scenario.app.audit.list(AuditFilter(action="destination.remove")).items) == 2
 
 
-def test_workers_finish_an_interrupted_removal(scenario: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reconciliation_cancels_deliveries_left_by_an_interrupted_destination_removal(
+    scenario: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     scenario.publish(5)
     monkeypatch.setattr(removal, "_BATCH", 2)
     with monkeypatch.context() as patch:
@@ -235,7 +239,9 @@ def test_resend_and_destination_removal_enforce_roles_and_tenants(scenario: Cons
 
 
 @sqlite_only
-def test_console_resends_exactly_the_preview_and_removes_after_confirmation(scenario: ConsoleRig) -> None:
+def test_console_resends_only_previewed_deliveries_and_removes_a_destination_after_confirmation(
+    scenario: ConsoleRig,
+) -> None:
     publish_and_deliver(scenario, 2)
     browser, crm = scenario.browser("ada", Role.OPERATOR, ["acme"]), scenario.ids["crm"]
     page = browser.get("/resends/new", params={"destination": crm, "since": "1h"}).text
@@ -254,7 +260,7 @@ def test_console_resends_exactly_the_preview_and_removes_after_confirmation(scen
 
 
 @pytest.mark.parametrize("code", ["paused", "blocked", "limited"])
-def test_blocked_destination_is_named_and_does_not_stall_the_others(scenario: ConsoleRig, code: str) -> None:
+def test_replay_reports_a_blocked_destination_and_keeps_sending_to_the_others(scenario: ConsoleRig, code: str) -> None:
     scenario.app.plans.set_approval_threshold(None, reason="test")
     healthy, gate = scenario.destination("erp"), Gate(GateKind.DESTINATION, scenario.ids["crm"])
     scenario.publish(12)
@@ -285,7 +291,7 @@ def test_blocked_destination_is_named_and_does_not_stall_the_others(scenario: Co
     assert scenario.app.plans.show(plan).delivered == 24
 
 
-def test_replay_gets_past_more_than_a_page_of_blocked_deliveries(
+def test_replay_reaches_other_destinations_behind_many_deliveries_to_a_disabled_one(
     scenario: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(obstacles, "_PAGE", 2)

@@ -59,7 +59,7 @@ def cli(scenario: ConsoleRig, *arguments: str) -> CliResult:
     return ok(*arguments, env={"REDRIVE_LEDGER": scenario.app.url, "REDRIVE_ENVIRONMENT": "test"})
 
 
-def test_replay_and_resend_reports_have_a_value_for_each_heading(scenario: ConsoleRig) -> None:
+def test_replay_and_resend_csv_exports_contain_every_field_of_each_item(scenario: ConsoleRig) -> None:
     browser, plans = scenario.browser(), scenario.app.plans.list()
     assert [plan.is_resend for plan in plans] == [True, False]
     for plan in plans:

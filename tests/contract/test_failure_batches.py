@@ -72,7 +72,7 @@ def test_batched_and_individual_outcome_writes_produce_the_same_history(bench):
     assert causes == {"permanent", "ambiguous", "attempts_exhausted", "age_exhausted"}
 
 
-def test_ordinary_failures_are_written_in_one_batch(bench, monkeypatch):
+def test_retryable_and_permanent_failures_are_written_in_one_batch(bench, monkeypatch):
     bench.enqueue_all([work(str(n)) for n in range(3)])
     first, retried, rejected = bench.reserve(3)
     bench.close(first, RAISED)  # loads the policy

@@ -76,7 +76,7 @@ def link(page: str, text: str) -> str:
 
 
 @pytest.mark.promise("error-location")
-def test_console_leads_to_the_failing_line_and_replays_only_that_group(scenario: ConsoleRig) -> None:
+def test_console_groups_dead_letters_by_failing_source_line_and_replays_one_group(scenario: ConsoleRig) -> None:
     ids = deploy(scenario, ORDERS, idempotent=True)
     browser = scenario.browser(role=Role.OPERATOR)
     groups = browser.get(link(browser.get("/").text, "group by error")).text
@@ -123,7 +123,7 @@ def test_dead_letter_filters_select_exactly_the_members_of_each_error_group(scen
 
 
 @pytest.mark.full_except("sqlite")
-def test_messages_are_opt_in_redacted_and_limited_to_the_tenant(scenario: ConsoleRig, api: str) -> None:
+def test_exception_messages_are_opt_in_redacted_and_hidden_from_other_tenants(scenario: ConsoleRig, api: str) -> None:
     deploy(scenario, ORDERS)
     assert scenario.desk.ask("SELECT DISTINCT message FROM @attempt") == [(None,)]
     ids = deploy(scenario, ORDERS, tenant="zoe", store_error_message=True)

@@ -141,7 +141,7 @@ def test_halt_returns_unstarted_deliveries_to_dead_letters_until_resumed(harness
 
 
 @pytest.mark.full_except("sqlite")
-def test_lease_returned_after_a_halt_is_not_claimed_again(harness: LedgerHarness, stop: Stop) -> None:
+def test_delivery_requeued_after_its_replay_stopped_is_not_claimed_again(harness: LedgerHarness, stop: Stop) -> None:
     """Before anybody takes the release a step further: the first claim of a worker that starts again finds nothing."""
     create_dead_letters(harness, "a", "b")
     view = start_replay(harness)
@@ -157,7 +157,7 @@ def test_lease_returned_after_a_halt_is_not_claimed_again(harness: LedgerHarness
 
 
 @pytest.mark.full_except("sqlite")
-def test_halt_takes_effect_on_return_despite_concurrent_claims(harness: LedgerHarness) -> None:
+def test_nothing_is_claimed_from_a_replay_once_halt_returns_despite_concurrent_claims(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(60)))
     view = start_replay(harness)
     claimed, stop = threading.Event(), threading.Event()
@@ -230,7 +230,9 @@ def test_stopped_replay_sends_nothing_when_the_destination_is_reenabled(
 
 
 @pytest.mark.full_except("sqlite")
-def test_stopped_replay_skips_a_held_webhook(harness: LedgerHarness, app: Redrive, stop: Stop) -> None:
+def test_stopping_a_replay_marks_a_delivery_held_by_an_operator_as_skipped(
+    harness: LedgerHarness, app: Redrive, stop: Stop
+) -> None:
     view = start_replay(harness)
     waiting = [item.delivery or "" for item in Plans(harness.ledger).items(view.id)[0]]
     pausing, releases = Pausing(harness.ledger), Releases(harness.ledger)
@@ -373,7 +375,9 @@ def test_delivery_that_expires_during_a_pause_is_skipped_not_failed(harness: Led
 
 
 @pytest.mark.full_except("sqlite-ended")
-def test_only_attempted_replays_count_towards_the_replay_limit(harness: LedgerHarness, stop: Stop) -> None:
+def test_replays_stopped_before_an_attempt_do_not_count_towards_a_deliverys_maximum_replays(
+    harness: LedgerHarness, stop: Stop
+) -> None:
     (delivery,) = create_dead_letters(harness, "a")
     plans, releases = Plans(harness.ledger), Releases(harness.ledger)
     for _ in range(MAX_GENERATIONS):
@@ -405,7 +409,7 @@ def test_ending_a_replay_keeps_the_failure_details_of_unsent_dead_letters(harnes
     assert plans.create(Selection(), reason="new code", pacing=FAST).selected == 2
 
 
-def test_purged_items_are_reported_as_skipped_not_delivered(harness: LedgerHarness) -> None:
+def test_replay_counts_purged_deliveries_as_skipped_not_delivered(harness: LedgerHarness) -> None:
     cancelled, _ = create_dead_letters(harness, "a", "b")
     view = start_replay(harness)
     Operations(harness.ledger).cancel(cancelled, reason="not wanted")

@@ -79,7 +79,7 @@ def test_reconciliation_holds_the_remaining_deliveries_after_an_interrupted_disa
         assert app.destinations.reconcile() == 25
 
 
-def test_a_conflict_on_an_event_without_deliveries_is_counted(tmp_path: Path) -> None:
+def test_republishing_an_event_without_deliveries_with_another_payload_counts_as_a_conflict(tmp_path: Path) -> None:
     with create_app(tmp_path) as app:
         app.publish("t.x", {"a": 1}, event_id="1")
         for _ in range(2):

@@ -224,7 +224,7 @@ def test_a_hung_hook_blocks_neither_outcomes_nor_shutdown(app, monkeypatch, capl
     assert (2,) in [record.args for record in caplog.records if record.name == "redrive.hooks"]
 
 
-def test_later_hooks_run_after_one_times_out(app, monkeypatch):
+def test_remaining_dead_letter_hooks_run_after_one_times_out(app, monkeypatch):
     monkeypatch.setattr(hook_runner, "TIMEOUT_S", 0.01)
     notifications = asyncio.Queue()
 

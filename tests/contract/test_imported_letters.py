@@ -122,7 +122,7 @@ def test_identical_messages_are_all_imported_and_only_redeliveries_flagged_as_du
     assert imports.app.plans.preview(Selection(DeadLetterFilter(category="possible_copy"))).selected == 1
 
 
-def test_a_message_with_an_id_is_stored_once(imports: Imports) -> None:
+def test_importing_the_same_message_id_twice_stores_it_once(imports: Imports) -> None:
     assert imports.store(message(), message(), kind="sqs") == {"imported": 1, "already_imported": 1}
     assert imports.store(message(), kind="sqs") == {"already_imported": 1}
 
@@ -182,7 +182,9 @@ def test_one_early_failure_among_many_unconfirmed_messages_does_not_halt_a_repla
 @pytest.mark.parametrize("link", ["redrive-id", "task", "body"])
 @pytest.mark.promise("import-replay-cap")
 @pytest.mark.full_except("sqlite-redrive-id", "postgres-task")
-def test_a_message_that_keeps_failing_reaches_the_replay_cap(imports: Imports, link: str) -> None:
+def test_imported_message_that_fails_after_three_replays_is_excluded_from_further_replays(
+    imports: Imports, link: str
+) -> None:
     imports.store(message(task="t", id="1") if link == "task" else message())
     for number in range(3):
         sent_as, replay = imports.newest(), imports.start()

@@ -142,7 +142,7 @@ def test_inbox_deduplicates_through_async_connections_and_sessions(url: str) -> 
 
 
 @pytest.mark.promise("receiver-any-connection", "receiver-table-with-yours")
-def test_django_migrates_the_table(url: str) -> None:
+def test_django_migration_creates_a_working_inbox_table(url: str) -> None:
     from django.core.management import call_command
     from django.db import transaction
 
@@ -199,7 +199,7 @@ def test_ids_are_pruned_only_after_their_retention_period(engine: sa.Engine) -> 
 
 @pytest.mark.promise("receiver-forgets-in-time")
 @pytest.mark.full
-def test_table_size_stays_bounded_without_explicit_pruning(engine: sa.Engine) -> None:
+def test_inbox_table_stays_bounded_without_explicit_pruning(engine: sa.Engine) -> None:
     clock = Clock()
     inbox = Inbox(keep="1h", clock=clock)
     peak_rows = 0
@@ -239,7 +239,7 @@ def test_pruning_uses_the_index_and_skips_locked_rows(engine: sa.Engine) -> None
 
 
 @pytest.mark.promise("receiver-acts-once")
-def test_sources_deduplicate_independently(engine: sa.Engine) -> None:
+def test_inboxes_with_different_source_names_deduplicate_independently(engine: sa.Engine) -> None:
     with engine.begin() as connection:
         assert Inbox().record_if_new(connection, "msg_1")
         assert Inbox("billing").record_if_new(connection, "msg_1")
@@ -248,7 +248,7 @@ def test_sources_deduplicate_independently(engine: sa.Engine) -> None:
 
 
 @pytest.mark.promise("receiver-table-with-yours")
-def test_table_can_be_created_with_the_callers_metadata(url: str) -> None:
+def test_inbox_table_can_be_created_from_the_callers_sqlalchemy_metadata(url: str) -> None:
     metadata = sa.MetaData()
     sa.Table("payment", metadata, sa.Column("id", sa.Integer, primary_key=True))
     first, second = Inbox(metadata=metadata), Inbox("other", metadata=metadata)
@@ -262,7 +262,7 @@ def test_table_can_be_created_with_the_callers_metadata(url: str) -> None:
 
 
 @pytest.mark.promise("receiver-table-with-yours")
-def test_many_processes_may_create_the_table_at_once(url: str) -> None:
+def test_concurrent_connections_can_all_create_the_inbox_table(url: str) -> None:
     def create(_: int) -> None:
         with open_engine(url) as engine, engine.begin() as connection:
             Inbox().create(connection)
@@ -307,7 +307,7 @@ def test_bad_arguments_are_refused() -> None:
 
 
 @pytest.mark.promise("receiver-table-with-yours")
-def test_a_missing_table_says_how_to_create_it(url: str) -> None:
+def test_missing_inbox_table_error_explains_how_to_create_it(url: str) -> None:
     with open_engine(url) as engine, engine.begin() as connection, pytest.raises(sa.exc.DBAPIError) as caught:
         Inbox().record_if_new(connection, "dlv_1")
     assert "inbox.create(connection)" in "".join(caught.value.__notes__)

@@ -128,7 +128,7 @@ def test_set_limit_is_applied_listed_and_audited(harness: LedgerHarness, limits:
     assert verify(harness.ledger).problems == ()
 
 
-def test_set_changes_only_the_given_options(harness: LedgerHarness, limits: Limits) -> None:
+def test_updating_a_limit_changes_only_the_given_options(harness: LedgerHarness, limits: Limits) -> None:
     limits.set(ACME, rate="5/s", burst=3, weight=4, max_waiting=10, when_full=WhenFull.FLAG)
     limits.set(ACME, concurrency=2)
     view = get_gate(harness, ACME)
@@ -616,7 +616,7 @@ def test_every_lease_counts_against_the_concurrency_limit_as_queues_empty_and_re
 
 
 @pytest.mark.parametrize("job_queue", ["postgres"], indirect=True)
-def test_empty_queue_gets_no_part_of_a_claim(job_queue: QueueHarness, limits: Limits) -> None:
+def test_claim_allocates_no_quota_to_a_tenant_with_an_empty_queue(job_queue: QueueHarness, limits: Limits) -> None:
     """PostgreSQL looks flows up, and takes from them, in two statements: between those something may come into one."""
     harness = job_queue.desk
     limits.set(ACME, concurrency=4)
@@ -693,7 +693,9 @@ def test_token_bucket_is_refilled_only_when_the_rate_limit_changes(job_queue: Qu
 
 @pytest.mark.promise("rate-within-its-burst")
 @pytest.mark.full_except("sqlite")
-def test_a_fleet_wide_rate_bounds_every_window_for_several_processes(job_queue: QueueHarness, limits: Limits) -> None:
+def test_global_rate_limit_holds_in_every_time_window_across_several_workers(
+    job_queue: QueueHarness, limits: Limits
+) -> None:
     rng = random.Random(11)
     harness = job_queue.desk
     for tenant in "abc":

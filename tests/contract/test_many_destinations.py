@@ -111,7 +111,7 @@ def test_destinations_of_one_claim_are_read_together_off_the_event_loop(registry
     assert len(registry.ledger.statements) <= 5
 
 
-def test_unchanged_registry_costs_one_statement_per_check(registry: Registry) -> None:
+def test_destination_cache_refresh_runs_one_query_when_nothing_changed(registry: Registry) -> None:
     ids = registry.add(5)
     loaded = registry.load(ids)
     registry.ledger.statements.clear()
@@ -120,7 +120,7 @@ def test_unchanged_registry_costs_one_statement_per_check(registry: Registry) ->
     assert registry.ledger.statements == ["registry_revision"]
 
 
-def test_equal_rules_are_shared_between_destinations(registry: Registry) -> None:
+def test_cached_destinations_share_identical_status_mapping_retry_and_timeout_objects(registry: Registry) -> None:
     loaded = registry.load(registry.add(5))
     for shared in (lambda c: c.table, lambda c: c.settings.policy, lambda c: c.settings.timeouts):
         assert len({id(shared(compiled)) for compiled in loaded}) == 1
@@ -146,7 +146,7 @@ def test_only_changed_destinations_and_schemas_are_compiled_again(registry: Regi
     assert "order.paid" not in registry.cache.loaded_schemas()
 
 
-def test_change_is_noticed_when_only_the_revision_announces_it(registry: Registry) -> None:
+def test_destination_cache_detects_a_change_that_bumps_the_revision_but_not_updated_at(registry: Registry) -> None:
     """Every release sets a new revision, but not every change sets ``updated_at``."""
     changed_id, other_id = registry.add(2)
     registry.load([changed_id, other_id])
@@ -161,7 +161,7 @@ def test_change_is_noticed_when_only_the_revision_announces_it(registry: Registr
     assert registry.load([changed_id])[0].destination.probe_seq == 7
 
 
-def test_read_that_started_before_forget_does_not_count_as_a_check(registry: Registry) -> None:
+def test_destination_cache_reloads_if_it_was_invalidated_during_a_read(registry: Registry) -> None:
     (destination_id,) = registry.add(1)
 
     def disable() -> None:
@@ -194,7 +194,7 @@ def test_unreadable_settings_fail_only_their_destination(registry: Registry) -> 
     assert other.enabled
 
 
-def test_failed_read_fails_its_waiters_and_is_retried_later(registry: Registry) -> None:
+def test_failed_destination_cache_load_raises_for_all_callers_and_is_retried_after_the_ttl(registry: Registry) -> None:
     ids = registry.add(2)
 
     def fail() -> None:
@@ -208,7 +208,7 @@ def test_failed_read_fails_its_waiters_and_is_retried_later(registry: Registry) 
     assert all(compiled.enabled for compiled in registry.load(ids))
 
 
-def test_cancelled_attempt_does_not_cancel_the_shared_read(registry: Registry) -> None:
+def test_cancelling_one_caller_does_not_cancel_a_shared_destination_cache_load(registry: Registry) -> None:
     ids = registry.add(2)
 
     async def main() -> None:
@@ -220,7 +220,7 @@ def test_cancelled_attempt_does_not_cancel_the_shared_read(registry: Registry) -
     asyncio.run(main())
 
 
-def test_account_of_an_unloaded_destination_needs_no_read(registry: Registry) -> None:
+def test_credential_scope_of_an_uncached_destination_is_resolved_without_another_query(registry: Registry) -> None:
     loaded_id, unloaded_id = registry.add(2, credential_scope="crm")
     registry.load([loaded_id])
     assert registry.cache.account(unloaded_id) == registry.cache.account(loaded_id) != loaded_id
@@ -228,7 +228,7 @@ def test_account_of_an_unloaded_destination_needs_no_read(registry: Registry) ->
     assert len(registry.ledger.threads) == 1
 
 
-def test_listing_and_counting_use_a_fixed_number_of_statements(registry: Registry) -> None:
+def test_listing_destinations_uses_a_fixed_number_of_queries(registry: Registry) -> None:
     destinations = registry.app.destinations
     ids = registry.add(20, event_types=("b.*", "a.*"))
     destinations.disable(ids[0], reason="test")

@@ -249,7 +249,7 @@ def test_gauges_separate_waiting_from_running_and_oldest_age_covers_only_due_job
 
 
 @pytest.mark.promise("metrics-live")
-def test_dead_letters_are_counted_while_they_are_open(harness: LedgerHarness) -> None:
+def test_dead_letter_gauge_counts_only_unresolved_dead_letters(harness: LedgerHarness) -> None:
     for tenant in ("z", "a"):
         run_delivery(harness, REFUSED, tenant=tenant)
         harness.pass_time(MINUTE)
@@ -291,7 +291,7 @@ def test_dead_letter_counter_survives_discard_and_purge(fresh_harness: LedgerHar
 
 
 @pytest.mark.promise("metrics-cheap")
-def test_counts_above_the_cap_are_capped_or_estimated(
+def test_large_backlog_gauge_is_capped_on_sqlite_and_estimated_on_postgres(
     fresh_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(gauges, "COUNT_CAPS", {"sqlite": 5, "postgres": 5})

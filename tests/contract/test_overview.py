@@ -45,7 +45,7 @@ def get_situation(harness: LedgerHarness, tenant: str | None = None) -> SystemSu
 
 @pytest.mark.promise("console-says-why")
 @pytest.mark.full_except("sqlite")
-def test_overview_reports_the_most_severe_cause(harness: LedgerHarness) -> None:
+def test_overview_status_shows_the_most_severe_current_problem(harness: LedgerHarness) -> None:
     assert get_situation(harness).cause is OverallStatus.EMPTY
     harness.attempt(OK, harness.enqueue("a").seq)
     assert get_situation(harness).cause is OverallStatus.FINE
@@ -220,7 +220,9 @@ def test_deliveries_are_found_by_key_or_event_id(harness: LedgerHarness) -> None
     assert operations.find_by_key(event, ["zoe"]) == operations.find_by_key("A-2", ["acme", "zoe"]) == []
 
 
-def test_failing_destinations_have_affected_deliveries_in_the_window(harness: LedgerHarness) -> None:
+def test_overview_lists_a_destination_as_failing_only_for_unresolved_failures_in_the_time_window(
+    harness: LedgerHarness,
+) -> None:
     def fail(destination: str) -> None:
         for number in range(6):
             harness.attempt(REFUSED, harness.enqueue(f"{destination} {number}", destination=destination).seq)

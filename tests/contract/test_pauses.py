@@ -241,7 +241,9 @@ def test_new_pause_replaces_an_expired_one(harness: PauseHarness) -> None:
 
 
 @pytest.mark.parametrize("options", [{"for_us": 0}, {"reason": " "}, {"actor": "a\nb"}], ids=str)
-def test_a_bad_pause_changes_nothing(harness: PauseHarness, options: dict[str, Any]) -> None:
+def test_pause_with_invalid_arguments_is_rejected_and_stores_nothing(
+    harness: PauseHarness, options: dict[str, Any]
+) -> None:
     with pytest.raises(InvalidInput):
         harness.pausing.pause(ALL, **{"reason": "x", "actor": "ada", **options})
     with pytest.raises(InvalidInput):

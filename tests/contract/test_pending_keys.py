@@ -162,7 +162,7 @@ def test_new_work_is_not_merged_into_an_expiring_job(app: Redrive, harness: Ledg
     assert app.enqueue("job", key=1, if_pending="keep").created
 
 
-def test_different_payload_for_a_kept_pending_key_rejects_the_whole_batch(app: Redrive, harness: LedgerHarness) -> None:
+def test_conflicting_payload_with_if_pending_keep_rejects_the_whole_batch(app: Redrive, harness: LedgerHarness) -> None:
     batch = [JobSpec("job", 1, key, if_pending="keep") for key in (1, 2, 1)] + [JobSpec("job", 1, 1)]
     assert [job.created for job in app.enqueue_many(batch)] == [True, True, False, True]
     for conflicting in (JobSpec("job", 2, 1, if_pending="keep"), JobSpec("job", 2, 1)):
@@ -187,7 +187,7 @@ def test_job_that_replaces_a_held_job_is_also_held(app: Redrive, harness: Ledger
     assert harness.attempt(OK).payload == b"2"
 
 
-def test_retention_deletes_a_key_with_its_newest_job(app: Redrive, harness: LedgerHarness) -> None:
+def test_retention_deletes_an_if_pending_key_only_with_its_newest_job(app: Redrive, harness: LedgerHarness) -> None:
     for payload in (1, 2):
         app.enqueue("job", payload, key=1, if_pending="replace", delay="3d")
     purge(app, harness)

@@ -90,7 +90,7 @@ def test_destination_change_counts_as_a_fix_for_replay_until_a_test_request_fail
 
 
 @pytest.mark.promise("redrive-by-people")
-def test_fix_must_be_newer_than_the_replays_own_failures_to_allow_resuming(
+def test_resuming_a_halted_replay_requires_a_successful_test_webhook_after_its_failures(
     harness: LedgerHarness, app: Redrive
 ) -> None:
     """What has died since is not looked at: there may be a million of it."""

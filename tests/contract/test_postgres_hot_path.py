@@ -316,7 +316,7 @@ def test_claim_and_listen_recover_after_a_thread_start_failure(database: str) ->
 
 
 @pytest.mark.promise("postgres-notify-hint")
-def test_throttled_notification_is_sent_later() -> None:
+def test_notify_suppressed_by_enqueue_throttling_is_sent_after_a_delay() -> None:
     writer, woken = BlockingWriter(), threading.Event()
     writer.go_on.set()
     coalescer = Coalescer(writer, woken.set, clock=lambda: 0.0)

@@ -230,7 +230,7 @@ def test_sql_accepts_idempotency_keys_at_the_size_and_depth_limits(sql: Sql) -> 
 
 
 @pytest.mark.promise("sql-identity")
-def test_key_display_text_matches_python(sql: Sql) -> None:
+def test_sql_formats_idempotency_keys_for_display_like_python(sql: Sql) -> None:
     keys: list[Any] = [
         "order-1",
         7,

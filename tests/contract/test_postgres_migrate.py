@@ -176,7 +176,9 @@ def test_processes_that_create_one_ledger_at_once_all_succeed(database: str) -> 
 
 @pytest.mark.promise("postgres-migrations")
 @pytest.mark.full
-def test_schema_with_foreign_objects_is_refused_unchanged(postgres: PostgresServer, database: str) -> None:
+def test_schema_containing_unrelated_objects_is_refused_and_left_unchanged(
+    postgres: PostgresServer, database: str
+) -> None:
     for ddl in (
         "CREATE TABLE redrive.customer (name text)",
         "CREATE FUNCTION redrive.f() RETURNS int LANGUAGE sql AS 'SELECT 1'",
@@ -429,7 +431,7 @@ def test_migrate_updates_changed_functions_without_a_migration(
 
 
 @pytest.mark.promise("postgres-functions")
-def test_an_older_release_leaves_a_newer_ones_functions_alone(
+def test_older_version_does_not_overwrite_sql_functions_installed_by_a_newer_one(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     patch_release(monkeypatch, "8.0.0", "old")
@@ -450,7 +452,7 @@ def test_an_older_release_leaves_a_newer_ones_functions_alone(
 
 
 @pytest.mark.promise("postgres-functions")
-def test_functions_shared_by_two_releases_belong_to_the_newer_release(
+def test_older_patch_version_does_not_overwrite_sql_functions_that_a_newer_version_also_uses(
     database: str, role: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     patch_release(monkeypatch, "8.0.0", "shared")

@@ -123,7 +123,7 @@ def test_idle_handlers_add_no_page_reads_to_a_single_job(traffic: Traffic) -> No
     assert 0 < traffic.reads_per_job(MANY_ROUTES) <= traffic.reads_per_job() + 2
 
 
-def test_idle_handlers_add_few_page_reads_to_a_fair_claim(traffic: Traffic) -> None:
+def test_idle_handlers_add_few_buffer_reads_to_a_multi_tenant_claim(traffic: Traffic) -> None:
     for tenant in "ab":
         traffic.enqueue(100, tenant=tenant)
     reads = []
@@ -135,7 +135,7 @@ def test_idle_handlers_add_few_page_reads_to_a_fair_claim(traffic: Traffic) -> N
 
 
 @pytest.mark.promise("enqueue-not-hidden")
-def test_single_arrivals_are_claimed_past_a_locked_one(traffic: Traffic, database: str) -> None:
+def test_claim_skips_a_locked_job_when_each_tenant_has_only_one(traffic: Traffic, database: str) -> None:
     locked, free = traffic.enqueue(), traffic.enqueue(tenant="other")
     with psycopg.connect(database) as holder:
         holder.execute("SELECT 1 FROM redrive.delivery_state WHERE seq = %s FOR UPDATE", [locked])
@@ -144,14 +144,16 @@ def test_single_arrivals_are_claimed_past_a_locked_one(traffic: Traffic, databas
 
 
 @pytest.mark.parametrize("excluded", [("job", "slow"), ("job/tenant", "noisy")], ids=["destination", "tenant"])
-def test_single_arrivals_respect_exclusions(traffic: Traffic, excluded: tuple[str, str]) -> None:
+def test_claim_skips_an_excluded_destination_when_each_tenant_has_only_one_job(
+    traffic: Traffic, excluded: tuple[str, str]
+) -> None:
     skipped, other = traffic.enqueue(tenant="noisy", destination="slow"), traffic.enqueue()
     claim = traffic.harness.ledger.claim(traffic.harness.worker, [JOB], LaneDemand(10), LEASE, without=[excluded])
     assert traffic.finish(asyncio.run(claim)) == [other]
     assert traffic.finish(traffic.claim()) == [skipped]
 
 
-def test_backlog_of_another_handler_hides_nothing(traffic: Traffic) -> None:
+def test_backlog_of_another_handler_does_not_keep_a_new_job_from_being_claimed(traffic: Traffic) -> None:
     traffic.enqueue(100, handler="other")
     traffic.harness.pass_time(SECOND)
     seq = traffic.enqueue()
@@ -160,7 +162,9 @@ def test_backlog_of_another_handler_hides_nothing(traffic: Traffic) -> None:
 
 
 @pytest.mark.parametrize("paused", [0, 100], ids=["plain", "behind-a-paused-tenant"])
-def test_old_snapshot_adds_few_page_reads(traffic: Traffic, request: pytest.FixtureRequest, paused: int) -> None:
+def test_long_lived_snapshot_at_most_doubles_buffer_reads_per_job(
+    traffic: Traffic, request: pytest.FixtureRequest, paused: int
+) -> None:
     traffic.run_history()
     baseline = traffic.reads_per_job()
     request.getfixturevalue("old_snapshot")
@@ -178,14 +182,14 @@ def test_old_snapshot_adds_few_page_reads(traffic: Traffic, request: pytest.Fixt
         assert len(traffic.claim().leases) == 10
 
 
-def test_late_commit_is_claimed_at_once_without_an_old_snapshot(traffic: Traffic) -> None:
+def test_job_from_a_long_transaction_is_claimed_on_commit_if_no_old_snapshot_is_open(traffic: Traffic) -> None:
     traffic.run_history()
     traffic.commit_late(60)
     assert len(traffic.claim().leases) == 1
 
 
 @pytest.mark.usefixtures("old_snapshot")
-def test_commit_within_a_second_is_claimed_at_once_under_an_old_snapshot(traffic: Traffic) -> None:
+def test_job_from_a_one_second_transaction_is_claimed_on_commit_under_an_old_snapshot(traffic: Traffic) -> None:
     traffic.run_history()
     traffic.commit_late(1)
     assert len(traffic.claim().leases) == 1
@@ -193,7 +197,7 @@ def test_commit_within_a_second_is_claimed_at_once_under_an_old_snapshot(traffic
 
 @pytest.mark.promise("enqueue-not-hidden")
 @pytest.mark.usefixtures("old_snapshot")
-def test_late_commit_waits_no_longer_than_the_interval_under_an_old_snapshot(traffic: Traffic) -> None:
+def test_job_from_a_long_transaction_is_claimed_by_the_next_full_scan_under_an_old_snapshot(traffic: Traffic) -> None:
     traffic.run_history()
     traffic.commit_late(60)
     assert not traffic.claim().leases
@@ -202,7 +206,7 @@ def test_late_commit_waits_no_longer_than_the_interval_under_an_old_snapshot(tra
     assert len(traffic.claim().leases) == 1
 
 
-def test_reconnecting_discards_the_resume_position_under_an_old_snapshot(
+def test_claim_rescans_the_queue_from_the_start_after_reconnecting_under_an_old_snapshot(
     traffic: Traffic, old_snapshot: psycopg.Connection[Any]
 ) -> None:
     traffic.run_history()
@@ -234,7 +238,7 @@ def test_expired_lease_is_noticed_under_an_old_snapshot(traffic: Traffic) -> Non
         assert asyncio.run(traffic.harness.ledger.overdue())
 
 
-def test_previous_release_can_still_poll_and_exclude_destinations(traffic: Traffic) -> None:
+def test_sql_poll_and_claim_functions_of_the_previous_version_still_work(traffic: Traffic) -> None:
     traffic.enqueue(destination="slow")
     seq = traffic.enqueue(destination="fast")
     routes = f"ARRAY[{identity.compute_route_id(*JOB)}]"
@@ -260,7 +264,7 @@ def listen(traffic: Traffic) -> None:
     asyncio.run(connected())
 
 
-def test_worker_is_overtaken_only_by_a_rival_that_keeps_up(traffic: Traffic) -> None:
+def test_empty_claim_is_flagged_as_a_lost_race_only_if_another_worker_keeps_up_with_new_jobs(traffic: Traffic) -> None:
     listen(traffic)
     rival = traffic.harness.register("rival")
     for _ in range(2):
@@ -279,7 +283,7 @@ def test_worker_is_overtaken_only_by_a_rival_that_keeps_up(traffic: Traffic) -> 
     assert not traffic.claim().overtaken, "the rival is still busy with the previous job"
 
 
-def test_overtaken_worker_postpones_a_hint_without_losing_it(traffic: Traffic) -> None:
+def test_worker_that_lost_a_claim_race_delays_its_next_wakeup_but_does_not_drop_it(traffic: Traffic) -> None:
     listen(traffic)
     rival = traffic.harness.register("rival")
     traffic.enqueue(2)
@@ -297,7 +301,9 @@ def test_overtaken_worker_postpones_a_hint_without_losing_it(traffic: Traffic) -
     asyncio.run(main())
 
 
-def test_worker_does_not_poll_between_claims(traffic: Traffic, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_worker_woken_by_notifications_runs_no_polling_query_between_claims(
+    traffic: Traffic, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(traffic.harness.ledger, "stamp", lambda: 0)
     monkeypatch.setattr(database_queue, "_FIRST_POLL_S", 600)
 

@@ -166,7 +166,7 @@ def walk(value: Any) -> Iterator[Any]:
 
 
 @pytest.mark.full_except("sqlite")
-def test_every_record_prints_as_exact_json_without_a_payload(harness: LedgerHarness) -> None:
+def test_query_results_serialize_to_json_with_iso_times_safe_integers_and_no_payload(harness: LedgerHarness) -> None:
     churn = Churn(harness, 3)
     for _ in range(300):
         churn.step()
@@ -534,7 +534,7 @@ def test_every_delivery_filter_field_has_a_test_case() -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_search_and_show_return_the_same_view(with_deliveries: LedgerHarness) -> None:
+def test_search_and_lookup_by_id_return_the_same_delivery_fields(with_deliveries: LedgerHarness) -> None:
     for item in deliveries(with_deliveries):
         seq = with_deliveries.ledger.read_sync(lambda tx, i=item.id: timeline.resolve_seq(tx, i))
         assert with_deliveries.ledger.read_sync(lambda tx, s=seq: timeline.load_delivery(tx, s)) == item

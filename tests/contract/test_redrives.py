@@ -69,7 +69,7 @@ def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHa
 
 
 @pytest.mark.promise("redrive-opens-generation")
-def test_replay_reuses_the_delivery_with_a_small_budget_of_its_own(harness: LedgerHarness) -> None:
+def test_replay_keeps_the_delivery_id_and_applies_its_own_lower_max_attempts(harness: LedgerHarness) -> None:
     (delivery,) = create_dead_letters(harness, "a", policy=replace(POLICY, max_attempts=20))
     view = start_replay(harness, selection_of(delivery))
     assert (view.state, view.progress.in_flight) == (ReplayState.RELEASING, 1)
@@ -100,7 +100,7 @@ def test_dead_letters_from_a_replay_can_be_selected_and_replayed(harness: Ledger
     assert start_replay(harness, Selection(dead_filter)).selected == 1
 
 
-def test_replay_filter_searches_only_from_the_replays_start(harness: LedgerHarness) -> None:
+def test_filtering_dead_letters_by_replay_ignores_those_older_than_the_replay(harness: LedgerHarness) -> None:
     """However many dead letters are older."""
     create_dead_letters(harness, "a")
     view = start_replay(harness)
@@ -129,7 +129,7 @@ def test_replay_report_reads_failed_and_skipped_items_by_index(harness: LedgerHa
     assert "redrive_item_reasons" in harness.ledger.read_sync(explained)
 
 
-def test_items_of_other_replays_are_looked_up_by_the_delivery_index(harness: LedgerHarness) -> None:
+def test_lookup_of_deliveries_already_in_another_replay_uses_the_delivery_index(harness: LedgerHarness) -> None:
     """Each step asks that, and each part of a new plan; another may have 100,000 that nobody has counted yet."""
     statement = explain(harness, "redrive_others")
 
@@ -482,7 +482,7 @@ def reserved_by_halted_replays(harness: LedgerHarness, now: int) -> list[Any]:
 
 @pytest.mark.promise("redrive-second-person")
 @pytest.mark.full_except("sqlite")
-def test_halted_items_can_be_replanned_once_the_approval_expires(harness: LedgerHarness) -> None:
+def test_deliveries_of_a_halted_replay_can_join_a_new_plan_once_its_approval_expires(harness: LedgerHarness) -> None:
     dead, small = create_dead_letters(harness, "a", "b"), create_dead_letters(harness, "c")
     plans, releases = Plans(harness.ledger, RecoveryRules(approve_over=1)), Releases(harness.ledger)
     view = plans.create(selection_of(*dead), reason="mended", actor="ada", pacing=FAST)
@@ -537,7 +537,7 @@ def test_replay_items_are_paged_after_retention_deletes_some(harness: LedgerHarn
 
 @pytest.mark.promise("redrive-by-people")
 @pytest.mark.full_except("sqlite")
-def test_automated_second_replay_requires_a_change_since_the_last_failure(harness: LedgerHarness) -> None:
+def test_unattended_second_replay_requires_evidence_of_a_fix_since_the_last_failure(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a", "b")
     start_replay(harness)
     for _ in range(2):
@@ -667,7 +667,9 @@ def test_deploying_a_new_app_version_counts_as_a_fix_that_allows_a_replay(harnes
 
 
 @pytest.mark.promise("replay-leaves-out")
-def test_listed_deliveries_that_are_not_dead_are_left_out_with_a_reason(harness: LedgerHarness) -> None:
+def test_replay_plan_for_explicit_ids_excludes_deliveries_that_are_not_dead_with_a_reason(
+    harness: LedgerHarness,
+) -> None:
     delivered, closed, dead = (delivery_id_text(harness.enqueue(key).delivery_id) for key in ("done", "closed", "dead"))
     harness.attempt(OK)
     harness.attempt(REFUSED)
@@ -684,7 +686,7 @@ def test_listed_deliveries_that_are_not_dead_are_left_out_with_a_reason(harness:
     assert sum(group["matches"] for group in summary["groups"]) == 4
 
 
-def test_unknown_name_is_refused_with_a_suggestion(harness: LedgerHarness) -> None:
+def test_replay_filter_with_a_misspelled_name_is_rejected_with_a_suggestion(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a", tenant="acme", destination="accounting")
     plans = Plans(harness.ledger)
     for filters, message, suggestion in (

@@ -172,7 +172,7 @@ def test_completing_a_job_in_the_handlers_transaction_stores_its_result(app: Red
     assert [app.operations.result(delivery_id).value for delivery_id in ids] == [7, None]
 
 
-def test_waiting_reports_timeouts_dead_letters_and_cancellations(app: Redrive) -> None:
+def test_waiting_for_a_result_raises_on_timeout_dead_letter_or_cancellation(app: Redrive) -> None:
     app.handler("job", store_result=True, policy=Policy(max_attempts=1))(lambda ctx, number: 6 // number)
     dead, cancelled, good = (enqueue(app, number) for number in range(3))
     with pytest.raises(ResultTimeout):
@@ -304,7 +304,7 @@ class Receipt:
     due: date
 
 
-def test_a_task_result_is_restored_from_its_annotation() -> None:
+def test_task_result_is_deserialized_to_its_annotated_return_type() -> None:
     app, expected = Redrive(), Receipt(Decimal("9.50"), date(2030, 1, 1))
 
     @app.task(name="charge", isolate=True)

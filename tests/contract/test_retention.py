@@ -218,7 +218,7 @@ def test_purged_job_still_deduplicates_and_lookups_mention_retention(ledger_harn
 
 
 @pytest.mark.promise("identity-tombstone-horizon")
-def test_key_is_reusable_after_the_identity_retention_period(ledger_harness: LedgerHarness) -> None:
+def test_idempotency_key_is_reusable_once_its_deduplication_record_is_purged(ledger_harness: LedgerHarness) -> None:
     first = ledger_harness.enqueue("k")
     ledger_harness.kill([OK], first.seq)
     ledger_harness.enqueue("newer", delay_us=900 * DAY)

@@ -503,7 +503,7 @@ def test_next_wakeup_time_reflects_due_paused_and_manually_triggered_schedules(h
     assert minutes_until_needed() is None, "it runs"
 
 
-def test_schedule_keeps_requesting_on_demand_workers_after_a_missed_run(harness: ScheduleHarness) -> None:
+def test_missed_schedule_still_sets_a_wakeup_time_until_its_app_runs_without_it(harness: ScheduleHarness) -> None:
     def next_needed_time() -> str | None:
         next_time: int | None = harness.ledger.read_sync(lambda tx: next_wakeup_at(tx, harness.now))
         return None if next_time is None else f"{datetime.fromtimestamp(next_time / 1e6, UTC):%H:%M}"
@@ -588,7 +588,9 @@ def test_schedules_continue_without_duplicates_after_a_clock_repair(harness: Sch
 
 @pytest.mark.promise("schedule-edit")
 @pytest.mark.parametrize("timing", ["0 2 * * * Mars/Olympus", "0 0 2 * * * Europe/Berlin"])
-def test_unparseable_stored_timing_is_replaced(harness: ScheduleHarness, timing: str) -> None:
+def test_unparseable_stored_cron_expression_is_replaced_by_the_configured_one(
+    harness: ScheduleHarness, timing: str
+) -> None:
     harness.tick(HOURLY)
     harness.change("UPDATE @job_schedule SET timing = ?", timing)
     harness.pass_time(2 * HOUR)

@@ -141,7 +141,7 @@ def test_a_url_that_names_no_file_is_refused(bad: str) -> None:
     assert caught.value.param == "ledger"
 
 
-def test_odd_file_names_are_taken_literally(tmp_path: Path) -> None:
+def test_sqlite_file_names_may_contain_spaces_percent_signs_hashes_and_unicode(tmp_path: Path) -> None:
     for name in ("a b.db", "per%cent.db", "a#b.db", "ünïcode.db"):
         quoted = name.replace("%", "%25")
         create(f"sqlite:///{tmp_path}/{quoted}", ENVIRONMENT)
@@ -179,7 +179,7 @@ def test_locked_ledger_raises_busy_and_works_once_unlocked(tmp_path: Path) -> No
 
 @pytest.mark.promise("ledger-locked")
 @pytest.mark.usefixtures("short_busy_timeout")
-def test_a_lock_while_the_ledger_is_made_or_opened_is_a_clear_error_too(tmp_path: Path) -> None:
+def test_creating_or_opening_a_locked_sqlite_file_raises_ledger_busy(tmp_path: Path) -> None:
     with closing(connect(tmp_path / "ledger.db", create=True)) as lock_holder:
         lock_holder.execute("BEGIN EXCLUSIVE")
         with pytest.raises(LedgerBusy):
@@ -242,14 +242,14 @@ def test_a_folder_that_cannot_be_written_gets_no_ledger(plain_folder: Path) -> N
     assert list(plain_folder.iterdir()) == []
 
 
-def test_a_folder_that_cannot_be_entered_is_a_redrive_error(plain_folder: Path) -> None:
+def test_ledger_in_a_directory_without_permissions_raises_ledger_read_only(plain_folder: Path) -> None:
     create(url(plain_folder), ENVIRONMENT)
     plain_folder.chmod(0o000)
     assert run_unprivileged("open", plain_folder)["code"] == LedgerReadOnly.code
 
 
 @pytest.mark.promise("ledger-shared-by-group")
-def test_accounts_that_share_the_file_through_their_group_both_checkpoint(plain_folder: Path) -> None:
+def test_os_users_sharing_the_sqlite_file_through_a_group_can_both_checkpoint_the_wal(plain_folder: Path) -> None:
     """Without the superuser's rights there is one account only; what it makes is to be the group's all the same."""
     root = os.geteuid() == 0
     group = 4242 if root else os.getegid()
@@ -279,7 +279,7 @@ def test_accounts_that_share_the_file_through_their_group_both_checkpoint(plain_
     assert together(children) == [True] * len(users)
 
 
-def test_a_folder_in_the_files_place_is_a_redrive_error(tmp_path: Path) -> None:
+def test_ledger_path_that_is_a_directory_raises_a_redrive_error(tmp_path: Path) -> None:
     (tmp_path / "ledger.db").mkdir()
     with pytest.raises(RedriveError):
         SqliteLedger(url(tmp_path), ENVIRONMENT)

@@ -229,7 +229,7 @@ def test_backlog_summary_queries_seek_on_the_full_index_key(ledger_file: Path) -
 
 @pytest.mark.promise("worker-start-is-cheap")
 @pytest.mark.full_except("grown")
-def test_hold_queries_read_only_held_rows_or_one_destinations_rows(ledger_file: Path) -> None:
+def test_queries_for_held_deliveries_read_only_held_rows_or_one_destinations_rows(ledger_file: Path) -> None:
     held = plan(ledger_file, "hold_destinations")
     tables = [step for step in held if re.match(r"(SCAN|SEARCH) (s|d|delivery_state)\b", step)]
     assert tables
@@ -277,7 +277,7 @@ def test_held_work_lookup_cost_is_independent_of_backlog_size(tmp_path: Path) ->
 
 @pytest.mark.promise("dead-uses-no-capacity", "hot-path-plans")
 @pytest.mark.full
-def test_hot_indexes_exclude_finished_rows(tmp_path: Path) -> None:
+def test_partial_indexes_on_delivery_state_exclude_finished_deliveries(tmp_path: Path) -> None:
     path = create_shaped_ledger(tmp_path / "ledger.db", "finished")
     conn = connect(path)
     sizes = {}

@@ -53,7 +53,7 @@ def test_concurrency_limit_caps_the_count_of_deliveries_that_can_start(harness: 
     assert due_and_startable(harness) == (Count(29), Count(1))
 
 
-def test_startable_count_is_a_lower_bound_when_there_are_too_many_limits_to_check(
+def test_count_of_claimable_deliveries_is_a_lower_bound_when_there_are_too_many_limits_to_check(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     enqueue(harness, 30, destinations=3)
@@ -65,7 +65,7 @@ def test_startable_count_is_a_lower_bound_when_there_are_too_many_limits_to_chec
 
 
 @pytest.mark.full
-def test_postgres_reads_each_row_a_few_times_before_analyze(database: str) -> None:
+def test_counting_claimable_deliveries_reads_each_row_under_ten_times_without_planner_statistics(database: str) -> None:
     with opened(database) as harness:
         enqueue(harness, 20_000, destinations=200)
         Limits(harness.ledger).set(Gate(GateKind.HANDLER, "job"), concurrency=2)

@@ -41,7 +41,7 @@ def enqueue(harness: LedgerHarness, count: int, *, keyless: bool = True) -> None
     harness.ledger.submit(EnqueueRequest("library", "tests", items), {})
 
 
-def test_growth_counts_only_the_last_day(harness: LedgerHarness) -> None:
+def test_daily_storage_growth_counts_only_jobs_from_the_last_24_hours(harness: LedgerHarness) -> None:
     assert read_storage(harness.ledger, WEEK).daily_growth == 0
     enqueue(harness, 10)
     ten_jobs = read_storage(harness.ledger, WEEK).daily_growth
@@ -54,7 +54,7 @@ def test_growth_counts_only_the_last_day(harness: LedgerHarness) -> None:
     assert read_storage(harness.ledger, WEEK).daily_growth == 0
 
 
-def test_eventual_size_includes_tombstones_only_for_keyed_work(harness: LedgerHarness) -> None:
+def test_projected_ledger_size_includes_tombstones_only_for_jobs_with_idempotency_keys(harness: LedgerHarness) -> None:
     enqueue(harness, 10)
     keyless = read_storage(harness.ledger, WEEK)
     assert (keyless.eventual_size, keyless.advice) == (7 * keyless.daily_growth, None)
@@ -98,7 +98,9 @@ def test_estimated_growth_is_close_to_the_measured_growth(harness: LedgerHarness
     assert storage.daily_growth == pytest.approx(storage.size - size_before, rel=0.3)
 
 
-def test_each_holder_of_an_old_snapshot_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_storage_report_names_sessions_and_prepared_transactions_that_hold_an_old_snapshot(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     with (
         PostgresServer.start(settings={"max_prepared_transactions": "1"}) as server,
         opened(server.url(notify="off")) as harness,
@@ -124,7 +126,9 @@ def test_each_holder_of_an_old_snapshot_is_named(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.full
-def test_standby_and_its_abandoned_slot_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_storage_report_names_a_standby_or_replication_slot_that_holds_an_old_snapshot(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(snapshots, "OLD_TRANSACTIONS", 1)
     with PostgresServer.start() as server, opened(server.url(notify="off")) as harness:
 

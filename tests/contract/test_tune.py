@@ -240,7 +240,7 @@ def test_error_names_the_invalid_option(deployment):
         assert run(*arguments(deployment, "-o", "json", f"--{name.replace('_', '-')}", value)).error["param"] == name
 
 
-def test_console_plots_the_recovery_curve_from_one_page_of_attempt_history(deployment, monkeypatch):
+def test_console_plots_retry_success_by_attempt_from_a_bounded_sample_of_deliveries(deployment, monkeypatch):
     flaky_destination(deployment)
     browser, path = deployment.browser(tenants=["acme"]), f"/destinations/{deployment.ids['crm']}"
     assert "smallest cap: 3" in browser.get(path).text
@@ -250,7 +250,7 @@ def test_console_plots_the_recovery_curve_from_one_page_of_attempt_history(deplo
     assert "7 incidents" in browser.get(path).text
 
 
-def test_the_console_limits_a_shared_destination_to_the_selected_tenant(deployment):
+def test_console_retry_chart_for_a_shared_destination_covers_only_the_selected_tenant(deployment):
     for tenant, outcomes in {"acme": [BUSY, OK], "globex": [OK]}.items():
         deployment.desk.enqueue("k", tenant=tenant, destination="mail")
         for outcome in outcomes:

@@ -479,13 +479,13 @@ def test_large_payloads_are_read_a_few_at_a_time(harness: LedgerHarness, monkeyp
         harness.enqueue(f"k{n}", b"x" * 60)
         harness.publish(f"e{n}", ["dst_1"], body=b"y" * 300)
     assert verify(harness.ledger).problems == ()
-    assert list(verify_module._batches([(1, 60), (2, 30), (4, 60), (9, 500), (10, 1)])) == [
+    assert list(verify_module._payload_key_ranges([(1, 60), (2, 30), (4, 60), (9, 500), (10, 1)])) == [
         (1, 2),
         (4, 4),
         (9, 9),
         (10, 10),
     ]
-    assert list(verify_module._batches([])) == []
+    assert list(verify_module._payload_key_ranges([])) == []
 
 
 # --- the audit chain ---------------------------------------------------------------------------------

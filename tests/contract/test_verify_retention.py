@@ -55,7 +55,7 @@ def problems_of(report: IntegrityReport) -> list[tuple[str, str]]:
 
 
 @pytest.mark.promise("retention-verified")
-def test_verify_accepts_a_purged_delivery_with_only_its_identity(harness: LedgerHarness) -> None:
+def test_verify_accepts_a_purged_delivery_that_left_only_its_deduplication_record(harness: LedgerHarness) -> None:
     purged, receiver_duplicate, retained_seq = (harness.enqueue(key).seq for key in ("gone", "known", "stays"))
     harness.kill([OK], purged)
     harness.kill([SEEN], receiver_duplicate)
@@ -94,7 +94,7 @@ def test_verify_reports_a_delivery_that_is_marked_purged_but_still_exists(harnes
 
 
 @pytest.mark.promise("retention-verified")
-def test_verify_reports_an_unpurged_identity_without_a_delivery(harness: LedgerHarness) -> None:
+def test_verify_reports_a_deduplication_record_whose_delivery_is_missing_but_not_purged(harness: LedgerHarness) -> None:
     for n in range(5):
         harness.enqueue(f"k{n}")
     seqs = [row[0] for row in harness.ask("SELECT seq FROM @identity ORDER BY seq")]

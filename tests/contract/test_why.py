@@ -168,7 +168,7 @@ def test_scheduled_and_deferred_first_attempts_are_explained(harness: LedgerHarn
     assert mentions(explanation.text, "1 of 3", "deferred once", "shutdown")
 
 
-def test_blocked_destination_is_explained_as_rate_limiting(harness: LedgerHarness) -> None:
+def test_explanation_says_a_destination_that_returned_429_is_rate_limiting(harness: LedgerHarness) -> None:
     delivery = enqueue_one(harness)
     harness.ledger.transact_sync(lambda tx, now: gates.block(tx, now, DEST, now + 30 * SECOND, "http_429"))
     explanation = why(harness, delivery)
@@ -212,7 +212,9 @@ def test_exhausted_rate_limit_shows_the_next_token_time(harness: LedgerHarness) 
     assert why(harness, delivery).code == "in_line"
 
 
-def test_full_concurrency_limit_shows_usage_and_start_time(harness: LedgerHarness) -> None:
+def test_explanation_of_a_saturated_concurrency_limit_shows_usage_and_the_oldest_lease_start(
+    harness: LedgerHarness,
+) -> None:
     set_limit(harness, ALL, concurrency=2)
     for key in ("a", "b"):
         harness.enqueue(key)

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.promise("contract-on-brokers")
 
 
 @pytest.mark.full_except("postgres")
-def test_retry_budgets_delays_limits_and_pauses_apply_with_every_wakeup_broker(fleet: Fleet) -> None:
+def test_max_attempts_delays_limits_and_pauses_apply_however_workers_are_notified_of_jobs(fleet: Fleet) -> None:
     app, paused = fleet.producer, Gate(GateKind.TENANT, "paused")
     app.limits.set(Gate(GateKind.DESTINATION, "narrow"), concurrency=2)
     app.limits.set(Gate(GateKind.DESTINATION, "slow"), rate="10/s", burst=1)

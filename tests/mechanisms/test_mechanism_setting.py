@@ -52,7 +52,7 @@ def test_invalid_broker_url_is_rejected_without_leaking_its_password(value: str)
 @pytest.mark.usefixtures("ledger")
 @pytest.mark.parametrize("mechanism", BROKERS, indirect=True)
 @pytest.mark.full_except("redis")
-def test_check_command_connects_to_the_wakeup_broker(mechanism: str) -> None:
+def test_check_command_connects_to_the_broker_that_notifies_workers_of_jobs(mechanism: str) -> None:
     assert finding(mechanism.replace("redis:", "valkey:"))["state"] == "ok"
 
 

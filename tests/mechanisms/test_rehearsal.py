@@ -187,7 +187,9 @@ def test_self_test_passes_alongside_a_worker_of_an_earlier_release(
 
 @pytest.mark.full
 @SQLITE_ONLY
-def test_self_test_is_inconclusive_without_its_sqs_queue_or_free_metric_labels(app: Redrive, sqs_url: str) -> None:
+def test_self_test_is_inconclusive_if_its_sqs_queue_is_missing_or_the_metric_label_cap_is_hit(
+    app: Redrive, sqs_url: str
+) -> None:
     @app.handler("job")
     async def job(ctx: object, payload: object) -> None: ...
 
@@ -313,7 +315,9 @@ def test_self_test_fails_before_publishing_when_everything_is_paused(app: Redriv
     ("deliveries", "limit", "role", "rate"),
     [(4, "30/min", Role.OPERATOR, "30/min"), (3, "5/s", Role.APPROVER, "1/s"), (9, "5/h", Role.APPROVER, "1/s")],
 )
-def test_self_test_replay_stays_within_the_role_limits(deliveries: int, limit: str, role: Role, rate: str) -> None:
+def test_self_test_picks_the_lowest_role_and_a_rate_that_the_replay_rules_allow(
+    deliveries: int, limit: str, role: Role, rate: str
+) -> None:
     rules = RecoveryRules.parse({"operator": {"deliveries": deliveries, "rate": limit}})
     assert role_and_rate(rules) == (role, Rate.parse(rate))
 

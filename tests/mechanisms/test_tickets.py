@@ -181,7 +181,7 @@ def test_workers_poll_during_a_broker_outage(fleet: Fleet, caplog: pytest.LogCap
 
 @on_sqlite
 @on_redis
-def test_relay_runs_jobs_itself_when_its_wakeup_messages_are_lost(
+def test_worker_that_sends_job_notifications_runs_the_job_itself_if_they_are_lost(
     fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(TicketBroker, "send", lambda self, count: asyncio.sleep(0))
@@ -193,7 +193,7 @@ def test_relay_runs_jobs_itself_when_its_wakeup_messages_are_lost(
 
 @without_broker
 @pytest.mark.full
-def test_switching_wakeup_brokers_with_jobs_in_flight_loses_and_repeats_nothing(
+def test_switching_the_broker_that_notifies_workers_loses_and_repeats_no_job_in_flight(
     fleet: Fleet, request: pytest.FixtureRequest
 ) -> None:
     brokers = [new_queue(kind, request.getfixturevalue(f"{kind}_url")) for kind in BROKERS]
@@ -238,7 +238,7 @@ def test_stale_broker_queue_depth_causes_neither_too_many_nor_too_few_wakeups() 
     assert sum(moving.missing(20, 0, second, second) for second in range(59)) == 20
 
 
-def test_dormant_worker_sends_fewer_heartbeats_only_while_it_has_no_leases(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_worker_sends_fewer_heartbeats_only_while_it_has_no_leases(monkeypatch: pytest.MonkeyPatch) -> None:
     now, held, beats = 0, [], []
     monkeypatch.setattr(heartbeat, "lease_clock", lambda: now)
     heart = heartbeat.Heartbeat(

@@ -204,7 +204,7 @@ def test_rate_limit_holds_when_a_tenth_of_sweep_partitions_get_retry_after(fleet
 
 @pytest.mark.promise("block-on-retry-after")
 @pytest.mark.full
-def test_blocking_retry_pauses_the_whole_destination_then_resumes_at_its_rate(fleet: Fleet) -> None:
+def test_retry_with_block_true_suspends_the_whole_destination_then_resumes_at_its_rate_limit(fleet: Fleet) -> None:
     """One answer closes the dependency to everybody; nobody is charged, and what comes then is paced."""
     count = 60
     fleet.refuse = {n: Retry(after=30, block=True) for n in range(count)}

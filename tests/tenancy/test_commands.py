@@ -206,7 +206,7 @@ def test_deletion_across_all_tenants_is_refused_while_a_tenant_is_selected(world
     ok("sweep", "run", "notes", "--at", "2026-08-02T00:00Z", "--all-tenants")
 
 
-def test_retry_tuning_reads_only_the_selected_tenant(world, cli, monkeypatch):
+def test_tune_command_reports_only_on_the_selected_tenant(world, cli, monkeypatch):
     monkeypatch.setenv("REDRIVE_LEDGER", world.url)
     assert "zenith" in ok("tune").out
     assert "zenith" not in ok("tune", env={"REDRIVE_TENANT": "acme"}).out
@@ -231,7 +231,7 @@ def test_why_command_explains_only_the_selected_tenant(world, cli, monkeypatch):
         assert "zenith" not in error["hint"]
 
 
-def test_a_schedule_of_unknown_ownership_is_not_changed_under_a_selected_tenant(world, cli, tmp_path):
+def test_schedule_whose_tenant_is_unknown_cannot_be_resumed_while_a_tenant_is_selected(world, cli, tmp_path):
     world.app.schedules.pause("zenith-report", reason="testing")
     file = tmp_path / "redrive.toml"
     file.write_text('environment = "test"\ntenant = "acme"\n')

@@ -94,7 +94,7 @@ def test_stale_update_conflicts_when_only_the_masked_url_path_has_changed(world,
         backend.destinations.update(world.own.destination, replace(current, excerpt=5), current=current)
 
 
-def test_the_client_can_turn_a_policy_option_off(world):
+def test_api_client_can_set_a_destinations_boolean_retry_option_back_to_false(world):
     for value in (True, False):
         policy = replace(world.settings.policy, count_throttled=value)
         world.client().destinations.update(world.own.destination, replace(world.settings, policy=policy))

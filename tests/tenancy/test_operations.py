@@ -97,7 +97,7 @@ def test_restricted_user_can_call_every_operation_on_their_own_tenant(world):
 
 
 @pytest.mark.promise("roles-in-use-cases")
-def test_operations_reject_insufficient_roles_and_global_ones_reject_event_type_scopes(world):
+def test_operations_reject_too_low_roles_and_global_ones_reject_users_limited_to_event_types(world):
     before, accepted = world.snapshot(world.own), []
     for name, calls in cases(world, world.own).items():
         operation = OPERATIONS[name]

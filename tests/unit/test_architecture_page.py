@@ -9,7 +9,7 @@ ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src" / "redrive"
 
 
-def test_page_lists_only_existing_files_and_every_package() -> None:
+def test_architecture_doc_lists_every_package_and_only_files_that_exist() -> None:
     page = (ROOT / "docs" / "architecture.md").read_text("utf-8")
     rows = [line for line in page.splitlines() if line.startswith("|")]
     listed_paths = re.findall(r"`([\w/]+(?:/|\.py|\.sql))`", "\n".join(rows))

@@ -32,7 +32,7 @@ def publish(folder: Path, scale: float) -> tuple[int, str]:
     return process.returncode, (folder / "docs" / "benchmarks.md").read_text(encoding="utf-8")
 
 
-def test_verdict_uses_the_median_run() -> None:
+def test_benchmark_is_judged_by_the_median_of_its_runs() -> None:
     record = hanging_record({"median_wait_s": 1.0}, {"median_wait_s": 3.0}, {"median_wait_s": 50.0})
     assert (record["result"], record["met"], record["target_met"]) == (1.5, True, False)
 
@@ -45,12 +45,14 @@ def test_verdict_uses_the_median_run() -> None:
         ({"median_wait_s": 2.0, "incomplete": "cut off", "exact": ["median_wait_s"]}, True),
     ],
 )
-def test_unfinished_run_is_reported_and_passes_only_if_its_figure_is_known(run: dict[str, Any], met: bool) -> None:
+def test_incomplete_benchmark_run_is_noted_and_passes_only_if_its_metric_is_exact(
+    run: dict[str, Any], met: bool
+) -> None:
     record = hanging_record({"median_wait_s": 2.0}, run)
     assert (record["met"], len(record["notes"])) == (met, 1)
 
 
-def test_report_replaces_only_the_marked_section(tmp_path: Path) -> None:
+def test_publishing_benchmark_results_replaces_only_the_marked_section_of_the_doc(tmp_path: Path) -> None:
     status, page = publish(tmp_path, scale=1)
     assert status == 0
     assert "1.50x" in page
@@ -59,5 +61,5 @@ def test_report_replaces_only_the_marked_section(tmp_path: Path) -> None:
     assert page.endswith("<!-- end -->\nAfter\n")
 
 
-def test_report_refuses_a_smoke_run(tmp_path: Path) -> None:
+def test_results_of_a_scaled_down_benchmark_run_are_not_published(tmp_path: Path) -> None:
     assert publish(tmp_path, scale=0.1) == (1, PAGE)

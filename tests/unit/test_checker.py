@@ -319,7 +319,7 @@ def test_injected_fault_violates_exactly_one_consistency_rule(
 
 
 @pytest.mark.promise("checker-checked")
-def test_every_consistency_rule_except_the_lateness_rule_has_an_injected_fault() -> None:
+def test_every_consistency_rule_except_overdue_deliveries_has_a_fault_injection_case() -> None:
     assert {rule for _, rule, _ in FAULTS} == set(RULES) - {"overdue"}
 
 

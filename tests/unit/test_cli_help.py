@@ -60,5 +60,7 @@ def test_the_main_commands_have_examples_and_all_examples_parse() -> None:
         ("redrive token create", "--role viewer", "--only acme", "--only-tenant acme"),
     ],
 )
-def test_an_alias_is_equivalent_to_its_flag(path: str, required: str, flag: str, alias: str) -> None:
+def test_cli_option_alias_parses_the_same_as_the_original_option(
+    path: str, required: str, flag: str, alias: str
+) -> None:
     assert parse(path, f"{required} {alias}") == parse(path, f"{required} {flag}") != parse(path, required)

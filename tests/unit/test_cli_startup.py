@@ -21,13 +21,13 @@ def invoke(cli: typer.Typer, arguments: str, **env: str) -> tuple[int, str, str]
     return result.exit_code, result.stdout, result.stderr
 
 
-def test_index_has_the_summary_of_every_registered_command() -> None:
+def test_static_cli_help_index_matches_the_summary_of_every_registered_command() -> None:
     assert {command.name for command in (*app.registered_commands, *app.registered_groups)} == set(MODULES)
     indexed = {name: entry.summary for section in SECTIONS.values() for name, entry in section.items()}
     assert indexed == {name: command.help.split("\n\n")[0] for name, command in ROOT_COMMAND.commands.items()}
 
 
-def test_settings_before_the_command_match_their_declarations() -> None:
+def test_global_cli_options_are_the_same_before_and_after_the_subcommand() -> None:
     def describe(command: Any) -> dict[str, Any]:
         return {
             param.name: (param.opts, param.help, param.metavar)
@@ -53,22 +53,22 @@ def test_settings_before_the_command_match_their_declarations() -> None:
         ("destination show", 2),
     ],
 )
-def test_lazy_application_has_the_same_output(arguments: str, code: int) -> None:
+def test_lazily_loaded_cli_prints_the_same_output_as_the_fully_loaded_one(arguments: str, code: int) -> None:
     result = invoke(lazy_application(), arguments)
     assert result == invoke(app, arguments)
     assert result[0] == code
 
 
-def test_mistyped_command_gets_a_suggestion_that_is_not_loaded() -> None:
+def test_lazily_loaded_cli_suggests_the_right_command_for_a_typo() -> None:
     assert ("'status'" in invoke(lazy_application(), "stauts")[2]) == hasattr(ROOT_COMMAND, "suggest_commands")
 
 
-def test_help_before_a_command_lists_all_commands() -> None:
+def test_help_flag_before_a_subcommand_lists_all_commands() -> None:
     assert invoke(application("status"), "--help status") == invoke(lazy_application(), "--help")
 
 
 @pytest.mark.parametrize(("line", "expected"), [("re", "resend"), ("dead li", "list"), ("-q status --d", "--due")])
-def test_lazy_application_has_the_same_completions(line: str, expected: str) -> None:
+def test_lazily_loaded_cli_offers_the_same_shell_completions_as_the_fully_loaded_one(line: str, expected: str) -> None:
     env = {"_REDRIVE_COMPLETE": "complete_zsh", "_TYPER_COMPLETE_ARGS": f"redrive {line}"}
     result = invoke(lazy_application(), "", **env)
     assert result == invoke(app, "", **env)

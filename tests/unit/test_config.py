@@ -183,7 +183,7 @@ def test_config_option_selects_another_file(tmp_path: Path) -> None:
     assert load(environ={"REDRIVE_CONFIG": "other.toml"}, cwd=tmp_path).origin("slots") == "other.toml"
 
 
-def test_only_the_working_directory_is_read(tmp_path: Path) -> None:
+def test_config_file_in_a_parent_directory_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text("slots = 1\n")
     below = tmp_path / "below"
     below.mkdir()
@@ -321,7 +321,7 @@ def test_invalid_config_file_content_is_an_error(tmp_path: Path, text: str, expe
     assert expected in str(caught.value)
 
 
-def test_files_that_cannot_be_read(tmp_path: Path) -> None:
+def test_missing_non_utf8_or_malformed_config_file_raises_config_error(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"no .*file gone\.toml"):
         load(environ={}, cwd=tmp_path, config="gone.toml")
     (tmp_path / "redrive.toml").write_bytes(b"tenant = '\xff'\n")
@@ -378,7 +378,7 @@ REQUIRED = {"schedules.nightly": {"cron": '"0 2 * * *"'}, "cleanup.notes": POLIC
 
 
 @pytest.mark.parametrize("table", TABLES_WITH)
-def test_wrong_type_in_a_table_is_reported_with_the_file_name(tmp_path: Path, table: str) -> None:
+def test_wrong_value_type_in_a_toml_table_is_reported_with_the_file_name(tmp_path: Path, table: str) -> None:
     for option in TABLES_WITH[table]:
         for value in ("[]", '["x"]', '[["name", "mail"]]', "{ a = [] }", "[{ a = 1 }]", "nan", "2026-12-01", "-1"):
             lines = {**REQUIRED.get(table, {}), option: value}
@@ -432,7 +432,7 @@ def test_threads_default_to_the_number_of_slots(tmp_path: Path) -> None:
         load({"threads": "many"}, environ={}, cwd=tmp_path)
 
 
-def test_repeated_flags_and_commas_are_one_list() -> None:
+def test_repeated_flags_and_comma_separated_values_merge_into_one_list() -> None:
     flags: dict[str, Callable[[], Any] | Any] = {"allowed_ports": ["443", "8080,8081"]}
     assert load(flags, environ={}, cwd=Path("/")).allowed_ports == (443, 8080, 8081)
 

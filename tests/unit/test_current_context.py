@@ -31,7 +31,7 @@ def test_concurrent_jobs_each_see_their_own_context():
 @pytest.mark.parametrize(
     "function", [lambda user_id: None, lambda ctx, payload, extra: None, lambda ctx, payload, *, extra: None]
 )
-def test_a_handler_with_an_impossible_signature_is_reported_at_registration(function):
+def test_handler_with_an_incompatible_signature_warns_at_registration(function):
     with pytest.warns(RuntimeWarning, match="@app.task") as caught:
         Redrive().handler("broken")(function)
     assert caught[0].filename == __file__

@@ -15,7 +15,7 @@ NO_THREAD = "can't start new thread"
 
 
 @pytest.mark.promise("no-thread-fails-alone")
-def test_call_that_failed_to_start_a_thread_is_dropped_and_blocks_nothing() -> None:
+def test_executor_drops_a_call_whose_thread_failed_to_start_and_runs_the_next() -> None:
     calls: list[str] = []
     executor = DaemonExecutor(1, "test")
     with no_new_threads(), pytest.raises(RuntimeError, match=NO_THREAD):
@@ -26,7 +26,7 @@ def test_call_that_failed_to_start_a_thread_is_dropped_and_blocks_nothing() -> N
 
 
 @pytest.mark.promise("no-thread-fails-alone")
-def test_call_waits_for_an_existing_thread_if_no_new_one_can_start() -> None:
+def test_executor_queues_a_call_for_an_existing_thread_if_no_new_one_can_start() -> None:
     unblock = threading.Event()
     executor = DaemonExecutor(2, "test")
     first = executor.submit(unblock.wait, 10)
@@ -39,7 +39,7 @@ def test_call_waits_for_an_existing_thread_if_no_new_one_can_start() -> None:
 
 
 @pytest.mark.promise("no-thread-fails-alone")
-def test_next_call_starts_the_thread_that_failed_to_start() -> None:
+def test_executor_retries_a_failed_thread_start_on_the_next_submit() -> None:
     unblock = threading.Event()
     executor = DaemonExecutor(2, "test")
     first = executor.submit(unblock.wait, 10)
@@ -52,7 +52,7 @@ def test_next_call_starts_the_thread_that_failed_to_start() -> None:
 
 
 @pytest.mark.promise("no-thread-fails-alone")
-def test_console_task_that_failed_to_start_is_started_on_the_next_request() -> None:
+def test_console_background_query_whose_thread_failed_to_start_runs_on_the_next_request() -> None:
     background = BackgroundQueries()
     with no_new_threads(), pytest.raises(RuntimeError, match=NO_THREAD):
         background.begin(["look"], lambda: 1)

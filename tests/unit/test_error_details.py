@@ -37,7 +37,9 @@ def raised(charge: Any, call: Any = json.loads) -> Exception:
 
 @pytest.mark.parametrize("root", ["/srv/releases/17", "/opt/venv/lib/python3.12/site-packages"])
 @pytest.mark.parametrize("library", [json.loads, sqlalchemy.make_url, Policy])
-def test_location_is_the_innermost_application_frame_wherever_it_is_installed(root: str, library: Any) -> None:
+def test_error_location_is_the_innermost_application_frame_wherever_the_app_is_installed(
+    root: str, library: Any
+) -> None:
     charge = load(f"{root}/shop/billing.py")
     package = package_of(functools.partial(functools.cache(charge)))
     assert location_of(raised(charge, library), package) == "shop/billing.py:5 in parse"
@@ -54,7 +56,7 @@ def test_an_exception_group_is_described_by_its_first_member() -> None:
     assert (location_of(group, "shop"), message_of(group)) == ("shop/billing.py:5 in parse", str(first))
 
 
-def test_message_is_redacted_capped_and_storable() -> None:
+def test_exception_message_is_redacted_truncated_and_made_printable() -> None:
     text = "postgres://shop:hunter2@db card 4242 4242 4242 4242 password=swordfish \x00\x1b\ud800" + " word" * 9999
     message = message_of(ValueError(text))
     assert message is not None

@@ -57,7 +57,7 @@ def test_worker_backoff_grows_with_each_failure_up_to_about_five_seconds() -> No
     assert (backoff(14, 0.0), backoff(14, 1.0)) == (2.5, 7.5)
 
 
-def test_each_job_runs_at_its_interval_and_soon_after_the_start() -> None:
+def test_each_maintenance_task_runs_soon_after_startup_and_then_at_its_interval() -> None:
     run_times: dict[str, list[float]] = {"often": [], "rarely": []}
 
     def recorder(name: str) -> Callable[[], Awaitable[None]]:
@@ -81,7 +81,7 @@ def test_each_job_runs_at_its_interval_and_soon_after_the_start() -> None:
     assert run_times["rarely"] == pytest.approx([60, 3660], abs=0.01)
 
 
-def test_first_run_is_jittered_over_the_interval() -> None:
+def test_first_run_of_a_maintenance_task_is_jittered_over_its_interval() -> None:
     first: list[float] = []
 
     async def job() -> None:
@@ -93,7 +93,7 @@ def test_first_run_is_jittered_over_the_interval() -> None:
     assert first == pytest.approx([5, 10, 8, 14], abs=0.01)
 
 
-def test_an_urgent_job_runs_at_once() -> None:
+def test_maintenance_task_runs_at_once_when_its_urgent_event_is_set() -> None:
     run_times: list[float] = []
 
     async def main() -> None:
@@ -110,7 +110,7 @@ def test_an_urgent_job_runs_at_once() -> None:
     assert run_times == pytest.approx([7], abs=0.01)
 
 
-def test_failing_job_backs_off_and_logs_only_some_failures(caplog: pytest.LogCaptureFixture) -> None:
+def test_failing_maintenance_task_backs_off_and_logs_only_some_failures(caplog: pytest.LogCaptureFixture) -> None:
     run_times: list[float] = []
 
     async def job() -> None:
@@ -161,7 +161,7 @@ def test_shared_periodic_task_runs_only_on_the_worker_that_acquires_it(caplog: p
     assert mentions(recovery, "sweep recovered", "1")
 
 
-def test_unexpected_exception_does_not_stop_any_job(caplog: pytest.LogCaptureFixture) -> None:
+def test_unexpected_exception_does_not_stop_any_maintenance_task(caplog: pytest.LogCaptureFixture) -> None:
     runs: list[str] = []
 
     async def bad() -> None:
@@ -178,7 +178,7 @@ def test_unexpected_exception_does_not_stop_any_job(caplog: pytest.LogCaptureFix
     assert "Traceback" in caplog.text
 
 
-def test_blocking_job_is_signalled_to_stop_and_awaited() -> None:
+def test_shutdown_signals_a_threaded_maintenance_task_to_stop_and_waits_for_it() -> None:
     started, ended = threading.Event(), threading.Event()
 
     def job(stop: threading.Event) -> None:

@@ -13,7 +13,7 @@ from redrive._compat import MOVED
 NOW_PACKAGES = sorted(old for old, new in MOVED.items() if new.startswith(f"{old}."))
 
 
-def test_old_and_new_paths_are_the_same_module() -> None:
+def test_old_and_new_import_paths_of_a_moved_module_give_the_same_object() -> None:
     for old in sorted(MOVED.keys() - NOW_PACKAGES):
         assert import_module(old) is import_module(MOVED[old])
         assert import_module(old).__spec__.name == MOVED[old]
@@ -28,7 +28,7 @@ def test_a_module_that_became_a_package_keeps_its_public_names(old: str) -> None
         assert getattr(package, name) is getattr(module, name)
 
 
-def test_patching_an_old_path_patches_the_new_module() -> None:
+def test_patching_through_an_old_import_path_patches_the_moved_module() -> None:
     runner = import_module("redrive.runtime.runner")
     original = runner.Rest
     with mock.patch("redrive.running.Rest") as replacement:
@@ -41,7 +41,9 @@ def test_pickles_resolve_classes_by_their_old_paths(old: str, name: str) -> None
     assert pickle.loads(f"c{old}\n{name}\n.".encode()) is getattr(import_module(MOVED[old]), name)
 
 
-def test_python_m_runs_the_new_module(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_python_dash_m_with_an_old_module_name_runs_the_moved_module(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     (tmp_path / "new_program.py").write_text("import sys\nsys.exit(f'{__name__} {sys.argv[1]}')\n")
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setitem(MOVED, "redrive.old_program", "new_program")

@@ -57,7 +57,7 @@ def test_every_alias_is_the_same_object_as_its_new_name() -> None:
             assert star_import.get(old) is star_import.get(new)
 
 
-def test_each_class_name_occurs_once() -> None:
+def test_no_two_classes_in_the_package_have_the_same_name() -> None:
     counts = Counter(
         node.name
         for file, node in source_nodes()
@@ -134,7 +134,7 @@ def service_class() -> type:
     return Service
 
 
-def test_overriding_either_name_overrides_both(service_class: type) -> None:
+def test_overriding_a_renamed_method_under_its_old_or_new_name_overrides_both(service_class: type) -> None:
     class WithOldName(service_class):
         def look(self) -> str:
             return f"old {super().look()}"
@@ -147,7 +147,7 @@ def test_overriding_either_name_overrides_both(service_class: type) -> None:
     assert WithNewName().preview() == WithNewName().look() == "new old preview"
 
 
-def test_an_old_attribute_can_be_read_assigned_and_patched(service_class: type) -> None:
+def test_renamed_attribute_can_be_read_assigned_and_patched_under_its_old_name(service_class: type) -> None:
     service = service_class()
     assert service.letters is service.dead_letters
     service.most += 1
@@ -157,7 +157,7 @@ def test_an_old_attribute_can_be_read_assigned_and_patched(service_class: type) 
     assert service.dead_letters == []
 
 
-def test_an_old_enum_member_is_an_alias() -> None:
+def test_old_name_of_a_renamed_enum_member_resolves_to_the_same_member() -> None:
     state = enum.Enum("State", {"WAITING": 1})
     alias_member(state, "PENDING", "WAITING")
     assert state.PENDING is state["PENDING"] is state.WAITING

@@ -47,7 +47,7 @@ def unknown_commands(text: str) -> list[str]:
 
 
 @pytest.mark.promise("named-commands")
-def test_every_command_that_is_named_exists() -> None:
+def test_every_cli_command_mentioned_in_docs_examples_or_messages_exists() -> None:
     texts = {str(path.relative_to(ROOT)): path.read_text(encoding="utf-8", errors="replace") for path in TEXTS}
     assert sum(len(COMMAND.findall(text)) for text in texts.values()) > 200
     assert {name: missing for name, text in texts.items() if (missing := unknown_commands(text))} == {}

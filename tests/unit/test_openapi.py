@@ -58,7 +58,7 @@ def test_every_operation_parameter_schema_and_property_has_a_description() -> No
     assert not missing, f"add says(...) or an entry in api/descriptions.toml for: {missing}"
 
 
-def test_descriptions_use_the_units_and_meaning_of_their_own_schema() -> None:
+def test_openapi_descriptions_use_api_units_and_distinguish_retry_from_cleanup_policies() -> None:
     schemas = openapi()["components"]["schemas"]
     assert "microseconds" not in schemas["Delivery"]["description"]
     assert "cleanup" in schemas["Sweep"]["properties"]["policy"]["description"]

@@ -62,7 +62,7 @@ def test_traceback_includes_the_hint() -> None:
     ],
     ids=repr,
 )
-def test_errors_and_signals_survive_pickling(error: Exception) -> None:
+def test_errors_and_handler_control_flow_exceptions_survive_pickling(error: Exception) -> None:
     restored = pickle.loads(pickle.dumps(error))
     assert type(restored) is type(error)
     assert (str(restored), vars(restored)) == (str(error), vars(error))

@@ -26,7 +26,7 @@ def mutated(draw: st.DrawFn, samples: list[bytes]) -> bytes:
 @pytest.mark.promise("parsers-answer-or-say-why")
 @pytest.mark.parametrize("name", sorted(TARGETS))
 @pytest.mark.full_except("delivery-id")
-def test_no_input_breaks_a_parser(name: str) -> None:
+def test_parsers_raise_no_unexpected_exception_on_randomly_mutated_input(name: str) -> None:
     for sample in SAMPLES[name]:
         try_one(name, sample)
 

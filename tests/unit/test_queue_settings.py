@@ -114,7 +114,9 @@ SCALARS = st.one_of(st.none(), st.text(), st.binary(), st.floats(allow_nan=False
 @given(
     st.binary(), st.dictionaries(NAMES, SCALARS | st.just([TypedHeader("long", 1)]) | st.dictionaries(NAMES, SCALARS))
 )
-def test_stored_messages_round_trip(body: bytes, headers: dict[str, Any]) -> None:
+def test_broker_message_body_and_headers_round_trip_through_storage_encoding(
+    body: bytes, headers: dict[str, Any]
+) -> None:
     stored = encode(QueueMessage(body, headers))
     assert decode(stored) == QueueMessage(body, headers)
     assert encode(QueueMessage(body, dict(reversed(headers.items())))) == stored

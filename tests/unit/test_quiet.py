@@ -33,7 +33,7 @@ class FakeClock:
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_worker_claims_for_twice_as_long_after_each_failed_wait_to_run_a_job_alone() -> None:
+def test_backoff_doubles_each_time_a_worker_times_out_draining_for_an_isolated_attempt() -> None:
     time = FakeClock()
     assert time.works() == 0
     work_periods = []
@@ -44,7 +44,7 @@ def test_worker_claims_for_twice_as_long_after_each_failed_wait_to_run_a_job_alo
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_running_an_isolated_attempt_resets_the_backoff_between_waits_for_idle() -> None:
+def test_running_an_isolated_attempt_resets_the_backoff_between_worker_drains() -> None:
     time = FakeClock()
     time.works()
     for _ in range(3):

@@ -44,7 +44,7 @@ def test_the_python_reference_shows_default_values_and_omits_internal_methods() 
     assert not re.findall(r"`Redrive\.(accept|tell|hurry)`", page)
 
 
-def test_every_command_and_option_is_listed() -> None:
+def test_cli_reference_lists_every_command_and_option() -> None:
     shared = keys("cli.md", "Global options")
     for path, command in COMMANDS.items():
         if not command.hidden:
@@ -58,7 +58,7 @@ def test_every_command_and_option_is_listed() -> None:
             assert flags <= shared | (set() if path == "redrive" else keys("cli.md", path)), path
 
 
-def test_every_variable_that_is_not_a_setting_is_listed() -> None:
+def test_configuration_reference_lists_every_environment_variable_that_is_not_a_setting() -> None:
     assert keys("configuration.md", "Environment variables") == settings._NON_SETTING_VARIABLES
 
 
@@ -70,7 +70,7 @@ def test_the_configuration_example_follows_the_documented_precedence(tmp_path: P
     assert loaded.limits == limits.parse_limits({"all": {"rate": "600/m"}})
 
 
-def test_every_error_exit_code_and_category_is_listed() -> None:
+def test_reference_docs_list_every_error_code_exit_code_and_outcome_category() -> None:
     errors = [RedriveError]
     for error in errors:
         errors += [subclass for subclass in error.__subclasses__() if subclass.__module__.startswith("redrive.")]
@@ -82,7 +82,7 @@ def test_every_error_exit_code_and_category_is_listed() -> None:
 
 @pytest.mark.parametrize(("link", "status"), [("../example.py", 0), ("../missing.py", 1), ("index.md#missing", 1)])
 @pytest.mark.full_except("../missing.py-1")
-def test_the_site_builds_only_with_valid_links(tmp_path: Path, link: str, status: int) -> None:
+def test_docs_site_build_fails_on_a_broken_link(tmp_path: Path, link: str, status: int) -> None:
     shutil.copy(ROOT / "mkdocs.yml", tmp_path)
     (tmp_path / "example.py").write_text("print(1)\n")
     (tmp_path / "docs").mkdir()

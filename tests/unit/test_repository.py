@@ -49,7 +49,7 @@ def test_long_files_cause_only_a_warning(tmp_path: Path, lines: int, warns: bool
     assert ("long.py" in output) == warns
 
 
-def test_checks_that_see_no_files_fail(tmp_path: Path) -> None:
+def test_lint_scripts_fail_when_they_find_no_files_to_check(tmp_path: Path) -> None:
     for tool in ("check_lines.py", "check_sql.py", "check_tree.py"):
         code, output = run(tool, tmp_path)
         assert code == 1, output
@@ -74,7 +74,7 @@ PLANTED = [
 
 @pytest.mark.promise("tooling-can-fail")
 @pytest.mark.parametrize("line", PLANTED)
-def test_tree_check_rejects_machine_specific_paths_registry_urls_and_leftover_markers(
+def test_repository_lint_rejects_machine_specific_paths_registry_urls_and_leftover_markers(
     tmp_path: Path, line: str
 ) -> None:
     write(tmp_path, "docs/page.md", f"fine\n{line}\n")
@@ -83,7 +83,7 @@ def test_tree_check_rejects_machine_specific_paths_registry_urls_and_leftover_ma
     assert "docs/page.md:2: " in output
 
 
-def test_tree_check_accepts_ordinary_text_and_explicitly_allowed_lines(tmp_path: Path) -> None:
+def test_repository_lint_accepts_ordinary_text_and_explicitly_allowed_lines(tmp_path: Path) -> None:
     ordinary = "framework/rooted, https://example.com/work/item, ./work/x, a simple index, todos\n"
     write(tmp_path, "docs/page.md", ordinary + PLANTED[0] + "  <!-- tree: allow -->\n")
     (tmp_path / "image.png").write_bytes(b"\x89PNG\xff\xfe" + PLANTED[0].encode())
@@ -92,7 +92,7 @@ def test_tree_check_accepts_ordinary_text_and_explicitly_allowed_lines(tmp_path:
 
 
 @pytest.mark.parametrize(("git_says", "exit_code"), [("printf 'docs/page.md\\0'", 0), ("exit 128", 1)])
-def test_tree_check_skips_files_that_git_ignores(tmp_path: Path, git_says: str, exit_code: int) -> None:
+def test_repository_lint_skips_files_that_git_ignores(tmp_path: Path, git_says: str, exit_code: int) -> None:
     git = write(tmp_path, "bin/git", f"#!/bin/sh\n{git_says}\n")
     git.chmod(0o755)
     tree = tmp_path / "tree"
@@ -234,7 +234,7 @@ def test_importing_redrive_loads_no_heavy_dependencies() -> None:
 @pytest.mark.promise("import-slim", "tooling-can-fail")
 @pytest.mark.parametrize("module", ["rich", "sqlalchemy", "http.client", "sqlite3"])
 @pytest.mark.full_except("http.client")
-def test_a_heavy_import_is_noticed(tmp_path: Path, module: str) -> None:
+def test_import_lint_fails_if_the_package_imports_a_heavy_dependency(tmp_path: Path, module: str) -> None:
     write(tmp_path, "redrive/__init__.py", f"import {module}\nclass Redrive: ...\n")
     environ = {**os.environ, "PYTHONPATH": str(tmp_path)}
     process = subprocess.run(
@@ -336,7 +336,7 @@ def mutant(
 
 
 @pytest.mark.promise("tooling-can-fail")
-def test_guarantee_check_counts_direct_inherited_and_imported_test_markers(tmp_path: Path) -> None:
+def test_guarantee_coverage_lint_counts_direct_inherited_and_imported_pytest_markers(tmp_path: Path) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, mutants=mutant()))
     assert code == 0, output
     assert "4 promises" in output
@@ -357,7 +357,7 @@ def test_guarantee_check_counts_direct_inherited_and_imported_test_markers(tmp_p
         ("bare = 3\n", "", "not a sentence"),
     ],
 )
-def test_guarantee_index_that_does_not_match_its_tests_is_rejected(
+def test_guarantee_coverage_lint_fails_if_listed_guarantees_and_pytest_markers_differ(
     tmp_path: Path, index: str, tests: str, expected: str
 ) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, index=INDEX + index, tests=tests))
@@ -365,7 +365,7 @@ def test_guarantee_index_that_does_not_match_its_tests_is_rejected(
     assert expected in output
 
 
-def test_empty_guarantee_index_is_rejected(tmp_path: Path) -> None:
+def test_guarantee_coverage_lint_fails_if_no_guarantees_are_listed(tmp_path: Path) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, index=""))
     assert code == 1, output
     assert "no promises" in output
@@ -412,7 +412,7 @@ def test_mutation_runner_reports_killed_surviving_and_broken_mutants(tmp_path: P
 
 
 @pytest.mark.full
-def test_only_the_named_mutants_run_and_a_hanging_one_is_killed_by_time(tmp_path: Path) -> None:
+def test_mutation_runner_runs_only_the_named_mutants_and_counts_a_timeout_as_killed(tmp_path: Path) -> None:
     hangs = mutant(name="hangs", find="return", replace="while True: pass\\n    return")
     tree = small_tree(tmp_path, mutants=mutant() + hangs)
     code, output = run("run_mutants.py", "--root", tree, "--timeout", 2, "hangs")
@@ -477,7 +477,7 @@ def pyproject() -> dict[str, dict[str, object]]:
     return tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 
 
-def test_every_dependency_has_a_reason() -> None:
+def test_every_dependency_is_justified_in_the_dependency_decision_record() -> None:
     project, groups = pyproject()["project"], pyproject()["dependency-groups"]
     requirements = [*project["dependencies"], *groups["dev"], *groups["bench"][1:]]  # type: ignore[misc]
     for extra in project["optional-dependencies"].values():  # type: ignore[attr-defined]
@@ -510,7 +510,7 @@ def test_scripts_are_executable_and_parse(script: str) -> None:
     subprocess.run(["sh", "-n", str(ROOT / script)], check=True)
 
 
-def test_the_makefile_offers_what_is_documented() -> None:
+def test_makefile_has_every_target_mentioned_in_contributing_md() -> None:
     makefile = (ROOT / "Makefile").read_text(encoding="utf-8")
     targets = set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE))
     assert {"setup", "demo", "test", "test-full", "check", "bench", "bench-growth", "clean", "help"} <= targets
@@ -518,13 +518,15 @@ def test_the_makefile_offers_what_is_documented() -> None:
 
 
 @pytest.mark.promise("wheel-works")
-def test_the_check_script_runs_every_check() -> None:
+def test_every_lint_script_is_run_by_tools_check_or_tools_test() -> None:
     script = (ROOT / "tools/check").read_text(encoding="utf-8")
     runs = set(re.findall(r"tools/(check_\w+\.py)", script + (ROOT / "tools/test").read_text(encoding="utf-8")))
     assert runs == {path.name for path in TOOLS.glob("check_*.py")}
 
 
-def test_setup_prints_no_index_address(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_dev_setup_hides_package_index_urls_and_credentials_in_pip_output(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.syspath_prepend(str(TOOLS))
     import environment
 
@@ -551,7 +553,7 @@ def test_pip_build_dependencies_are_locked(monkeypatch: pytest.MonkeyPatch, tmp_
     assert (pip_environment["PIP_CONSTRAINT"], pip_environment["PIP_BUILD_CONSTRAINT"]) == (lock, lock)
 
 
-def test_an_environment_is_renewed_when_dependencies_change_and_not_for_a_lint_rule(
+def test_virtualenv_fingerprint_changes_with_dependencies_but_not_with_lint_settings(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.syspath_prepend(str(TOOLS))

@@ -51,7 +51,7 @@ def counts(output: str) -> dict[str, int]:
 
 
 @pytest.mark.promise("services-real")
-def test_skipped_tests_are_counted_by_requirement_and_other_errors_still_fail(tmp_path: Path) -> None:
+def test_skipped_tests_are_counted_by_missing_service_and_other_errors_still_fail(tmp_path: Path) -> None:
     output = run_sample(tmp_path).stdout
     assert "1 failed, 1 passed, 4 skipped" in output
     final_summary = python(ROOT / "tools/not_run.py", tmp_path / "reports").stdout
@@ -62,7 +62,7 @@ def test_skipped_tests_are_counted_by_requirement_and_other_errors_still_fail(tm
 
 
 @pytest.mark.promise("services-real")
-def test_a_missing_requirement_fails_in_ci(tmp_path: Path) -> None:
+def test_missing_test_service_fails_instead_of_skipping_in_ci(tmp_path: Path) -> None:
     result = run_sample(tmp_path, "-k", "not defect and not another_skip", CI="true")
     assert result.returncode == 1
     assert "1 failed, 1 passed, 2 deselected, 2 errors" in result.stdout
@@ -79,7 +79,7 @@ def test_setup_lists_missing_services_and_fails_only_in_ci(ci: str, status: int)
 @pytest.mark.parametrize(
     ("root", "hidden", "installed", "status"), [(True, "", ["Redis"], 1), (True, "all", [], 0), (False, "", [], 0)]
 )
-def test_only_root_installs_and_a_failed_installation_is_an_error(
+def test_missing_services_are_installed_only_as_root_and_a_failed_install_is_an_error(
     monkeypatch: pytest.MonkeyPatch, root: bool, hidden: str, installed: list[str], status: int
 ) -> None:
     attempted: list[str] = []
@@ -109,25 +109,25 @@ def test_installed_test_service_can_be_disabled_by_an_environment_variable(
         required("Example")
 
 
-def test_hiding_an_unknown_name_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unknown_service_name_in_the_test_without_variable_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TEST_WITHOUT", "postgres")
     with pytest.raises(ValueError, match=r"'postgres'.*PostgreSQL"):
         required("PostgreSQL")
 
 
-def test_the_version_tests_fail_in_ci_without_a_second_python(tmp_path: Path) -> None:
+def test_cross_version_test_run_fails_in_ci_without_a_second_python_interpreter(tmp_path: Path) -> None:
     result = python(ROOT / "tools/other_versions.py", "--reports", tmp_path, CI="true", TEST_WITHOUT="second Python")
     assert result.returncode == 1
     assert "missing: second Python" in result.stderr
 
 
 @pytest.mark.full
-def test_the_version_tests_are_reported_without_a_second_python(tmp_path: Path) -> None:
+def test_cross_version_tests_are_reported_as_skipped_without_a_second_python_interpreter(tmp_path: Path) -> None:
     result = python(ROOT / "tools/other_versions.py", "--reports", tmp_path, TEST_WITHOUT="second Python")
     assert result.returncode == 0, result.stderr
     assert counts(python(ROOT / "tools/not_run.py", tmp_path).stdout)["second Python"] > 0
 
 
-def test_the_contributor_guide_names_every_requirement() -> None:
+def test_contributing_md_lists_every_service_and_tool_that_the_tests_need() -> None:
     guide = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
     assert [name for name in needs.BY_NAME if f"`{name}`" not in guide] == []

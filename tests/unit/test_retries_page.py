@@ -33,7 +33,7 @@ def format_delays(policy: Policy) -> str:
 
 
 @pytest.mark.promise("defaults-outlive-outages")
-def test_default_webhook_retries_span_a_weekend_and_job_retries_a_night() -> None:
+def test_default_retries_last_over_63_hours_for_webhooks_and_15_hours_for_jobs() -> None:
     """At the shortest waits there can be, and with age to spare at the longest."""
     assert retry_span_us(WEBHOOKS, 0.0) > 63 * HOUR, "Friday 18:00 to Monday 9:00"
     assert retry_span_us(JOBS, 0.0) > 15 * HOUR, "18:00 to 9:00"
@@ -42,7 +42,9 @@ def test_default_webhook_retries_span_a_weekend_and_job_retries_a_night() -> Non
 
 
 @pytest.mark.parametrize(("name", "policy", "unit", "digits"), [("Job", JOBS, HOUR, 0), ("Webhook", WEBHOOKS, DAY, 1)])
-def test_the_tables_match_the_default_policies(name: str, policy: Policy, unit: int, digits: int) -> None:
+def test_documented_retry_schedules_match_the_default_policies(
+    name: str, policy: Policy, unit: int, digits: int
+) -> None:
     span = (
         " to ".join(f"{retry_span_us(policy, u) / unit:.{digits}f}" for u in (0, 1))
         + {HOUR: " hours", DAY: " days"}[unit]
@@ -52,7 +54,7 @@ def test_the_tables_match_the_default_policies(name: str, policy: Policy, unit: 
     assert f"| {name} | {backoff} | {format_delays(policy)}, ... |" in PAGE
 
 
-def test_the_slot_counts_match_the_defaults() -> None:
+def test_documented_worker_concurrency_matches_the_default_settings() -> None:
     settings = WorkerSettings()
     assert f"{settings.slots} slots by default, or {settings.for_threads().slots} " in (DOCS / "jobs.md").read_text()
     assert settings.spare == settings.slots // 5

@@ -63,7 +63,7 @@ def test_errors_name_the_file_the_key_and_the_fix(text: str, key: str, fix: str)
 
 
 @pytest.mark.parametrize("text", ["", "arrivals = [{ count = 1000000 }, { count = 1 }]"])
-def test_the_number_of_deliveries_is_bounded(text: str) -> None:
+def test_simulation_scenario_with_an_out_of_range_delivery_count_is_rejected(text: str) -> None:
     with pytest.raises(InvalidInput) as raised:
         parse(text)
     assert raised.value.param == "arrivals"

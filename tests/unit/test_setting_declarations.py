@@ -57,11 +57,11 @@ def load_file(directory: Path, content: bytes) -> Settings:
     return load(environ={}, cwd=directory)
 
 
-def test_every_field_of_settings_is_declared() -> None:
+def test_every_settings_field_has_an_entry_in_the_option_declarations() -> None:
     assert {field.name for field in fields(Settings)} == {*DECLARATIONS, "origins"}
 
 
-def test_every_table_and_queue_option_is_declared() -> None:
+def test_every_toml_section_and_queue_option_has_an_entry_in_the_option_declarations() -> None:
     assert {name for name, setting in DECLARATIONS.items() if setting.type.is_table} == SECTIONS.keys() - {"Settings"}
     assert queues._COMMON_OPTIONS.union(*(kind.options for kind in queues.KINDS.values())) == queues.OPTIONS.keys()
 
@@ -86,7 +86,7 @@ def test_every_option_has_a_reference_entry_with_its_description(heading: str) -
         ("queues", queues.QueueSettings),
     ],
 )
-def test_a_docstring_does_not_describe_a_declared_field_again(heading: str, model: Any) -> None:
+def test_config_class_docstrings_do_not_duplicate_option_descriptions(heading: str, model: Any) -> None:
     described = set(re.findall(r"^ +(\w+): ", inspect.getdoc(model) or "", re.MULTILINE))
     assert not described & {option.attribute or key for key, option in SECTIONS[heading].items()}
 
@@ -113,7 +113,9 @@ def test_documented_defaults_match_the_settings() -> None:
 
 
 @pytest.mark.parametrize(("name", "smallest"), SMALLEST_TABLES.items())
-def test_documented_table_defaults_match_the_parsers(tmp_path: Path, name: str, smallest: str) -> None:
+def test_documented_defaults_of_each_toml_section_match_the_parsed_defaults(
+    tmp_path: Path, name: str, smallest: str
+) -> None:
     other_kinds = queues.OPTIONS.keys() - queues._COMMON_OPTIONS - queues.KINDS["redis-stream"].options
     skipped = other_kinds if name == "queues" else set()
     lines = [f"{key} = {value}" for key, value in documented_defaults(name).items() if key not in skipped]
@@ -126,7 +128,7 @@ def test_documented_table_defaults_match_the_parsers(tmp_path: Path, name: str, 
 
 
 @pytest.mark.parametrize(("name", "smallest"), SMALLEST_TABLES.items())
-def test_every_table_suggests_the_key_that_was_misspelled(tmp_path: Path, name: str, smallest: str) -> None:
+def test_misspelled_key_in_any_toml_section_gets_a_suggestion(tmp_path: Path, name: str, smallest: str) -> None:
     key = "reclaim" if name == "queues" else list(SECTIONS[name])[-1]
     with pytest.raises(ConfigError) as caught:
         load_file(tmp_path, f"{smallest}\n{key[:-1]} = 1".encode())
@@ -151,7 +153,7 @@ def test_a_malformed_file_is_a_configuration_error(tmp_path: Path, content: byte
 
 
 @pytest.mark.parametrize("line", [b'slots = "20"', b'allow_http = "true"', b'breaker.share = "0.5"'])
-def test_a_quoted_number_or_boolean_is_named_as_the_cause(tmp_path: Path, line: bytes) -> None:
+def test_error_for_a_quoted_number_or_boolean_says_to_remove_the_quotes(tmp_path: Path, line: bytes) -> None:
     with pytest.raises(ConfigError, match="without quotes"):
         load_file(tmp_path, line)
 
@@ -163,5 +165,5 @@ def test_toml_parsing_and_name_suggestions_each_live_in_one_module(library: str,
 
 
 @pytest.mark.parametrize("page", ["sweeps.md", "queues.md", "consuming.md", "importing.md"])
-def test_a_guide_does_not_repeat_the_table_of_options(page: str) -> None:
+def test_sweep_and_queue_docs_do_not_duplicate_the_configuration_reference_tables(page: str) -> None:
     assert "| Option |" not in (ROOT / "docs" / page).read_text(encoding="utf-8")

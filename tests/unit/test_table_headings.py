@@ -9,7 +9,7 @@ from redrive.cli.output import Output
 
 
 @pytest.mark.parametrize(("terminal", "heading"), [(True, "SCOPE"), (False, "GATE")])
-def test_table_headings_are_reworded_only_on_a_terminal(
+def test_cli_table_heading_gate_is_shown_as_scope_only_on_a_terminal(
     capsys: pytest.CaptureFixture[str], terminal: bool, heading: str
 ) -> None:
     output = Output()

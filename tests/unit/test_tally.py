@@ -68,7 +68,7 @@ def test_empty_claims_alone_produce_no_statistics_report() -> None:
     assert take_report(counts).empty == 0
 
 
-def test_tenants_beyond_the_limit_are_counted_together(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_worker_statistics_merge_tenants_beyond_the_maximum_into_one_entry(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tally, "MAX_TENANTS", 3)
     counts = WorkerStatistics()
     counts.record_claim(claimed(*(lease(n, tenant=f"t{n % 6}") for n in range(24)), dwell=2))
@@ -110,7 +110,7 @@ def test_successes_and_failures_are_reported_per_destination() -> None:
 
 
 @pytest.mark.promise("breaker-of-a-silent-destination")
-def test_failing_destination_stays_in_the_next_few_worker_reports() -> None:
+def test_failing_destination_stays_in_the_next_few_statistics_flushes_without_new_attempts() -> None:
     counts = WorkerStatistics()
     counts.record_attempt(lease(1), SERVER_ERROR, 15_000_000)
     assert take_report(counts).destinations == [DestinationTally("d", 0, 1, None, 1, longest_us=15_000_000)]

@@ -86,7 +86,7 @@ def recorder(app, annotation):
     return app.task(name=f"record-{len(app.handlers)}")(record), received
 
 
-def test_arguments_are_restored_from_their_annotations(app, box):
+def test_task_arguments_are_deserialized_to_their_annotated_types(app, box):
     values = [ID, date(2026, 1, 2), datetime.now(UTC), timedelta(days=400), Decimal("0.10"), Currency.EUR, b"\xff\x00"]
     values += [Line(Decimal(1)), Order(orderId=ID, lines=[Line(Decimal("9.90"))]), 2**70]
     cases = [(type(value), value) for value in values]
@@ -130,7 +130,7 @@ def test_task_arguments_are_serialized_to_the_expected_json(app, annotation, val
         (int, Customer(id=1), "ORM"),
     ],
 )
-def test_an_argument_that_would_not_be_restored_is_rejected_without_its_value(app, annotation, value, expected):
+def test_argument_that_cannot_round_trip_is_rejected_without_leaking_its_value(app, annotation, value, expected):
     with pytest.raises(PayloadInvalid) as caught:
         recorder(app, annotation)[0].enqueue(value)
     assert expected in str(caught.value)
@@ -238,7 +238,7 @@ def test_forward_references_are_resolved_on_first_use(app, monkeypatch):
     assert task.spec([Line(Decimal(1))]).payload == {"value": [{"price": "1"}]}
 
 
-def test_impossible_tasks_are_rejected_at_registration(app):
+def test_unsupported_callables_and_duplicate_task_names_are_rejected_at_registration(app):
     def generator():
         yield
 
@@ -268,7 +268,7 @@ def test_celery_style_calls_raise_errors_that_name_the_replacement(app):
 
 @pytest.mark.full_except("script")
 @pytest.mark.parametrize("command", [["shop/mail.py"], ["-m", "shop.mail"]], ids=["script", "module"])
-def test_a_main_script_uses_the_name_that_a_worker_imports(tmp_path, command):
+def test_task_defined_in_a_main_script_is_named_after_its_importable_module(tmp_path, command):
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/__init__.py").write_text("import redrive\napp = redrive.Redrive()")
     (tmp_path / "shop/mail.py").write_text(

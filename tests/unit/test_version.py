@@ -47,19 +47,19 @@ def test_the_changelog_lists_exactly_the_releases() -> None:
     assert headings[::-1] == [(release["version"], release["date"]) for release in RELEASES]
 
 
-def test_each_recorded_commit_has_the_version_of_its_release() -> None:
+def test_commit_listed_for_each_release_contains_that_version_number() -> None:
     for release in RELEASES:
         assert re.fullmatch(r"[0-9a-f]{40}", release["commit"])
         assert version_at(release["commit"]) == release["version"]
 
 
-def test_each_baseline_is_named_after_its_version_and_commit() -> None:
+def test_each_pinned_development_build_is_named_after_its_version_and_commit() -> None:
     for baseline in BASELINES:
         assert re.fullmatch(r"[0-9a-f]{40}", commit := baseline["commit"])
         assert baseline["version"] == f"{version_at(commit)}+{commit[:7]}"
 
 
-def test_the_version_is_newer_than_every_baseline() -> None:
+def test_package_version_is_newer_than_every_pinned_development_build() -> None:
     """A build with the same version would replace this one's PostgreSQL functions with its own."""
     for baseline in BASELINES:
         assert is_older(Version(baseline["version"]).public, __version__), "increment the development version"

@@ -88,7 +88,7 @@ def event_type(actor: str, name: str) -> str:
 
 
 def resolve_delivery(tx: Tx, actor: str, delivery_id: str) -> int:
-    """Resolve a delivery ID to its seq."""
+    """Resolve a delivery ID to its internal row number (``seq``), if the actor may access the delivery."""
     seq = timeline.resolve_seq(tx, delivery_id)
     if has_limited_scope(actor) and not _visible_seqs(tx, actor, None, [seq]):
         raise timeline.not_found_error(delivery_id)
@@ -96,7 +96,7 @@ def resolve_delivery(tx: Tx, actor: str, delivery_id: str) -> int:
 
 
 def resolve_deliveries(tx: Tx, actor: str, delivery_ids: Sequence[str], tenant: str | None = None) -> list[int]:
-    """Resolve delivery IDs to seqs, without duplicates. With ``tenant``, they must all belong to that tenant."""
+    """Resolve delivery IDs to distinct row numbers (seqs). With ``tenant``, all must belong to that tenant."""
     from redrive.ledger.queries import search  # importing SQLAlchemy doubles CLI startup time
 
     seqs = search.known_seqs(tx, delivery_ids)

@@ -99,6 +99,7 @@ def _parse_owner(value: Any, param: str, caller: Caller) -> str:
 
 
 def _parse_destination_owner(value: Any, param: str, caller: Caller) -> str:
+    """Return the tenant in which to look up a destination's name, or the marker for the default tenant."""
     return caller.explicit_tenant(_parse_tenant(value, param, caller)) or DEFAULT_TENANT
 
 

@@ -143,33 +143,33 @@ class RequestSchemas:
         return ObjectParser(read, shapes, required)
 
     def _compile_annotated(self, hint: Any, *metadata: Any) -> FieldParser:
-        kind = next((marker for marker in metadata if isinstance(marker, FieldFormat)), None)
+        field_format = next((marker for marker in metadata if isinstance(marker, FieldFormat)), None)
         field_doc = next(
             (marker for marker in reversed(metadata) if isinstance(marker, FieldDoc)), None
         )  # the outermost
-        if kind is None:
-            shape = self.of(hint)
+        if field_format is None:
+            parser = self.of(hint)
         else:
             nullable = type(None) in get_args(hint)
-            shape = FieldParser(kind.read, dict(kind.schema), nullable, kind.absent)
+            parser = FieldParser(field_format.read, dict(field_format.schema), nullable, field_format.absent)
         if field_doc is None:
-            return shape
-        schema = {**shape.schema, "description": field_doc.text, **field_doc.bounds}
-        return shape._replace(
-            schema=schema, read=_with_bounds(shape.read, field_doc.bounds) if field_doc.bounds else shape.read
+            return parser
+        schema = {**parser.schema, "description": field_doc.text, **field_doc.bounds}
+        return parser._replace(
+            schema=schema, read=_with_bounds(parser.read, field_doc.bounds) if field_doc.bounds else parser.read
         )
 
     def _compile_array(self, hint: Any, length: int | None) -> FieldParser:
         """Compile a homogeneous array, optionally of a fixed length."""
-        item_shape = self.of(hint)
+        item_parser = self.of(hint)
         bounds = {"maxItems": _MAX_ITEMS} if length is None else {"minItems": length, "maxItems": length}
 
         def read(value: Any, param: str, caller: Any) -> tuple[Any, ...]:
             if not isinstance(value, list):
                 raise InvalidInput(f"{param} must be a list", param=param)
-            return tuple([item_shape.read(item, f"{param}[{index}]", caller) for index, item in enumerate(value)])
+            return tuple([item_parser.read(item, f"{param}[{index}]", caller) for index, item in enumerate(value)])
 
-        schema = {"type": "array", "items": item_shape.nullable, **bounds}
+        schema = {"type": "array", "items": item_parser.nullable, **bounds}
         return FieldParser(_with_bounds(read, bounds), schema)
 
     def _object(self, cls: type) -> FieldParser:
@@ -278,18 +278,18 @@ _SIMPLE_SHAPES: Final[Mapping[Any, FieldParser]] = {
 }
 
 
-def _with_default(shape: FieldParser, default: Any) -> FieldParser:
+def _with_default(parser: FieldParser, default: Any) -> FieldParser:
     """Add a boolean, integer or string default to the shape's schema."""
-    if not isinstance(default, bool | int | str) or "type" not in shape.schema:
-        return shape
-    return shape._replace(schema={**shape.schema, "default": default})
+    if not isinstance(default, bool | int | str) or "type" not in parser.schema:
+        return parser
+    return parser._replace(schema={**parser.schema, "default": default})
 
 
-def _or_null(shape: FieldParser) -> FieldParser:
+def _or_null(parser: FieldParser) -> FieldParser:
     def read(value: Any, param: str, caller: Any) -> Any:
-        return None if value is None else shape.read(value, param, caller)
+        return None if value is None else parser.read(value, param, caller)
 
-    return shape._replace(read=read, null=True)
+    return parser._replace(read=read, null=True)
 
 
 def _with_bounds(read: Read, bounds: Mapping[str, Any]) -> Read:

@@ -105,10 +105,12 @@ class ResponseSchemas:
             assert schema_name not in self.named, f"two records are called {schema_name}"
             self.named[schema_name] = {}  # placeholder for recursive records
             build_custom = schemas.CUSTOM_SCHEMAS.get(cls)
-            self.named[schema_name] = self._fields(cls) if build_custom is None else build_custom(self._fields)
+            self.named[schema_name] = (
+                self._object_schema(cls) if build_custom is None else build_custom(self._object_schema)
+            )
         return {"$ref": f"#/components/schemas/{self._names[cls]}"}
 
-    def _fields(self, cls: type) -> dict[str, Any]:
+    def _object_schema(self, cls: type) -> dict[str, Any]:
         hints = get_type_hints(cls)
         overrides = schemas.PROPERTY_OVERRIDES.get(cls, {})
         hidden_names = {name for name, schema in overrides.items() if schema is None}

@@ -114,6 +114,7 @@ def _test_result_schema(schema_of: Of) -> dict[str, Any]:
 
 
 def _diagnosis_schema(schema_of: Of) -> dict[str, Any]:
+    """Build the JSON Schema of a diagnosis: the suspected retry loops, with their findings and retry budgets."""
     finding = required_object(dict.fromkeys(("rule", "evidence", "advice"), TEXT))
     times = {"opened_at": TIME, "delivered_at": {"type": ["string", "null"], "format": "date-time"}}
     budget = required_object(

@@ -40,7 +40,7 @@ def setting_parsers() -> Mapping[str, FieldParser]:
 
 def _compile_inline(compiler: RequestSchemas, hint: Any) -> FieldParser:
     """Compile an annotation with its nested schemas inlined."""
-    shape = compiler.of(hint)
+    parser = compiler.of(hint)
     schemas_by_ref = {f"#/components/schemas/{name}": schema for name, schema in compiler.named.items()}
 
     def inline_refs(schema: Any) -> Any:
@@ -51,7 +51,7 @@ def _compile_inline(compiler: RequestSchemas, hint: Any) -> FieldParser:
             )
         return schema
 
-    return shape._replace(schema=inline_refs(shape.schema))
+    return parser._replace(schema=inline_refs(parser.schema))
 
 
 def _read_settings(value: Any, param: str, caller: Caller) -> dict[str, Any]:
@@ -68,7 +68,7 @@ def _read_settings(value: Any, param: str, caller: Caller) -> dict[str, Any]:
 
 
 def _settings_schema() -> dict[str, Any]:
-    properties = {name: {**shape.schema} for name, shape in setting_parsers().items()}
+    properties = {name: {**parser.schema} for name, parser in setting_parsers().items()}
     for schema in properties.values():
         if isinstance(schema.get("type"), str):
             schema["type"] = [schema["type"], "null"]

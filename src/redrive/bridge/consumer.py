@@ -95,6 +95,7 @@ class Consumer:
         return 0.0
 
     async def _is_blocked(self) -> bool:
+        """Return whether a pause, a full backlog or shutdown prevents receiving. Disconnect if a block persists."""
         handler, now = self._handler, self._ledger.estimate()
         reason = await self._ledger.read(
             lambda tx: backpressure(tx, now, handler.name, handler.envelope_versions, self._queue.max_backlog)

@@ -56,6 +56,7 @@ class Outbox:
         self._capacity = asyncio.Semaphore(MAX_BATCHES_IN_FLIGHT)
 
     async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
+        """Publish a leased delivery's message and return the outcome. A replayed one returns to its original queue."""
         delivery_id = to_text("dlv", lease.delivery_id)
         decoders = Decoders({CURRENT_VERSION: lambda payload: decode(payload, lease.content_type)})
         try:

@@ -50,7 +50,7 @@ class Archiver:
         return self._is_archiving or any(job.table == node.table for job in self._jobs)
 
     def delete(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> list[Key]:
-        """Run a node's DELETE statement. Returns the key of the record to which each deleted row belongs."""
+        """Run one table's DELETE and copy its rows. Return the key of the swept row that each of them belongs to."""
         table, condition = deletion.table, deletion.whereclause
         if self._is_archiving:
             self._copy_resets(node, table, condition, parameters)
@@ -109,6 +109,7 @@ class Archiver:
             self._store_rows(replace(layout, row_key=row_key), list(copied_rows))
 
     def _row_key(self, link: TableLink) -> list[str]:
+        """Return the cached columns that uniquely identify a row of the link's referring table."""
         cache_key = (Archiver, link)
         if cache_key not in self._rows.built:
             self._rows.built[cache_key] = row_key_of(SchemaCatalog(self._db), link)
@@ -134,10 +135,12 @@ class Archiver:
             values += [
                 self._rows.conditions.tenant_of(table, TenantPath(path_to_root, name)) for name in self._graph.key
             ]
-            record, link = list(range(len(columns), len(values))), list(node.path[-1].columns)
+            key_positions, link_columns = list(range(len(columns), len(values))), list(node.path[-1].columns)
         else:
-            record, link = [columns.index(name) for name in self._graph.key], []
-        layout = Layout(node.table, columns, [table_columns[name].type for name in columns], record, link)
+            key_positions, link_columns = [columns.index(name) for name in self._graph.key], []
+        layout = Layout(
+            node.table, columns, [table_columns[name].type for name in columns], key_positions, link_columns
+        )
         if self._graph.is_postgres:
             values = [sa.cast(value, TEXT).collate("C") for value in values]
         return layout, values

@@ -28,6 +28,7 @@ class ArchiveHolds:
     """Evaluates holds for one archived batch. The caller has acquired the guard."""
 
     def __init__(self, db: Connection, rows: Rows, archive: Any, parts: list[Part], index: ArchiveIndex) -> None:
+        """Prepare to check the rows (``parts``) of one archived batch against the current legal holds."""
         self._db, self._rows, self._archive, self._parts, self._index = db, rows, archive, parts, index
         self._dependants = defaultdict[RecordKey, set[RecordKey]](set)
         """For each record, the records of this batch that inherit its holds."""
@@ -37,24 +38,26 @@ class ArchiveHolds:
         held = {record for part in self._parts for record in self._held_in(part)}
         pending = list(held)
         while pending:
-            heirs = self._dependants[pending.pop()] - held
-            held |= heirs
-            pending += heirs
+            dependants = self._dependants[pending.pop()] - held
+            held |= dependants
+            pending += dependants
         return held
 
     def _held_in(self, part: Part) -> Iterator[RecordKey]:
-        """Yield the records in which a row of ``part`` is under a legal hold."""
+        """Yield the key of each archived record that has a row in ``part`` under a direct or inherited legal hold."""
         db, rows, graph, layout = self._db, self._rows, self._rows.graph, part.layout
-        live = live_columns(db, layout.table)
-        nodes = self._deleted_nodes(layout, bool(live)) if layout.deleted else _reset_nodes(graph, layout)
+        table_columns = live_columns(db, layout.table)
+        nodes = self._deleted_nodes(layout, bool(table_columns)) if layout.deleted else _reset_nodes(graph, layout)
         # A hold may refer to a column that was renamed after the rows were archived.
-        unknown = set(live) - set(layout.columns) if set(layout.columns) - set(live) else set()
+        unarchived_columns = (
+            set(table_columns) - set(layout.columns) if set(layout.columns) - set(table_columns) else set()
+        )
         for node in nodes:
             columns = [sa.column(column.name, column.type) for column in graph.table(layout.table).c]
-            query = sa.text(part.as_query(db, live, [column.name for column in columns]))
+            query = sa.text(part.as_query(db, table_columns, [column.name for column in columns]))
             archived = query.columns(sa.column(ROW_NUMBER), *columns).subquery("archived")
             parameters = rows.parameters(Scope(self._archive.tenant, 0)) | part.parameters
-            numbers = sa.select(archived.c[ROW_NUMBER])
+            row_numbers_query = sa.select(archived.c[ROW_NUMBER])
             # An owner's own columns may hold it, and the guard does not cover those.
             for lock in rows.ancestor_locks(node, archived, sa.true()) if node.owners and graph.is_postgres else ():
                 acquire_locks(db, lock, parameters)
@@ -62,11 +65,15 @@ class ArchiveHolds:
             for link in _links_to_open_holds(db, rows, node, archived, parameters):
                 if set(link.columns) <= set(layout.columns):
                     has_parent = any_owner(graph, archived, [OwnerStep((link,))], lambda _: sa.true())
-                    refers = (archived.c[name].is_not(None) for name in link.columns)
-                    orphans = db.scalars(numbers.where(*refers, ~has_parent), parameters).all()
-                    yield from self._await_parents(replace(part, rows=[part.rows[i] for i in orphans]), link)
-            for test in _hold_tests(rows, node, archived, unknown):
-                yield from (part.records[number] for number in db.scalars(numbers.where(test), parameters))
+                    reference_is_set = (archived.c[name].is_not(None) for name in link.columns)
+                    orphan_indexes = db.scalars(
+                        row_numbers_query.where(*reference_is_set, ~has_parent), parameters
+                    ).all()
+                    yield from self._track_archived_parents(
+                        replace(part, rows=[part.rows[i] for i in orphan_indexes]), link
+                    )
+            for test in _hold_tests(rows, node, archived, unarchived_columns):
+                yield from (part.records[number] for number in db.scalars(row_numbers_query.where(test), parameters))
 
     def _deleted_nodes(self, layout: Layout, table_exists: bool) -> list[Node]:
         """Return the paths to a table, preferring those by which its rows were deleted."""
@@ -80,19 +87,19 @@ class ArchiveHolds:
             )
         return [node for node in nodes if list(node.path[-1].columns if node.path else ()) == layout.link] or nodes
 
-    def _await_parents(self, orphans: Part, link: TableLink) -> Iterator[RecordKey]:
+    def _track_archived_parents(self, orphans: Part, link: TableLink) -> Iterator[RecordKey]:
         """Yield the records whose parent is in another archived batch, and note those whose parent is in this one.
 
         Holds cannot be followed through a deleted row, so a record waits until the parent's erasure has checked them.
         """
-        local = {
+        record_by_parent_key = {
             text_key(key): record
             for part in deleted_parts(self._parts, link.parent, link.referred)
             for key, record in zip(part.values(link.referred), part.records, strict=True)
         }
         records, references = [], []
         for record, reference in zip(orphans.records, orphans.values(link.columns), strict=True):
-            if (parent := local.get(text_key(reference))) is not None:
+            if (parent := record_by_parent_key.get(text_key(reference))) is not None:
                 self._dependants[parent].add(record)
             else:
                 records.append(record)
@@ -102,7 +109,10 @@ class ArchiveHolds:
 
 
 def _reset_nodes(graph: Graph, layout: Layout) -> list[Node]:
-    """Return nodes for archived references, which are owned by the surviving rows that contained them."""
+    """Return graph nodes for checking legal holds on foreign key values that a deletion reset and archived.
+
+    Each value inherits the holds of the surviving row that contained it.
+    """
     row_key = tuple(layout.row_key or ())
     same_row = OwnerStep((TableLink(layout.table, row_key, layout.table, row_key),))
     nodes = []
@@ -118,51 +128,58 @@ def _reset_nodes(graph: Graph, layout: Layout) -> list[Node]:
 def _links_to_open_holds(
     db: Connection, rows: Rows, node: Node, archived: sa.FromClause, parameters: dict[str, Any]
 ) -> set[TableLink]:
-    """Return the links to a node's parents through which the tenant's open holds may pass down.
+    """Return the foreign keys through which an archived row may inherit one of the tenant's active legal holds.
 
     A link is left out if its own columns are enough to match the holds, as in :func:`_sources`.
     """
     links: set[TableLink] = set()
     for owner in node.owners:
         for protection in owner.protections:
-            unmatched = {link for link in owner.path[0].links if not _is_named_by(owner, protection, link)}
-            if unmatched - links and db.scalar(
+            unmatched_links = {
+                link for link in owner.path[0].links if not _link_has_hold_columns(owner, protection, link)
+            }
+            if unmatched_links - links and db.scalar(
                 sa.select(_has_open_hold(rows, owner, protection, archived)), parameters
             ):
-                links |= unmatched
+                links |= unmatched_links
     return links
 
 
 def _has_open_hold(rows: Rows, owner: Owner, protection: Protection, archived: sa.FromClause) -> Test:
-    """Test whether a source holds anything of the batch's tenant. Holds on rows are tested across all tenants."""
+    """Build the SQL condition that a legal hold source has any active hold for the batch's tenant.
+
+    Holds that are stored on the rows themselves are tested across all tenants.
+    """
     source = protection.holds
     if isinstance(source, RowHold):
         table = rows.graph.table(owner.table)
         return any_row(table, holds.has_hold_flag(source, table, protection.unit))
-    cases = holds.open_holds(rows.graph, source, protection.unit)
+    active_holds = holds.open_holds(rows.graph, source, protection.unit)
     if protection.tenant is not None:
-        return any_row(cases, sa.true())
-    return any_row(cases, holds.applies_to(source, cases, rows.conditions.tenant_of(archived, None, fold=True)))
+        return any_row(active_holds, sa.true())
+    return any_row(
+        active_holds, holds.applies_to(source, active_holds, rows.conditions.tenant_of(archived, None, fold=True))
+    )
 
 
-def _is_named_by(owner: Owner, protection: Protection, link: TableLink) -> bool:
-    """Return whether a source's holds name the owner by columns that ``link`` repeats in the owned row."""
+def _link_has_hold_columns(owner: Owner, protection: Protection, link: TableLink) -> bool:
+    """Return whether legal holds identify the parent (``owner``) by columns that ``link`` copies to the child."""
     is_parent = len(owner.path) == 1 and not owner.path[0].recursive
     return is_parent and bool(protection.names) and set(protection.names) <= set(link.referred)
 
 
-def _hold_tests(rows: Rows, node: Node, archived: sa.FromClause, unknown: set[str]) -> Iterator[Test]:
+def _hold_tests(rows: Rows, node: Node, archived: sa.FromClause, unarchived_columns: set[str]) -> Iterator[Test]:
     """Yield the conditions under which an archived row is held, directly or through a row that owns it.
 
-    A source that refers to an ``unknown`` column protects the row while it has any open hold for the tenant.
+    A source that refers to an ``unarchived_columns`` column protects the row while it has any open hold for the tenant.
     """
-    for protection, applies in _sources(node, archived):
+    for protection, precondition in _sources(node, archived):
         if isinstance(protection.holds, Holds):
             tenant = rows.conditions.tenant_of(archived, protection.tenant, fold=True)
-            unmatchable = not unknown.isdisjoint(protection.names)
-            source = replace(protection.holds, object=None) if unmatchable else protection.holds
+            uses_unarchived_column = not unarchived_columns.isdisjoint(protection.names)
+            source = replace(protection.holds, object=None) if uses_unarchived_column else protection.holds
             for test in holds.held(rows.graph, node, replace(protection, holds=source), archived, tenant):
-                yield sa.and_(applies, test)
+                yield sa.and_(precondition, test)
     for owner in node.owners:
         for protection in owner.protections:
             yield any_owner(rows.graph, archived, owner.path, partial(rows.conditions.is_held, owner, protection))
@@ -177,11 +194,11 @@ def _sources(node: Node, archived: sa.FromClause) -> Iterator[tuple[Protection, 
         yield protection, sa.true()
     for owner in node.owners:
         for link in owner.path[0].links if len(owner.path) == 1 else ():
-            referring = {referred: column for column, referred in link.pairs}
+            child_column_of = {referred: column for column, referred in link.pairs}
             for protection in owner.protections:
-                if protection.names and set(protection.names) <= set(referring):
-                    names = tuple(referring[name] for name in protection.names)
-                    refers = sa.and_(
+                if protection.names and set(protection.names) <= set(child_column_of):
+                    names = tuple(child_column_of[name] for name in protection.names)
+                    has_reference = sa.and_(
                         evaluate_on_row(link.where, archived), *(archived.c[name].is_not(None) for name in names)
                     )
-                    yield replace(protection, names=names, tenant=None), refers
+                    yield replace(protection, names=names, tenant=None), has_reference

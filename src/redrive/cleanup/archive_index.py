@@ -64,9 +64,9 @@ class ArchiveIndex:
         keys = self._tables[table, tuple(columns)]
         batch_count = db.execute(sa.select(sa.func.count()).select_from(ARCHIVE)).scalar_one()
         if batch_count != keys.batch_count:
-            has_table = ARCHIVE_PART.c.layout.contains(json.dumps({"table": table})[1:-1], autoescape=True)
-            with_table = ARCHIVE.c.id.in_(sa.select(ARCHIVE_PART.c.archive).where(has_table))
-            batches = sa.select(*ARCHIVE.c[ArchivedBatch._fields]).where(with_table).order_by(ARCHIVE.c.number)
+            layout_names_table = ARCHIVE_PART.c.layout.contains(json.dumps({"table": table})[1:-1], autoescape=True)
+            contains_table = ARCHIVE.c.id.in_(sa.select(ARCHIVE_PART.c.archive).where(layout_names_table))
+            batches = sa.select(*ARCHIVE.c[ArchivedBatch._fields]).where(contains_table).order_by(ARCHIVE.c.number)
             for batch in map(ArchivedBatch._make, db.execute(batches).all()):
                 if batch.id not in keys.indexed_batches:
                     keys.batch_by_key.update(dict.fromkeys(_keys_in(db, batch.id, table, columns), batch))
@@ -75,7 +75,7 @@ class ArchiveIndex:
         return keys.batch_by_key
 
     def relink(self, db: Connection, resets: Part, accepts: Callable[[ArchivedBatch], bool]) -> int:
-        """Set references back in rows that were archived after the reset. Returns the number of rows changed."""
+        """Restore foreign keys that a deletion reset, in rows archived since. Return the number of rows changed."""
         table, row_key, link = resets.layout.table, resets.layout.row_key or (), resets.layout.link
         by_batch = defaultdict[str, dict[_Key, tuple[Any, ...]]](dict)
         keys = resets.values(row_key)

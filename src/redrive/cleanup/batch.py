@@ -143,7 +143,7 @@ def process_batch(
     }
     if removal.deleted or removal.children:
         changes |= _write_receipt(db, partition, removal, {"at": now, **versions, "cutoff_at": cutoff_at})
-    result, rejected, bounds, deleted = None, None, partition.bounds, partition.deleted + removal.deleted
+    result, rejection_message, bounds, deleted = None, None, partition.bounds, partition.deleted + removal.deleted
     pass_ended = removal.chosen < size or rejections.exhausted
     if pass_ended:
         # The cursor has reached the end, but rows before it may have been freed since: count from the beginning.
@@ -155,23 +155,28 @@ def process_batch(
             remaining = rows.count(db, scope)
         changes["cursor"] = None
         if remaining.free == 0:
-            narrowed = (
+            extended_retention_count = (
                 0
                 if admitted_scope == scope
                 else db.execute(*rows.remaining_counts_query(admitted_scope)).one()[0] - remaining.due
             )
-            result = _final_result(deleted, remaining, narrowed)
+            result = _final_result(deleted, remaining, extended_retention_count)
             if (
                 result is PartitionResult.EMPTY
                 and policy.tenants is not None
                 and not db.scalar(*rows.tenant_exists_query(scope))
             ):
                 result = PartitionResult.GONE
-            changes |= {"held": remaining.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
+            changes |= {
+                "held": remaining.held,
+                "narrowed": extended_retention_count,
+                "result": result,
+                "ended_at": clock(),
+            }
             bounds, changes["problem"] = _with_blocked_counts(without_positions(bounds), remaining)
             rejections = RejectedRows()
         elif rejections.exhausted or (rejections.count and not _has_untried_rows(rejections, remaining, deleted)):
-            rejected = changes["problem"] = rejections.describe(policy)
+            rejection_message = changes["problem"] = rejections.describe(policy)
             rejections = RejectedRows()  # a replay tries every row again
         elif rejections.count:
             rejections = RejectedRows(deleted_before=deleted)
@@ -179,7 +184,9 @@ def process_batch(
         changes["bounds"] = bounds
     changes["took_us"] = (partition.took_us or 0) + clock() - now
     db.execute(_UPDATE_PARTITION, {"mine": delivery, **changes})
-    return BatchResult(removal.deleted, result, removal.chosen, again=pass_ended and result is None, rejected=rejected)
+    return BatchResult(
+        removal.deleted, result, removal.chosen, again=pass_ended and result is None, rejected=rejection_message
+    )
 
 
 def count_pending(db: Connection, rows: Rows, delivery: str, limit: int) -> int:
@@ -258,6 +265,7 @@ def _lock_partition(db: Connection, delivery: str, fence: int) -> Any:
 def _end_partition(
     db: Connection, partition: Any, now: int, result: PartitionResult, versions: dict[str, Any]
 ) -> BatchResult:
+    """Record the final result of a sweep partition, and return a batch result that deleted nothing."""
     changes = {"result": result, "began_at": partition.began_at or now, "ended_at": now, "cursor": None, **versions}
     db.execute(_UPDATE_PARTITION, {"mine": partition.delivery, **changes})
     return BatchResult(0, result)
@@ -296,6 +304,7 @@ def handover_delay_us(since: int, now: int) -> int | None:
 
 
 def _final_result(deleted: int, remaining: ExpiredRowCounts, narrowed: int) -> PartitionResult:
+    """Choose a finished partition's result: done if it deleted rows, or else the reason that it deleted none."""
     if deleted:
         return PartitionResult.DONE
     if remaining.blocked:

@@ -154,8 +154,12 @@ class Cleaner:
     def _clean_partition(
         self, context: Context, target: SweptDatabase, policy: RetentionPolicy, sweep: str
     ) -> PartitionResult:
+        """Run batches until a sweep partition is finished, checking the lease, database health and rate limit.
+
+        Raises :class:`Undone` if a full pass selects rows but removes none.
+        """
         self._narrow_cutoff(target, policy, sweep)
-        is_full_pass, selected, deleted = False, 0, 0  # for the current pass; whole: it began at the first row
+        is_full_pass, selected, deleted = False, 0, 0  # for the current pass
 
         def count_pending_rows(limit: int) -> int:
             rows = target.rows(policy)

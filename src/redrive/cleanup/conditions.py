@@ -40,6 +40,7 @@ class Conditions:
     """SQL conditions that keep an expired row from being deleted, such as legal holds. They never evaluate to NULL."""
 
     def __init__(self, graph: Graph, tenant_text: ColumnElement[str] | None = None) -> None:
+        """Build the SQL conditions under which a legal hold or a related row prevents a swept row's deletion."""
         self._graph = graph
         self.table = graph.table(graph.root.table)
         self.tenant: ColumnElement[Any] = sa.cast(sa.null(), TEXT) if graph.is_postgres else sa.null()
@@ -59,10 +60,11 @@ class Conditions:
         """True if the row is neither held nor blocked."""
 
     def _add_node_tests(self, node: Node) -> None:
-        rows = self._graph.table(node.table) if node.path else self.table
+        """Add the SQL conditions under which legal holds, retention or references in one table keep a swept row."""
+        table = self._graph.table(node.table) if node.path else self.table
         # The same table, or its namesake in another schema, would hide the swept table from subqueries.
         hides_root = node.path and last_name(node.table) == last_name(self._graph.root.table)
-        row = rows.alias() if hides_root else rows
+        row = table.alias() if hides_root else table
         for protection in node.protections:
             tests = self._held(node, protection, row)
             if node.path:
@@ -85,7 +87,7 @@ class Conditions:
                 self.blocked.append((reference.link.table, test))
 
     def _held(self, node: Node | Owner, protection: Protection, row: FromClause) -> list[Test]:
-        """Return the conditions under which one source holds a row. Any one is sufficient."""
+        """Return the SQL conditions under which one legal hold source protects a row. Any one is sufficient."""
         if protection.same_tenant is None:
             return holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant, fold=True))
         row_tenant = self.tenant_of(row, protection.tenant or TenantPath((), protection.same_tenant), fold=True)
@@ -112,9 +114,10 @@ class Conditions:
     def _is_referenced(self, reference: Reference, row: FromClause) -> Test:
         """Build the SQL condition that ``row`` is referenced by another row that would not be deleted along with it."""
         table = self._graph.table(reference.link.table)
-        wheres = {node: node.path[-1].where for node in reference.unless if node.path and node.path[-1].where}
+        child_filters = {node: node.path[-1].where for node in reference.unless if node.path and node.path[-1].where}
         labels = {
-            node: condition(where).label(f"{number}matches") for number, (node, where) in enumerate(wheres.items())
+            node: condition(where).label(f"{number}matches")
+            for number, (node, where) in enumerate(child_filters.items())
         }
         referrer = sa.select(table, *labels.values()).subquery() if labels else table.alias()
         survival_tests = []
@@ -139,7 +142,8 @@ class Conditions:
             joins.append(join_condition(link, tables[-1], tables[-2]))
         return tables, joins
 
-    def _below_root(self, tables: Sequence[FromClause], *tests: Test) -> Test:
+    def _exists_in_descendants(self, tables: Sequence[FromClause], *tests: Test) -> Test:
+        """Combine ``tests`` with AND, in an EXISTS over the descendant tables if any follow the swept table."""
         if len(tables) == 1:
             return and_(*tests)
         return sa.exists(with_planner_fence(sa.select(1).where(*tests).correlate_except(*tables[1:])))
@@ -153,15 +157,16 @@ class Conditions:
             return test
         *upper_links, link = node.path
         tables, joins = self._descend(self.table, upper_links)
-        return self._below_root(
+        return self._exists_in_descendants(
             tables, *joins, any_row(row, join_condition(link, row, tables[-1]), evaluate_on_row(link.where, row), test)
         )
 
     def _descends_from_root(self, node: Node, row: FromClause) -> Test:
+        """Build the SQL condition that ``row`` is the current row of the swept table, or descends from it."""
         if not node.path:
             return and_(*(row.c[name] == self.table.c[name] for name in self._graph.key))
         tables, joins = self._descend(self.table, node.path[:-1])
-        return self._below_root(tables, *joins, join_condition(node.path[-1], row, tables[-1]))
+        return self._exists_in_descendants(tables, *joins, join_condition(node.path[-1], row, tables[-1]))
 
     def descends_from(self, node: Node, row: FromClause, roots: Test) -> Test:
         """Build the SQL condition that ``row`` descends from a row of the swept table that satisfies ``roots``.
@@ -182,6 +187,7 @@ class Conditions:
         return self._graph.table(path.links[-1].parent if path.links else self._graph.root.table).c[path.column]
 
     def _ascend(self, row: FromClause, path: TenantPath) -> tuple[list[FromClause], list[Test]]:
+        """Return aliases of the parent tables that lead from ``row`` to its tenant, and their join conditions."""
         tables: list[FromClause] = [self._graph.table(link.parent).alias() for link in path.links]
         return tables, list(map(join_condition, path.links, [row, *tables], tables))
 

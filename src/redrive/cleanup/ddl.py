@@ -41,6 +41,7 @@ class Ddl:
     """
 
     def __init__(self, db: Connection) -> None:
+        """Choose the schema for redrive's tables: the installed one, a separate one, or else the current one."""
         self._db = db
         self._dialect = dialect_of(db)
         # A dialect with positional parameters would double each percent sign.

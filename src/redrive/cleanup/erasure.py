@@ -53,6 +53,10 @@ def erase_next(target: SweptDatabase, policy: RetentionPolicy, index: ArchiveInd
 
 
 def _erase(db: Connection, rows: Rows, archive: Any, index: ArchiveIndex) -> None:
+    """Erase a batch's archived records that have no legal hold, and add their ``after_delete`` jobs.
+
+    Records under a legal hold stay in the archive and are checked again later.
+    """
     if not archive.records:
         return
     share_guard(db, archive.sweep, archive.tenant)

@@ -255,6 +255,7 @@ class Graph:
         return list(dict.fromkeys(guards))
 
     def _guard_for(self, table: str, tenant: str | None) -> Holds:
+        """Describe a table whose writes must wait for running batches, per tenant if its tenant column allows."""
         # The trigger would lock a char(n) name with its padding, and batches lock it without.
         padded = self.is_postgres and tenant is not None and isinstance(self.types[table][tenant], sa.CHAR)
         return Holds(table, tenant=None if padded else tenant)
@@ -306,18 +307,20 @@ class Graph:
         """Return the tables in which batches lock rows, which requires the UPDATE privilege on PostgreSQL."""
         if self.single_statement:
             return []
-        hops = [link.parent for node in self.affected_nodes for path in self.tenant_paths(node) for link in path.links]
-        hops += [link.parent for link in self.owner_links]
-        return list(dict.fromkeys([self.root.table, *(node.table for node in self.locked_nodes), *hops]))
+        parent_tables = [
+            link.parent for node in self.affected_nodes for path in self.tenant_paths(node) for link in path.links
+        ]
+        parent_tables += [link.parent for link in self.owner_links]
+        return list(dict.fromkeys([self.root.table, *(node.table for node in self.locked_nodes), *parent_tables]))
 
     def indexes(self) -> list[tuple[str, tuple[str, ...], int]]:
         """Return the indexes that batches need: the table, the ideal columns, and how many of those are required."""
-        hops = self.tenant.links if self.tenant else ()
-        lookups = [*(link.columns for link in hops), (self.tenant.column,) if self.tenant else ()]
+        tenant_links = self.tenant.links if self.tenant else ()
+        lookups = [*(link.columns for link in tenant_links), (self.tenant.column,) if self.tenant else ()]
         leading_columns = (*lookups[0], self.policy.age)
         required_count = len(lookups[0]) + len(self.policy.age_columns)
         indexes = [(self.root.table, tuple(dict.fromkeys((*leading_columns, *self.key))), required_count)]
-        indexes += [(link.parent, columns, 1) for link, columns in zip(hops, lookups[1:], strict=True)]
+        indexes += [(link.parent, columns, 1) for link, columns in zip(tenant_links, lookups[1:], strict=True)]
         indexes += [
             (holds.table, as_tuple(holds.object), 1) for holds in self.policy.all_holds if isinstance(holds, Holds)
         ]
@@ -343,11 +346,12 @@ class Graph:
 
         The policy must select the same rows for the same action, and still respect all of the original hold sources.
         """
-        reflected = {term for term in subject.split("; ") if term.startswith(REFLECTED)}
-        return self.policy.may_do(subject) and reflected <= self._hold_terms
+        discovered_holds = {term for term in subject.split("; ") if term.startswith(REFLECTED)}
+        return self.policy.may_do(subject) and discovered_holds <= self._hold_terms
 
     @cached_property
     def _hold_terms(self) -> set[str]:
+        """Return one text description for each direct or inherited legal hold source, to detect policy changes."""
         sources = [(node.table, protection.holds) for node in self.nodes for protection in node.protections]
         for node in self.affected_nodes[len(self.nodes) :]:
             sources += [(f"{node.table} reset", protection.holds) for protection in node.protections]
@@ -370,7 +374,7 @@ class Graph:
 
     @property
     def closed_too(self) -> frozenset[Holds]:
-        """The hold sources whose foreign key keeps a row after the hold is released."""
+        """Return the legal hold tables whose foreign key prevents a row's deletion even after the hold is released."""
         return frozenset(
             protection.holds
             for node in self.nodes
@@ -384,4 +388,5 @@ class Graph:
 
 
 def _hold_term(table: str, holds: Holds | RowHold) -> str:
+    """Format a table's legal hold source for the policy description that is stored with a sweep."""
     return f"{REFLECTED}{last_name(table)} {format_terms(holds)}"

@@ -81,32 +81,32 @@ def _unmatched_hold_problems(db: Connection, rows: Rows, holds: Holds, protectio
     """Report open holds of which none matches a row, which suggests that the policy names the wrong columns."""
     graph, swept_table, table = rows.graph, rows.conditions.table, rows.policy.table
     active_holds = open_holds(graph, holds, protection.unit)
-    objects = [active_holds.c[name] for name in as_tuple(holds.object)]
-    has_object = and_(sa.true(), *(column.is_not(None) for column in objects))
-    applies = applies_to(holds, active_holds, rows.conditions.tenant_of(swept_table, graph.tenant, fold=True))
+    object_columns = [active_holds.c[name] for name in as_tuple(holds.object)]
+    has_object = and_(sa.true(), *(column.is_not(None) for column in object_columns))
+    tenant_matches = applies_to(holds, active_holds, rows.conditions.tenant_of(swept_table, graph.tenant, fold=True))
 
     def exists(*tests: ColumnElement[bool]) -> bool:
         return bool(db.scalar(sa.select(sa.exists().where(*tests))))
 
-    def is_named(test: ColumnElement[bool]) -> ColumnElement[bool]:
+    def has_matching_hold(test: ColumnElement[bool]) -> ColumnElement[bool]:
         return or_(*refers_to_row(graph, graph.root, protection, swept_table, active_holds, test))
 
     def any_swept_row(*tests: ColumnElement[bool]) -> bool:
         return bool(db.scalar(sa.select(any_row(swept_table, *tests))))
 
     # The indexed join settles the usual case without scanning the swept table.
-    join_tests = map(columns_equal, objects, (swept_table.c[name] for name in protection.names))
-    if not objects or not exists(has_object) or exists(*join_tests, applies):
+    join_tests = map(columns_equal, object_columns, (swept_table.c[name] for name in protection.names))
+    if not object_columns or not exists(has_object) or exists(*join_tests, tenant_matches):
         return []
-    if not any_swept_row(is_named(sa.true())):
+    if not any_swept_row(has_matching_hold(sa.true())):
         hint = f"check that {', '.join(as_tuple(holds.object))} contains the row's {', '.join(protection.names)}"
         return [(False, f"no open hold in {holds.table} matches a row of {table}", hint)]
-    if any_swept_row(is_named(sa.true()), is_named(applies)):
+    if any_swept_row(has_matching_hold(sa.true()), has_matching_hold(tenant_matches)):
         return []
     # Holds on another table's rows may use the same IDs, but they would still name known tenants.
     message = f"every open hold in {holds.table} that matches a row of {table} has a different tenant from that row"
     hint = f"check that {holds.table}.{holds.tenant} and {table}.{rows.policy.tenant} use the same identifiers"
-    return [(not any_swept_row(any_row(active_holds, has_object, applies)), message, hint)]
+    return [(not any_swept_row(any_row(active_holds, has_object, tenant_matches)), message, hint)]
 
 
 def _find_free_row(db: Connection, rows: Rows) -> tuple[Scope, Key] | None:

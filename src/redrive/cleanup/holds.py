@@ -20,7 +20,7 @@ from redrive.cleanup.times import has_passed, is_false, is_not_true, is_true, is
 def held(
     graph: Graph, node: Node | Owner, protection: Protection, rows: sa.FromClause, tenant: ColumnElement[Any]
 ) -> list[ColumnElement[bool]]:
-    """Return the conditions under which a source holds a row. Any one is sufficient, and none is ever NULL.
+    """Return the SQL conditions under which a legal hold protects a row. Any one suffices, and none is NULL.
 
     They are kept separate so that PostgreSQL can plan each negation as an anti-join. ``tenant`` is already folded.
     """
@@ -28,29 +28,29 @@ def held(
     if isinstance(holds, RowHold):
         return [has_hold_flag(holds, rows, protection.unit)]
     active_holds = open_holds(graph, holds, protection.unit)
-    applies = applies_to(holds, active_holds, tenant)
+    tenant_matches = applies_to(holds, active_holds, tenant)
     if holds.object is None:
-        return [any_row(active_holds, applies)]
+        return [any_row(active_holds, tenant_matches)]
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
-    tests = refers_to_row(graph, node, protection, rows, active_holds, applies)
+    tests = refers_to_row(graph, node, protection, rows, active_holds, tenant_matches)
     # A NULL in the object matches any value, so a hold without an object covers its whole tenant.
     for size in range(len(pairs)):
-        for set_pairs in combinations(pairs, size):
+        for non_null_pairs in combinations(pairs, size):
             partial_match = and_(
-                applies,
+                tenant_matches,
                 *(
                     active_holds.c[hold_column].is_(None)
                     for hold_column, name in pairs
-                    if (hold_column, name) not in set_pairs
+                    if (hold_column, name) not in non_null_pairs
                 ),
             )
             keys, objects = (
-                [normalized_id_sql(rows.c[name]) for _, name in set_pairs],
-                [normalized_id_sql(active_holds.c[hold_column]) for hold_column, _ in set_pairs],
+                [normalized_id_sql(rows.c[name]) for _, name in non_null_pairs],
+                [normalized_id_sql(active_holds.c[hold_column]) for hold_column, _ in non_null_pairs],
             )
             tests.append(
                 _match_without_index(keys, objects, active_holds, partial_match)
-                if set_pairs
+                if non_null_pairs
                 else any_row(active_holds, partial_match)
             )
     return tests
@@ -101,7 +101,7 @@ def refers_to_row(
     cases: sa.FromClause,
     applies: ColumnElement[bool],
 ) -> list[ColumnElement[bool]]:
-    """Return the conditions under which a hold's object has the same value as a row's key."""
+    """Return the SQL conditions under which an active legal hold (a row of ``cases``) names a row's key."""
     holds = protection.holds
     assert isinstance(holds, Holds)
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))

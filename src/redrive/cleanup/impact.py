@@ -138,22 +138,24 @@ def _describe_emptied_tenant(db: Connection, rows: Rows, cutoff_at: int, limit: 
 
 def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tuple[HoldCount, ...]:
     """Add the number of rows that each source protects, including those that have not expired."""
-    in_force = {(source.table, source.source) for source in sources if source.open}
+    active_sources = {(source.table, source.source) for source in sources if source.open}
 
     @cache
     def statement(rows: Rows) -> Any:
-        tests: dict[tuple[str, str], list[Test]] = {source: [] for source in in_force}
+        tests: dict[tuple[str, str], list[Test]] = {source: [] for source in active_sources}
         for node, protection, test in rows.conditions.by_source:
             tests.get((node.table, str(protection.holds)), []).append(test)
         count_query = sa.select(*(count_matching(rows, source_tests) for source_tests in tests.values()))
         return count_query.select_from(rows.conditions.table).where(rows.conditions.owned_by(rows.conditions.tenant))
 
-    covered, last_tenant = Counter[tuple[str, str]](), None
-    while in_force and (tenants := db.execute(*rows.tenants(last_tenant, 0, CHUNK_SIZE)).all()):
-        last_tenant, group = tenants[-1][0], [Scope(tenant, 0) for tenant, *_ in tenants]
-        for _, (totals,) in run_each(db, rows, lambda rows, scope: (statement(rows), rows.parameters(scope)), group):
-            covered.update(dict(zip(in_force, totals, strict=True)))
-    return tuple(replace(source, covered=covered[source.table, source.source]) for source in sources)
+    protected_counts, last_tenant = Counter[tuple[str, str]](), None
+    while active_sources and (tenants := db.execute(*rows.tenants(last_tenant, 0, CHUNK_SIZE)).all()):
+        last_tenant, tenant_scopes = tenants[-1][0], [Scope(tenant, 0) for tenant, *_ in tenants]
+        for _, (totals,) in run_each(
+            db, rows, lambda rows, scope: (statement(rows), rows.parameters(scope)), tenant_scopes
+        ):
+            protected_counts.update(dict(zip(active_sources, totals, strict=True)))
+    return tuple(replace(source, covered=protected_counts[source.table, source.source]) for source in sources)
 
 
 def short_period(policy: RetentionPolicy) -> str | None:

@@ -79,8 +79,8 @@ class _Finder:
     def for_selection(self) -> Iterator[MissingIndex]:
         """Yield the index that is missing to select a tenant's expired rows."""
         graph, table, age, path = self._graph, self._graph.root.table, self._rows.policy.age, self._graph.tenant
-        tenant = () if path is None else path.links[0].columns if path.links else (path.column,)
-        needed_columns = (*tenant, age)
+        tenant_columns = () if path is None else path.links[0].columns if path.links else (path.column,)
+        needed_columns = (*tenant_columns, age)
         ideal_columns = tuple(dict.fromkeys((*needed_columns, *graph.key)))
         partitions = [
             partition
@@ -96,25 +96,31 @@ class _Finder:
             yield self._missing_index(table, needed_columns, partitions, ideal_columns, _UNKNOWN_EFFECT)
             return
         age_key = age if age in graph.types[table] else EXPRESSION
-        inexact = [
+        partly_indexed = [
             partition
             for partition in partitions
-            if not any(_is_exact(keys, tenant, age_key) for keys in searches[partition])
+            if not any(_is_exact(keys, tenant_columns, age_key) for keys in searches[partition])
         ]
-        by_tenant = self._unindexed_partitions(table, tenant, graph.table(table)) if tenant else None
-        if by_tenant is None:
-            scanned = [partition for partition in inexact if not searches[partition]]
+        without_tenant_index = (
+            self._unindexed_partitions(table, tenant_columns, graph.table(table)) if tenant_columns else None
+        )
+        if without_tenant_index is None:
+            fully_scanned = [partition for partition in partly_indexed if not searches[partition]]
         else:
-            scanned = [partition for partition in inexact if partition in by_tenant]
-        if scanned:
-            yield self._missing_index(table, needed_columns, scanned, ideal_columns)
-        elif inexact:
+            fully_scanned = [partition for partition in partly_indexed if partition in without_tenant_index]
+        if fully_scanned:
+            yield self._missing_index(table, needed_columns, fully_scanned, ideal_columns)
+        elif partly_indexed:
             yield self._missing_index(
-                table, needed_columns, inexact, ideal_columns, "batches may also read rows that have not expired"
+                table, needed_columns, partly_indexed, ideal_columns, "batches may also read rows that have not expired"
             )
-        elif by_tenant and path and not path.links:
+        elif without_tenant_index and path and not path.links:
             yield self._missing_index(
-                table, tenant, by_tenant, tenant, "listing the tenants scans the table for each one"
+                table,
+                tenant_columns,
+                without_tenant_index,
+                tenant_columns,
+                "listing the tenants scans the table for each one",
             )
 
     def for_lookups(self) -> Iterator[MissingIndex]:
@@ -174,6 +180,7 @@ class _Finder:
     def _missing_index(
         self, table: str, columns: Sequence[str], partitions: list[str], ideal: Sequence[str], effect: str | None = None
     ) -> MissingIndex:
+        """Describe a missing index, with the SQL that creates it or rebuilds an invalid one."""
         db, is_partitioned = self._catalog.db, self._catalog.is_partitioned(table)
         if not is_partitioned and (invalid_index := self._planner.invalid_index(table, columns)):
             schema, quote = split_name(table)[0], db.dialect.identifier_preparer.quote

@@ -68,7 +68,7 @@ def install(db: Connection, holds: Iterable[Holds]) -> None:
 
 
 def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Collection[str] = ()) -> SchemaChange:
-    """Plan the tables and guards that ``policies`` need, and the removal of guards that no policy needs.
+    """Plan the tables and legal hold triggers (guards) that ``policies`` need, and the removal of unused ones.
 
     ``forget`` names deleted policies. Any other policy that is not in ``policies`` keeps its guards, because it may
     belong to another application. No guard is removed while a policy does not fit the schema.

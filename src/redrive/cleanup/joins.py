@@ -87,7 +87,7 @@ def any_owner(
 
 
 def owners(graph: Graph, step: OwnerStep, rows: FromClause, which: Test) -> tuple[FromClause, Test]:
-    """Return the table at the end of a step, and the test for the owners of those ``rows`` that match ``which``."""
+    """Return the parent table of ``step``, and a SQL condition for the parents of ``rows`` matching ``which``."""
     parent = graph.table(step.parent)
     if not step.recursive:
         (link,) = step.links
@@ -102,7 +102,7 @@ def owners(graph: Graph, step: OwnerStep, rows: FromClause, which: Test) -> tupl
 
 
 def _references(step: OwnerStep, row: FromClause) -> list[ColumnElement[Any]]:
-    """Return a row's referring columns for each link of a step. They are NULL if the link's ``where`` excludes it."""
+    """Return a row's foreign key columns for each link in ``step``, as NULL if the link's ``where`` rejects it."""
     return [
         row.c[name]
         if link.where is None
@@ -113,12 +113,13 @@ def _references(step: OwnerStep, row: FromClause) -> list[ColumnElement[Any]]:
 
 
 def _refers(step: OwnerStep, references: Sequence[ColumnElement[Any]], parent: FromClause) -> Test:
+    """Build the SQL condition that any of the foreign key values in ``references`` points to ``parent``."""
     values = iter(references)
     return or_(*(and_(*(columns_equal(parent.c[name], next(values)) for name in link.referred)) for link in step.links))
 
 
 def _reference_chain(graph: Graph, step: OwnerStep, base_query: sa.Select[Any]) -> FromClause:
-    """Extend a query for references within a table by the references of the rows that they lead to, to any depth."""
+    """Extend a query for a table's self-referencing foreign keys into a recursive CTE over all ancestors."""
     labelled = (column.label(f"{number}reference") for number, column in enumerate(base_query.selected_columns))
     chain = base_query.with_only_columns(*labelled).cte(recursive=True, nesting=True)
     parent = graph.table(step.parent).alias()

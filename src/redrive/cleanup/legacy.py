@@ -121,6 +121,7 @@ def columns_of(one: RetentionPolicy | HoldSource, table: str) -> set[str]:
 
 
 def _referenced_columns(definition: RetentionPolicy | HoldSource) -> Iterator[tuple[str, Iterable[object]]]:
+    """Yield each table that a cleanup policy or legal hold source names, with the columns that it uses."""
     yield (
         definition.table,
         (*as_tuple(definition.key), definition.tenant, None if "(" in definition.age else definition.age),

@@ -72,7 +72,7 @@ def build(name: str, **options: Any) -> RetentionPolicy:
 
 
 def _read_policy(name: str, table: object) -> RetentionPolicy:
-    read = _read_options(table, OPTIONS)
+    options = _read_options(table, OPTIONS)
     check_slug(name, "name", max_length=100)
     if ":" in name:
         raise InvalidInput(
@@ -82,18 +82,18 @@ def _read_policy(name: str, table: object) -> RetentionPolicy:
         )
     if name == OWN_RETENTION:
         raise InvalidInput(f"{name} is reserved for the ledger's own retention", param="name")
-    if "expires" in read:
-        if "age" in read:
+    if "expires" in options:
+        if "age" in options:
             raise InvalidInput("age and expires cannot be combined", param="expires", hint="remove one of them")
-        read = {"keep": 0, **read, "age": read["expires"], "expires": True}
+        options = {"keep": 0, **options, "age": options["expires"], "expires": True}
     for option, hint in _REQUIRED_OPTIONS.items():
-        if option not in read:
+        if option not in options:
             raise InvalidInput(f"{option} is missing", param=option, hint=hint)
-    sources = read.pop("holds")
-    first = next((source for source in sources if isinstance(source, Holds)), None)
-    extra = tuple(source for source in sources if source is not first)
-    durations = {f"{option}_us": read.pop(option, None) for option in ("keep", "archive", "max_age")}
-    policy = RetentionPolicy(name, holds=first, extra_holds=extra, **durations, **read)
+    sources = options.pop("holds")
+    first_hold_table = next((source for source in sources if isinstance(source, Holds)), None)
+    other_holds = tuple(source for source in sources if source is not first_hold_table)
+    durations = {f"{option}_us": options.pop(option, None) for option in ("keep", "archive", "max_age")}
+    policy = RetentionPolicy(name, holds=first_hold_table, extra_holds=other_holds, **durations, **options)
     _check_combination(policy)
     return policy
 

@@ -60,6 +60,7 @@ class Ownership:
         return set(link.pairs) == set(other_link.pairs) and link.parent in self._catalog.parts(other_link.parent)
 
     def _extend_path(self, path: tuple[OwnerStep, ...]) -> Iterator[tuple[OwnerStep, ...]]:
+        """Yield ``path`` and its extensions along foreign keys, wherever they end at a table with legal holds."""
         self._step_count += 1
         if self._step_count > MAX_STEPS:
             message = f"the rows that {self._policy.name} deletes or changes inherit legal holds by too many paths"
@@ -94,11 +95,11 @@ class Ownership:
         return False
 
     def _steps_from(self, table: str) -> list[OwnerStep]:
-        """Return the steps from a table that can lead to holds. Its references to itself form one step."""
+        """Return the foreign keys of a table that can lead to legal holds, as steps. Self-references form one step."""
         links = [link for link in self._links_from(table) if self._leads_to_holds(link.parent)]
-        loops = tuple(link for link in links if self._catalog.overlap(link.parent, table))
-        steps = [OwnerStep((link,)) for link in links if link not in loops]
-        return [*steps, OwnerStep(loops, recursive=True)] if loops else steps
+        self_references = tuple(link for link in links if self._catalog.overlap(link.parent, table))
+        steps = [OwnerStep((link,)) for link in links if link not in self_references]
+        return [*steps, OwnerStep(self_references, recursive=True)] if self_references else steps
 
     def _leads_to_holds(self, table: str) -> bool:
         if table not in self._inherits_holds:
@@ -123,6 +124,7 @@ class Ownership:
         return self._links[table]
 
     def _declared_links(self, table: str) -> Iterator[TableLink]:
+        """Yield the links from a table to its parents that policies declare in their ``children`` option."""
         catalog = self._catalog
         for policy, lineage in self._declared_lineages:
             if catalog.overlap(lineage[-1].table, table) and (

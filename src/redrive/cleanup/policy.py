@@ -347,6 +347,8 @@ def with_shared_sources(policies: Mapping[str, RetentionPolicy]) -> dict[str, Re
 
 
 def _with_peers(policy: RetentionPolicy, peers: tuple[RetentionPolicy, ...]) -> RetentionPolicy:
+    """Return the policy with its ``peers``, and the legal holds that they declare on its table and children."""
+
     def shared_sources(table: str) -> tuple[HoldSource, ...]:
         peer_sources = dict.fromkeys(
             replace(source, elsewhere=peer.database != policy.database)

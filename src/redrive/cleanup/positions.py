@@ -28,7 +28,7 @@ _log = logging.getLogger("redrive.cleanup")
 
 
 def erase_earlier(target: SweptDatabase, policy: str, due_at: int) -> None:
-    """Erase the positions left in a policy's sweeps before ``due_at``. After an error, the next call continues.
+    """Erase the row keys left in a policy's sweeps before ``due_at``. After an error, the next call continues.
 
     A partition normally erases its own when it finishes. This covers partitions that an earlier release finished, and
     those that were cancelled, disabled or failed and whose rows a later sweep has removed.
@@ -51,7 +51,7 @@ def erase_earlier(target: SweptDatabase, policy: str, due_at: int) -> None:
 
 
 def _erase_positions(target: SweptDatabase, sweep: Any, *, is_obsolete: bool) -> None:
-    """Erase the positions of a sweep's finished partitions and, if it ``is_obsolete``, of its stopped ones."""
+    """Erase the row keys stored in a sweep's finished partitions and, if it ``is_obsolete``, its stopped ones."""
     columns = PARTITION.c
     erasable: Any = columns.result.not_in(RESUMABLE)
     if is_obsolete:
@@ -78,7 +78,7 @@ def _erase_positions(target: SweptDatabase, sweep: Any, *, is_obsolete: bool) ->
 
 
 def _mark_if_erased(db: Connection, sweep_id: str, *, is_obsolete: bool) -> None:
-    """Mark a sweep that has no positions and lists no more partitions."""
+    """Flag a sweep as erased once its partitions store no row keys and it will create no more partitions."""
     admit_alone(db, sweep_id)
     columns, this_sweep = PARTITION.c, SWEEP.c.sweep == sweep_id
     sweep = db.execute(sa.select(SWEEP).where(this_sweep)).one()

@@ -79,7 +79,7 @@ class Bisection:
         self._suspect_count, self._limit = size, max(1, size // 2)
 
     def record_commit(self, size: int, *, skipped: bool) -> None:
-        """Record that a batch was committed, or that it ``skipped`` the rejected row."""
+        """Adjust the bisection's batch size limit after a batch was committed or ``skipped`` the rejected row."""
         if self._limit is not None:
             self._suspect_count = 0 if skipped else max(0, self._suspect_count - size)
             self._limit = 1 if skipped else max(1, self._suspect_count // 2) if self._suspect_count else 2 * size

@@ -74,14 +74,15 @@ def remove(
 def _remove(
     db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str
 ) -> RemovedRows:
+    """Select and lock the next expired rows, recheck that they are removable, and apply the policy's action."""
     result = db.execute(*first_statement(db, rows, policy, scope, size, secret))
     if rows.graph.single_statement and not tables_for(policy):
-        selected_count, last, count, ids, due = result.one()
-        return RemovedRows(selected_count, last, count, ids or "", due=due)
+        selected_count, last_position, count, keys_digest, expired_count = result.one()
+        return RemovedRows(selected_count, last_position, count, keys_digest or "", due=expired_count)
     positions = result.all()
     if not positions:
         return RemovedRows(0, None, 0, "")
-    keys, children = [row_key(place[1:]) for place in positions], 0
+    keys, child_count = [row_key(position[1:]) for position in positions], 0
     if rows.graph.is_postgres and not rows.graph.single_statement:
         for lock in rows.locks:
             acquire_locks(db, lock, rows.parameters(scope, keys))
@@ -93,15 +94,15 @@ def _remove(
             raise NotDone
     elif keys:
         archiver = Archiver(db, rows, sweep, str(scope.tenant)) if tables_for(policy) else None
-        keys, children = _remove_with_children(db, rows, scope, keys, archiver)
+        keys, child_count = _remove_with_children(db, rows, scope, keys, archiver)
         if archiver is not None:
             archiver.finish(len(keys))
         if not policy.deletes and keys:
-            restored = set(
+            reverted_keys = set(
                 _fetch_keys(db, rows.expired_keys_query(scope, keys=keys))
             )  # by one of the application's triggers
-            keys = [key for key in keys if key not in restored]
-    return RemovedRows(len(positions), list(positions[-1]), len(keys), keyed_digest(secret, keys), children)
+            keys = [key for key in keys if key not in reverted_keys]
+    return RemovedRows(len(positions), list(positions[-1]), len(keys), keyed_digest(secret, keys), child_count)
 
 
 def _remove_with_children(
@@ -127,6 +128,7 @@ def _remove_with_children(
 
 
 def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None) -> list[Key]:
+    """Apply the policy's action to ``keys`` in the swept table, archiving if needed. Return the affected keys."""
     action, parameters = rows.remove(scope, keys=keys)
     if archiver is None:
         return _fetch_keys(db, (action, parameters))

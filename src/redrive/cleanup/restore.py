@@ -145,6 +145,7 @@ class Restore:
         )
 
     def _related_sweeps(self, db: Connection, schema: LiveSchema, tenants: Collection[str] | None) -> tuple[str, ...]:
+        """Return other policies' earlier sweeps that archived rows of tables which refer to the restored tables."""
         children = (lineage[-1].table for lineage in lineages(self._policy.children))
         referrers = set(map(last_name, (*schema.referrers, *children)))
         latest = db.scalar(sa.select(sa.func.max(ARCHIVE.c.number)).where(*batch_conditions(self._sweep, tenants)))

@@ -62,7 +62,7 @@ class BatchRestore:
         """Restore every record that has no conflict."""
         for part in self._parts:
             if conflict := self._schema.mismatch(part.layout):
-                self._reject(part.records, conflict)
+                self._record_conflict(part.records, conflict)
         pending = [key for key in records_in(self._parts) if key not in self.conflicts]
         self._parts = [self._without_lost_parents(part) for part in self._filter_parts(self._parts, pending)]
         while pending:  # bisection can separate a record from one that it refers to
@@ -100,38 +100,40 @@ class BatchRestore:
             return ()
 
     def _restore_records(self, records: list[RecordKey], parts: list[Part]) -> None:
+        """Restore records in a savepoint. If the database rejects them, bisect to find the conflicting records."""
         parts = self._filter_parts(parts, records)
         try:
             with self._db.begin_nested():
                 self._find_duplicates(parts)
                 self._find_replaced_parents(parts)
-                untried = self._find_orphans(self._filter_parts(parts, records))
-                references = self._write_parts(self._filter_parts(parts, set(records) - untried))
-                references += sum(
-                    len(part.rows) for part in self._filter_parts(parts, untried) if not part.layout.deleted
+                skipped_in_preview = self._find_orphans(self._filter_parts(parts, records))
+                relinked_count = self._write_parts(self._filter_parts(parts, set(records) - skipped_in_preview))
+                relinked_count += sum(
+                    len(part.rows) for part in self._filter_parts(parts, skipped_in_preview) if not part.layout.deleted
                 )
         except _Rejected as rejection:
             if len(records) == 1:
-                self._reject(records, rejection.args)
+                self._record_conflict(records, rejection.args)
                 return
             records = [key for key in records if key not in self.conflicts]
             for half in filter(None, (records[: len(records) // 2], records[len(records) // 2 :])):
                 self._restore_records(half, parts)
         else:
-            self.references += references
+            self.references += relinked_count
 
     def _filter_parts(self, parts: list[Part], records: Iterable[RecordKey]) -> list[Part]:
         """Return the parts with only the rows of those ``records`` that have no conflict."""
         eligible_records = {key for key in records if key not in self.conflicts}
         return [subset for part in parts if (subset := part.of(eligible_records)).rows]
 
-    def _reject(self, records: Iterable[RecordKey], conflict: tuple[str, str, str]) -> None:
+    def _record_conflict(self, records: Iterable[RecordKey], conflict: tuple[str, str, str]) -> None:
         for key in records:
             self.conflicts.setdefault(key, conflict)
 
     # Finding conflicts
 
     def _find_duplicates(self, parts: Iterable[Part]) -> None:
+        """Record a conflict for each archived row whose primary or unique key an existing row now has."""
         for part in parts:
             table = part.layout.table
             for position, key in enumerate(self._schema.unique_keys[table] if part.layout.deleted else ()):
@@ -140,15 +142,16 @@ class BatchRestore:
                 values = part.values(key) if duplicates else []
                 self._duplicates.update(reference_key(table, key, values[index]) for index in duplicates)
                 detail = f"another row has the same {', '.join(key)}"
-                self._reject((part.records[index] for index in duplicates), (table, kind, detail))
+                self._record_conflict((part.records[index] for index in duplicates), (table, kind, detail))
 
     def _find_replaced_parents(self, parts: Iterable[Part]) -> None:
+        """Record a conflict for each archived row whose foreign key now points to a different parent row."""
         for part in parts:
             for key in self._schema.other_parents(part.layout):
                 link = TableLink(part.layout.table, key.columns, key.to, key.referred)
                 for index, (kind, cause) in self._reused_keys(part, link).items():
                     detail = f"{', '.join(key.columns)} refers to a row of {key.to} {cause}"
-                    self._reject([part.records[index]], (link.table, kind, detail))
+                    self._record_conflict([part.records[index]], (link.table, kind, detail))
 
     def _reused_keys(self, part: Part, link: TableLink) -> dict[int, tuple[ConflictKind, str]]:
         """Return the rows for which ``link`` now leads to a different row than it did, each with the evidence.
@@ -156,19 +159,23 @@ class BatchRestore:
         A key has been reused if the row that had it is in a later archive, or if it now belongs to another tenant.
         """
         reused, values = {}, part.values(link.columns)
-        linked = self._select_indexes(part, link.columns, _exists_sql(link.parent, link.referred, link.columns))
+        indexes_with_parent = self._select_indexes(
+            part, link.columns, _exists_sql(link.parent, link.referred, link.columns)
+        )
         path = self._schema.tenant_paths.get(link.parent)
-        if linked and path is not None and self._header.tenant != ALL_ROWS:
+        if indexes_with_parent and path is not None and self._header.tenant != ALL_ROWS:
             tenant = tenant_sql(TenantPath((link, *path.links), path.column))
             rows = part.as_query(self._db, self._schema.columns[part.layout.table], link.columns)
             query = compose(
                 "select_archived", column=f"{ROW_NUMBER}, {tenant}", rows=rows, test=f"{tenant} IS NOT NULL"
             )
-            for index, owner in map(tuple, self._execute(part, query)):
-                if _comparable(owner) != _comparable(self._header.tenant):
+            for index, parent_tenant in map(tuple, self._execute(part, query)):
+                if _comparable(parent_tenant) != _comparable(self._header.tenant):
                     reused[index] = ConflictKind.OTHER_TENANT, "that belongs to another tenant"
-        batches = self._index.find(self._db, link.parent, link.referred, [values[index] for index in linked])
-        for index, batch in zip(linked, batches, strict=True):
+        batches = self._index.find(
+            self._db, link.parent, link.referred, [values[index] for index in indexes_with_parent]
+        )
+        for index, batch in zip(indexes_with_parent, batches, strict=True):
             is_duplicate = reference_key(link.parent, link.referred, values[index]) in self._duplicates
             if batch is not None and (is_duplicate or batch.number > self._header.number):
                 reused[index] = ConflictKind.PARENT_REPLACED, f"that {batch.sweep} archived, and whose key was reused"
@@ -179,29 +186,30 @@ class BatchRestore:
 
         Returns the records that a preview cannot try, because it has already rolled back a row that they refer to.
         """
-        archived = self._schema.referable(parts)
+        record_by_key = self._schema.referable(parts)
         dependants: dict[RecordKey, list[tuple[RecordKey, tuple[str, str, str]]]] = defaultdict(list)
-        untried: set[RecordKey] = set()
+        skipped_in_preview: set[RecordKey] = set()
         for record, reference, conflict in self._missing_parents(parts):
-            if reference in archived:
-                dependants[archived[reference]].append((record, conflict))
+            if reference in record_by_key:
+                dependants[record_by_key[reference]].append((record, conflict))
             elif reference in self._previewed:
-                untried.add(record)
+                skipped_in_preview.add(record)
             else:
-                self._reject([record], conflict)
-        pending = [key for key in dependants if key in self.conflicts or key in untried]
+                self._record_conflict([record], conflict)
+        pending = [key for key in dependants if key in self.conflicts or key in skipped_in_preview]
         while pending:
             parent = pending.pop()
             for record, conflict in dependants[parent]:
                 if parent in self.conflicts and record not in self.conflicts:
-                    self._reject([record], conflict)
+                    self._record_conflict([record], conflict)
                     pending.append(record)
-                elif record not in untried:
-                    untried.add(record)
+                elif record not in skipped_in_preview:
+                    skipped_in_preview.add(record)
                     pending.append(record)
-        return untried
+        return skipped_in_preview
 
     def _missing_parents(self, parts: Iterable[Part]) -> Iterator[tuple[RecordKey, Hashable, tuple[str, str, str]]]:
+        """Yield the record, the parent's key and a conflict for each archived row whose parent does not exist."""
         for part in parts:
             for key in self._schema.other_parents(part.layout):
                 values, orphans = part.values(key.columns), self._orphan_indexes(part, key)
@@ -241,6 +249,7 @@ class BatchRestore:
         return references
 
     def _without_reused_keys(self, resets: Part) -> Part:
+        """Drop the archived foreign key values of rows whose key now identifies a different row."""
         table, row_key = resets.layout.table, tuple(resets.layout.row_key or ())
         if not set(row_key) <= set(self._schema.columns[table]):
             return resets

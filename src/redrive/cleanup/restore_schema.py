@@ -49,6 +49,7 @@ class LiveSchema:
     def __init__(
         self, db: Connection, policy: RetentionPolicy, layouts: Iterable[Layout], options: RestoreOptions
     ) -> None:
+        """Read the current columns, unique keys, foreign keys and tenant paths of the archived tables."""
         self.options = options
         self.columns: dict[str, dict[str, LiveColumn]] = {}
         self.unique_keys: dict[str, list[tuple[str, ...]]] = {}
@@ -58,9 +59,9 @@ class LiveSchema:
         for table in {layout.table for layout in layouts}:
             self.columns[table] = live_columns(db, table)
             if self.columns[table]:
-                wholes = (table, *catalog.partition_of(table))
+                table_and_parents = (table, *catalog.partition_of(table))
                 self.unique_keys[table] = catalog.unique_keys(table)
-                self.foreign_keys[table] = [key for key in catalog.of(table) if key.table in wholes]
+                self.foreign_keys[table] = [key for key in catalog.of(table) if key.table in table_and_parents]
         for key in {key for layout in layouts for key in self.other_parents(layout)}:
             for table in self.foreign_keys:
                 if catalog.overlap(table, key.to):
@@ -92,13 +93,13 @@ class LiveSchema:
 
     def mismatch(self, layout: Layout) -> tuple[str, str, str] | None:
         """Return the conflict that a schema change causes for all rows with a layout, if there is one."""
-        table, live = layout.table, self.columns.get(layout.table)
-        if not live:
+        table, current_columns = layout.table, self.columns.get(layout.table)
+        if not current_columns:
             return table, ConflictKind.TABLE_DROPPED, "the table was dropped or renamed"
-        dropped = [name for name in layout.columns if name not in live]
+        dropped = [name for name in layout.columns if name not in current_columns]
         if dropped and not self.options.discard_dropped_columns:
             return table, ConflictKind.COLUMN_DROPPED, f"{', '.join(dropped)} was dropped or renamed"
-        added = [name for name, column in live.items() if column.required and name not in layout.columns]
+        added = [name for name, column in current_columns.items() if column.required and name not in layout.columns]
         if added and layout.deleted:
             return table, ConflictKind.COLUMN_ADDED, f"{', '.join(added)} is NOT NULL and has no default"
         return None

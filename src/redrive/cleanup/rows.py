@@ -125,12 +125,15 @@ class Rows:
                     self.conditions.descends_from(node, table, row_filter),
                     condition(None if link.enforced else link.where),
                 )
-                lock_queries.append(_counted(_for_update(sa.select(1).select_from(table).where(row_filter))))
+                lock_queries.append(_count_query(_for_update(sa.select(1).select_from(table).where(row_filter))))
             lock_queries += self.ancestor_locks(node, table, row_filter)
         return lock_queries
 
     def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
-        """Yield shared locks on the owners and tenant paths of a node's rows, from the rows upwards."""
+        """Yield queries that take shared locks on the ancestor rows that determine a row's legal holds and tenant.
+
+        The locks are ordered from the rows matching ``which`` upwards.
+        """
         paths = [path.steps for path in self.graph.tenant_paths(node)]
         for owner in node.owners:
             paths += [owner.path, *(owner.path + path.steps for path in self.graph.tenant_paths(owner))]
@@ -141,7 +144,7 @@ class Rows:
                 key = _labelled_values([parent.c[name] for name in prefix[-1].links[0].referred])
                 yield _for_update(sa.select(*key).where(test), shared=True).execution_options(locks_chain=True)
             else:
-                yield _counted(_for_update(sa.select(1).select_from(parent).where(test), shared=True))
+                yield _count_query(_for_update(sa.select(1).select_from(parent).where(test), shared=True))
 
     @cached_statement
     def removable_keys_query(self, scope: Scope) -> Any:
@@ -251,7 +254,7 @@ class Rows:
         return self.as_counts(db.execute(*self.outcomes(scope)))
 
     def as_counts(self, outcomes: Iterable[Sequence[int]]) -> ExpiredRowCounts:
-        """Interpret the result of :meth:`outcomes`."""
+        """Convert the rows of :meth:`outcomes` to counts of removable, held and blocked expired rows."""
         counts_by_outcome = {row[0]: row[1] for row in outcomes}
         free, held, blocked = counts_by_outcome.pop(_FREE, 0), counts_by_outcome.pop(_HELD, 0), Counter[str]()
         for number, count in sorted(counts_by_outcome.items()):
@@ -260,7 +263,7 @@ class Rows:
 
     @cached_statement
     def outcomes(self, scope: Scope) -> Any:
-        """Select a number for each outcome, and its count of expired rows."""
+        """Count expired rows by outcome code: removable, under a legal hold, or the index of a blocking condition."""
         blocked = ((test, number) for number, (_, test) in enumerate(self.conditions.blocked))
         outcome = sa.case((or_(sa.false(), *self.conditions.held), _HELD), *blocked, else_=_FREE)
         counts = sa.select(outcome, sa.func.count()).select_from(self._table).where(self.is_due(scope))
@@ -308,17 +311,17 @@ class Rows:
     def _scan_tenants(self, *, resume: bool) -> Any:
         """Enumerate tenants with a loose index scan, which reads one index entry per tenant."""
         if self.graph.tenant is None:
-            return sa.select(sa.literal(ALL_ROWS), *self._volume_tests(sa.null())).limit(0 if resume else 1)
+            return sa.select(sa.literal(ALL_ROWS), *self._expired_row_tests(sa.null())).limit(0 if resume else 1)
         column = self.conditions.tenant_column()
         lowest_tenant = sa.select(column).order_by(column).limit(1)
         first_tenant = lowest_tenant.where(column > self.conditions.tenant if resume else column.is_not(None))
         walk = sa.select(first_tenant.scalar_subquery().label("tenant")).cte("walk", recursive=True)
         next_tenant = lowest_tenant.where(column > walk.c.tenant).correlate(walk).scalar_subquery()
         walk = walk.union_all(sa.select(next_tenant).where(walk.c.tenant.is_not(None)))
-        query = sa.select(read(walk.c.tenant), *self._volume_tests(walk.c.tenant))
+        query = sa.select(read(walk.c.tenant), *self._expired_row_tests(walk.c.tenant))
         return query.where(walk.c.tenant.is_not(None)).limit(_LIMIT)
 
-    def _volume_tests(self, tenant: ColumnElement[Any]) -> tuple[Test, Test]:
+    def _expired_row_tests(self, tenant: ColumnElement[Any]) -> tuple[Test, Test]:
         """Test whether a tenant has any expired rows, and whether it has more than one partition of them."""
         expired = sa.select(self._age).where(self.conditions.owned_by(tenant), self._expired(self._cutoff(tenant)))
         first_expired = expired.select_from(self._table).limit(1).correlate_except(self._table)
@@ -329,14 +332,14 @@ class Rows:
         """Select each tenant ID in ``keys``, its stored form, and whether its expired rows need several partitions."""
         tenant_id = self._keys_column()
         if self.graph.tenant is None:
-            return sa.select(tenant_id, sa.literal(ALL_ROWS), self._volume_tests(sa.null())[1])
+            return sa.select(tenant_id, sa.literal(ALL_ROWS), self._expired_row_tests(sa.null())[1])
         column = self.conditions.tenant_column()
         tenant = sa.cast(tenant_id, without_length(column.type)) if is_typed(column) else tenant_id
         stored_tenant = (
             sa.select(column).where(column == tenant).limit(1).correlate_except(column.table).scalar_subquery()
         )
         stored_name = read(sa.func.coalesce(stored_tenant, tenant)) if is_typed(column) else stored_tenant
-        return sa.select(tenant_id, stored_name, self._volume_tests(tenant)[1])
+        return sa.select(tenant_id, stored_name, self._expired_row_tests(tenant)[1])
 
     @cached_statement
     def boundary_query(self, scope: Scope) -> Any:
@@ -347,9 +350,9 @@ class Rows:
     def split_scope(self, db: Connection, rest: Scope) -> Iterator[Scope]:
         """Split a scope into partitions of bounded size. The last one has no upper bound."""
         while len(positions := db.execute(*self.boundary_query(rest)).all()) == 2:
-            border = list(positions[0])
-            yield replace(rest, upto=border)
-            rest = rest.starting_after(border)
+            boundary = list(positions[0])
+            yield replace(rest, upto=boundary)
+            rest = rest.starting_after(boundary)
         yield rest
 
     # Conditions
@@ -375,6 +378,7 @@ class Rows:
         return and_(*tests)
 
     def _expired(self, cutoff: ColumnElement[int], *, bounded: bool = False) -> Test:
+        """Build the SQL condition that a row has a valid time before ``cutoff`` and matches the policy's ``where``."""
         has_time = times.is_at_or_after(self._age, self.policy.unit, times.EARLIEST)
         if bounded:  # hide this bound from the index, so that the scan starts at the scope's own lower bound
             has_time = has_time.is_(sa.true())
@@ -389,6 +393,7 @@ class Rows:
         return self._has_key(self._key)
 
     def _has_key(self, columns: Sequence[ColumnElement[Any]]) -> Test:
+        """Build the SQL condition that ``columns`` equal one of the keys in the ``keys`` bind parameter."""
         key, key_values = self._key, self._keys_column()
         if not self.graph.is_postgres:
             parts = [sa.func.json_extract(key_values, f"$[{n}]") for n in range(len(key))] if key[1:] else [key_values]
@@ -407,16 +412,17 @@ class Rows:
             return sa.func.unnest(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), type_=TEXT).column_valued()
         return sa.func.json_each(sa.bindparam("1keys")).table_valued("value").c.value
 
-    def _position_params(self, border: str) -> Any:
-        return sa.tuple_(*(parameter(column, f"1{border}{n}") for n, column in enumerate(self._order)))
+    def _position_params(self, bound_name: str) -> Any:
+        """Build the tuple of bind parameters for a range bound (``after`` or ``upto``), one for each sort column."""
+        return sa.tuple_(*(parameter(column, f"1{bound_name}{n}") for n, column in enumerate(self._order)))
 
     def parameters(
         self, scope: Scope, keys: Sequence[Key] | None = None, **extra_params: Value | bytes
     ) -> dict[str, Any]:
         """Return the parameters of a statement over the scope."""
         params: dict[str, Any] = {"tenant": scope.tenant}
-        for border, position in (("after", scope.after), ("upto", scope.upto)):
-            params |= {f"{border}{n}": value for n, value in enumerate(position or ())}
+        for bound_name, position in (("after", scope.after), ("upto", scope.upto)):
+            params |= {f"{bound_name}{n}": value for n, value in enumerate(position or ())}
         if self.graph.is_postgres:
             params = {name: str(value) for name, value in params.items()}
         if keys is not None:
@@ -467,7 +473,7 @@ def acquire_locks(db: Connection, lock: Any, parameters: dict[str, Any]) -> None
         previous, locked = locked, set(db.execute(lock, parameters))
 
 
-def _counted(query: Any) -> Any:
+def _count_query(query: Any) -> Any:
     return sa.select(sa.func.count()).select_from(query.subquery())
 
 

@@ -51,6 +51,7 @@ class _Declaration(NamedTuple):
 
 
 def _declarations(policy: RetentionPolicy, lineage: tuple[Child, ...] = ()) -> Iterator[_Declaration]:
+    """Yield each legal hold source that a policy declares, on its own table and on nested child tables."""
     owner = lineage[-1] if lineage else policy
     for holds in lineage[-1].holds if lineage else policy.all_holds:
         yield _Declaration(policy, lineage, owner.table, holds)
@@ -78,6 +79,7 @@ class _Builder:
         self._ownership = Ownership(catalog, policy, self._peers, lambda table: bool(self._holds_on(table)))
 
     def build(self) -> Graph:
+        """Build the graph of tables that the policy's deletions reach, with the row key and the deletion order."""
         catalog, policy = self._catalog, self._policy
         root = self._build_node(catalog.canonical_name(policy.table), (), ())
         for table in policy.delete_unexpired:
@@ -112,11 +114,13 @@ class _Builder:
     # A different ``database`` setting may still mean this database. Assume so if the tables and columns exist here.
 
     def _policy_applies(self, peer: RetentionPolicy) -> bool:
+        """Return whether another policy applies here: it names this database, or its table and columns exist in it."""
         tenant = peer.tenant.via[:1] if isinstance(peer.tenant, Via) else as_tuple(peer.tenant)
         columns = {*peer.key_columns, *tenant, *peer.age_columns}
         return peer.database == self._policy.database or has_columns(self._catalog.db, peer.table, columns)
 
     def _hold_applies(self, declaration: _Declaration) -> bool:
+        """Return whether a legal hold applies here: its policy names this database, or its columns exist in it."""
         holds = declaration.holds
         if isinstance(holds, RowHold):
             required_columns = [(declaration.table, as_tuple(holds.column))]
@@ -154,6 +158,7 @@ class _Builder:
         return node
 
     def _add_child(self, node: Node, lineage: tuple[Child, ...]) -> None:
+        """Add a declared child table below ``node``. Raises :class:`ConfigError` if it cannot be a child."""
         table = lineage[-1].table
         # A declared child ends where its declaration does, so it may be in its parent's own table.
         if self._catalog.canonical_name(table) != node.table and (reason := self._cannot_descend(node, table)):
@@ -185,6 +190,7 @@ class _Builder:
             yield replace(key, table=max(parents, key=lambda parent: len(catalog.parts(parent)), default=key.table))
 
     def _add_foreign_key(self, node: Node, key: ForeignKey) -> None:
+        """Add an incoming foreign key to ``node`` as a column reset, a cascade or a blocking reference."""
         catalog = self._catalog
         catalog.columns(key.table)
         link = TableLink(key.table, key.columns, node.table, key.referred)
@@ -208,6 +214,7 @@ class _Builder:
             node.references.append(Reference(link, is_hold, immediate=key.action == "RESTRICT", deferred=key.deferred))
 
     def _add_altered(self, node: Node, key: ForeignKey) -> None:
+        """Track the rows whose foreign key the database would reset or update, if legal holds can protect them."""
         link = TableLink(key.table, key.columns, node.table, key.referred)
         altered = self._protected_node(key.table, (*node.path, link), declared=False)
         if altered.can_be_held:
@@ -226,6 +233,7 @@ class _Builder:
         return None
 
     def _is_hold_key(self, protection: Protection, key: ForeignKey) -> bool:
+        """Return whether ``key`` is the foreign key by which the legal hold table refers to the protected row."""
         holds = protection.holds
         if not isinstance(holds, Holds) or not holds.object or not self._catalog.overlap(holds.table, key.table):
             return False
@@ -274,7 +282,7 @@ class _Builder:
         return False
 
     def _resolve_hold(self, table: str, declaration: _Declaration) -> Protection:
-        """Validate a hold source for a table. If it is matched by tenant, the result has the declared tenant path."""
+        """Validate a legal hold source for a table, and resolve the columns and tenant path that match it to rows."""
         if (table, id(declaration)) in self._resolved:
             return self._resolved[table, id(declaration)]
         catalog, (policy, lineage, _, holds) = self._catalog, declaration
@@ -290,6 +298,7 @@ class _Builder:
         return self._resolved.setdefault((table, id(declaration)), protection)
 
     def _node_protection(self, node: Node, declaration: _Declaration) -> Protection:
+        """Resolve a legal hold source on a node's table, omitting the tenant lookup if the batch's tenant applies."""
         protection = self._resolve_hold(node.table, declaration)
         tenant = protection.tenant
         if tenant == self._tenant_of(node):
@@ -303,7 +312,7 @@ class _Builder:
         return protection
 
     def _inherited_protection(self, node: Node, steps: tuple[OwnerStep, ...], declaration: _Declaration) -> Protection:
-        """Resolve a hold source on the owners of a node's rows.
+        """Resolve a legal hold source that a node's rows inherit from the ancestor rows at the end of ``steps``.
 
         If both tenant columns have the same name, owners are expected to belong to the batch's tenant, so that a new
         hold waits for that tenant only. Otherwise it waits for the batches of all tenants.
@@ -317,6 +326,7 @@ class _Builder:
         return replace(protection, tenant=tenant if tenant.links else None, same_tenant=tenant.column)
 
     def _build_retention(self, node: Node, policy: RetentionPolicy) -> Retention:
+        """Validate a child table's own retention policy, and resolve the tenant path for its per-tenant periods."""
         validation.check_expiry(self._catalog, node.table, policy)
         tenant = tenant_path(self._catalog, policy) if policy.periods else None
         return Retention(policy, None if tenant == self._tenant_of(node) else tenant)

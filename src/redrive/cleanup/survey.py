@@ -73,20 +73,20 @@ def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
 def count_sweep_rows(db: Connection, rows: Rows, cutoff_at: int) -> SweepSurvey:
     """Count the rows that a sweep would remove or keep. Reads every affected table in full."""
     graph, children, sources = rows.graph, _child_tables(rows), list(_tests_by_source(rows))
-    free, held, blocked, sums = 0, 0, Counter[str](), Counter[str | _Source]()
-    with_free, with_held = [], []
+    removable_count, held_count, blocked, sums = 0, 0, Counter[str](), Counter[str | _Source]()
+    removable_scopes, held_scopes = [], []
     for scope, counts in count_each(db, rows, scopes(db, rows, cutoff_at)):
-        free += counts.free
+        removable_count += counts.free
         sums[graph.root.table] += counts.free
-        held += counts.held
+        held_count += counts.held
         blocked.update(counts.blocked_by)
         if counts.free and children:
-            with_free.append(scope)
+            removable_scopes.append(scope)
         if counts.held:
-            with_held.append(scope)
-    for _, (totals,) in run_each(db, rows, _affected, with_free):
+            held_scopes.append(scope)
+    for _, (totals,) in run_each(db, rows, _affected, removable_scopes):
         sums.update(dict(zip(children, totals, strict=True)))
-    for _, (totals,) in run_each(db, rows, _protected, with_held):
+    for _, (totals,) in run_each(db, rows, _protected, held_scopes):
         sums.update(dict(zip(sources, totals, strict=True)))
     tables = [
         TableCount(name, sums[name], db.execute(_count_query(graph.table(name))).scalar_one())
@@ -96,7 +96,7 @@ def count_sweep_rows(db: Connection, rows: Rows, cutoff_at: int) -> SweepSurvey:
         HoldCount(source[0], str(source[1]), db.execute(_count_open_holds(rows, source)).scalar_one(), sums[source])
         for source in sources
     ]
-    return SweepSurvey(ExpiredRowCounts(free, held, dict(blocked)), tables, holds)
+    return SweepSurvey(ExpiredRowCounts(removable_count, held_count, dict(blocked)), tables, holds)
 
 
 def _child_tables(rows: Rows) -> list[str]:
@@ -104,6 +104,7 @@ def _child_tables(rows: Rows) -> list[str]:
 
 
 def _tests_by_source(rows: Rows) -> dict[_Source, list[Test]]:
+    """Group the SQL conditions for legal holds by their table, hold source and time unit."""
     tests_by_source: dict[_Source, list[Test]] = {}
     for node, protection, test in rows.conditions.by_source:
         tests_by_source.setdefault((node.table, protection.holds, protection.unit), []).append(test)
@@ -131,9 +132,15 @@ def _affected(rows: Rows, scope: Scope) -> Any:
         # An OR of the paths would scan the table for every tenant. Instead, group the rows that no path tells apart,
         # and let UNION drop the repeated groups.
         columns = dict.fromkeys(column for link in links for column in link.columns)
-        traits = [*(table.c[column] for column in columns), *(condition(link.where) for link in links if link.where)]
-        groups = sa.select(sa.func.count().label("size"), *(trait.label(f"{n}trait") for n, trait in enumerate(traits)))
-        groups = groups.group_by(*(sa.literal_column(str(n + 2)) for n in range(len(traits))))
+        group_columns = [
+            *(table.c[column] for column in columns),
+            *(condition(link.where) for link in links if link.where),
+        ]
+        groups = sa.select(
+            sa.func.count().label("size"),
+            *(group_column.label(f"{n}trait") for n, group_column in enumerate(group_columns)),
+        )
+        groups = groups.group_by(*(sa.literal_column(str(n + 2)) for n in range(len(group_columns))))
         size = sa.union(*map(groups.where, paths)).subquery().c.size
         queries[name] = sa.select(sa.cast(sa.func.coalesce(sa.func.sum(size), 0), sa.BigInteger()))
     return sa.select(*(count.correlate(None).scalar_subquery() for count in queries.values()))
@@ -141,6 +148,7 @@ def _affected(rows: Rows, scope: Scope) -> Any:
 
 @cached_statement
 def _protected(rows: Rows, scope: Scope) -> Any:
+    """Build a query that counts, for each legal hold source, the expired rows that it protects."""
     counts = (count_matching(rows, tests) for tests in _tests_by_source(rows).values())
     return sa.select(*counts).select_from(rows.conditions.table).where(rows.is_due(scope))
 

@@ -238,7 +238,7 @@ class Sweeps:
 
     def _measure_impact(self, policy: RetentionPolicy, due_at: int) -> Impact:
         target = self._targets.for_policy(policy)
-        rows = target.rows(_undivided(policy))
+        rows = target.rows(_without_partitioner(policy))
         with target.read_transaction(snapshot=True) as db:
             for _, message, hint in privileges.find_missing_privileges(db, privileges.count_privileges(rows.graph)):
                 raise ConfigError(message, param="cleanup", hint=hint)
@@ -310,7 +310,7 @@ class Sweeps:
         cleanup_policy, due_at = self._cleanup_policy(policy), self._resolve_due_at(at)
         target = self._targets.for_policy(cleanup_policy)
         self._require_ready(cleanup_policy)
-        sweep, stop_reason = sweep_id(policy, due_at), self._over_limit(cleanup_policy, due_at)
+        sweep, stop_reason = sweep_id(policy, due_at), self._confirmation_reason(cleanup_policy, due_at)
         if actor is not None:
             self._audit("sweep.run", sweep, None, actor)
         sweep_view = self.show(admit_sweep(target, cleanup_policy, due_at, self._now, self._queue, stop_reason))
@@ -322,11 +322,13 @@ class Sweeps:
         return sweep_view
 
     def _require_ready(self, policy: RetentionPolicy) -> None:
+        """Raise :class:`ConfigError` if a check of the policy finds a problem that prevents sweeps."""
         for finding in self.check(policy.name):
             if finding.stops:
                 raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
 
-    def _over_limit(self, policy: RetentionPolicy, due_at: int) -> str | None:
+    def _confirmation_reason(self, policy: RetentionPolicy, due_at: int) -> str | None:
+        """Return why a sweep needs confirmation, or None. ``max_share`` caps the fraction of rows it may remove."""
         return None if policy.max_share is None else self._measure_impact(policy, due_at).over_limit
 
     @operation(Role.ADMIN, "confirm sweeps", endpoint=post("/sweeps/{sweep}/confirm", "confirm_sweep"))
@@ -384,7 +386,11 @@ class Sweeps:
         if awaits_confirmation(row):
             hint = f"run: redrive sweep confirm {sweep} --reason TEXT"
             raise Conflict(f"{sweep} awaits confirmation: {row.cancelled_why}", param="sweep", hint=hint)
-        if row.cancelled_at is not None and not row.queued and (stop_reason := self._over_limit(policy, row.due_at)):
+        if (
+            row.cancelled_at is not None
+            and not row.queued
+            and (stop_reason := self._confirmation_reason(policy, row.due_at))
+        ):
             with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
                 confirmation.request_again(db, sweep, stop_reason)
             self._audit("sweep.resumed", sweep, reason, actor)
@@ -572,6 +578,7 @@ class Sweeps:
             return self._build_view(db, load_sweep(db, sweep))
 
     def _build_view(self, db: sa.Connection, row: Any) -> SweepView:
+        """Build a sweep's status, adding its archive summary and, while it runs, any failed partition."""
         sweep_view = build_sweep_view(db, row)
         if {"archive", "after_delete"} & set(re.split("[ ;]", row.subject)):  # otherwise the role may lack access
             sweep_view = replace(sweep_view, archive=archive_report.summary(db, row.sweep))
@@ -599,8 +606,12 @@ class Sweeps:
 
     @translate_errors()
     def _count_backlog(self, policy: str) -> SweepBacklog:
+        """Count a policy's expired rows that are under no legal hold, and look up its last complete sweep."""
         cleanup_policy, target = self._policy_and_target(policy)
-        rows, cutoff_at = target.rows(_undivided(cleanup_policy)), self._resolve_due_at(None) - cleanup_policy.keep_us
+        rows, cutoff_at = (
+            target.rows(_without_partitioner(cleanup_policy)),
+            self._resolve_due_at(None) - cleanup_policy.keep_us,
+        )
         with target.read_transaction(statement_ms=LONG_TIMEOUT_MS) as db:
             overdue = sum(counts.due - counts.held for _, counts in count_each(db, rows, scopes(db, rows, cutoff_at)))
             return SweepBacklog(overdue, report.last_complete(db, policy))
@@ -672,7 +683,7 @@ class Sweeps:
         yield from policies_by_target.items()
 
 
-def _undivided(policy: RetentionPolicy) -> RetentionPolicy:
+def _without_partitioner(policy: RetentionPolicy) -> RetentionPolicy:
     """Return the policy without its custom partitioning function (``divide``), so that counting rows does not call it.
 
     Applications can rely on one call of that function per sweep.

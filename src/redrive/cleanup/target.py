@@ -83,7 +83,9 @@ class SweptDatabase:
 
     def __init__(self, url: str, ledger: str) -> None:
         self._engine = (
-            _postgres_engine(url) if is_postgres(url) else _sqlite_engine(url, of_ledger=_is_ledger_file(url, ledger))
+            _postgres_engine(url)
+            if is_postgres(url)
+            else _sqlite_engine(url, is_ledger_file=_is_ledger_file(url, ledger))
         )
         self._rows: dict[RetentionPolicy, tuple[float, Rows]] = {}
         self._write_turn: AbstractContextManager[Any] = nullcontext() if is_postgres(url) else SqliteWriteLock()
@@ -254,7 +256,7 @@ def _postgres_engine(url: str) -> Engine:
     )
 
 
-def _sqlite_engine(url: str, *, of_ledger: bool) -> Engine:
+def _sqlite_engine(url: str, *, is_ledger_file: bool) -> Engine:
     from redrive.ledger.sqlite.connect import path_of
 
     path = path_of(url)
@@ -264,7 +266,7 @@ def _sqlite_engine(url: str, *, of_ledger: bool) -> Engine:
         conn = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False)
         conn.execute("PRAGMA foreign_keys = ON")
         identifiers.register(conn)
-        if of_ledger:
+        if is_ledger_file:
             conn.execute("PRAGMA wal_autocheckpoint = 0")  # the ledger's writer checkpoints between writes
         return conn
 

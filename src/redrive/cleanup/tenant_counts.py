@@ -27,7 +27,11 @@ _TENANTS: Final = "redrive_tenants"
 def run_each(
     db: Connection, rows: Rows, build: Callable[[Rows, Scope], Asked], scopes: Iterable[Scope]
 ) -> Iterator[tuple[Scope, Sequence[Any]]]:
-    """Yield each scope with its statement's result. Without ``divide``, the scopes must differ only in their tenant."""
+    """Run the query that ``build`` returns for each tenant's scope, and yield the scope with its result.
+
+    On PostgreSQL, one statement serves many tenants. Unless the policy has a custom partitioning function (``divide``),
+    the scopes must differ only in their tenant.
+    """
     graph = rows.graph
     if graph.tenant is None or rows.policy.divide is not None or not is_typed(rows.conditions.tenant_column()):
         yield from ((scope, db.execute(*build(rows, scope)).all()) for scope in scopes)

@@ -20,7 +20,7 @@ from redrive.domain.units import DAY, SECOND
 
 EARLIEST: Final = sa.literal(365 * DAY, sa.BigInteger())
 """The start of 1971. Earlier values, such as 0, the epoch or the year 1, are placeholders for a missing time."""
-_DAY_ENDS: Final = timedelta(hours=36)
+_DATE_OVER_IN_ALL_ZONES: Final = timedelta(hours=36)
 """This long after a day begins in UTC, it is over in every time zone."""
 _JULIAN_EPOCH: Final = 2440587.5
 """The start of 1970 as a Julian day."""
@@ -100,11 +100,11 @@ def has_passed(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bo
         now_us = (func.julianday("now") - _JULIAN_EPOCH) * DAY
         text_passed = and_(
             _parse_instant_sql(column) >= EARLIEST,
-            _parse_instant_sql(column, _DAY_ENDS // timedelta(microseconds=1)) <= now_us,
+            _parse_instant_sql(column, _DATE_OVER_IN_ALL_ZONES // timedelta(microseconds=1)) <= now_us,
         )
         return sa.case((func.typeof(column) == "text", text_passed), else_=number_passed)
     if isinstance(column.type, sa.DateTime | sa.Date):
-        latest = func.now() - _DAY_ENDS if isinstance(column.type, sa.Date) else func.now()
+        latest = func.now() - _DATE_OVER_IN_ALL_ZONES if isinstance(column.type, sa.Date) else func.now()
         return and_(is_at_or_after(column, None, EARLIEST), column <= latest)
     return number_passed if isinstance(column.type, NUMBERS) else sa.false()
 

@@ -37,17 +37,18 @@ class SweepMaintenance:
 
         Policies take turns, and an error in one is logged without stopping the others.
         """
-        active, worked = (
+        active_policies, did_work = (
             [policy for policy in self._policies.values() if self._try_step(policy, self._is_needed)],
             False,
         )
         step = partial(self._step, defaultdict(ArchiveIndex))
-        while active and not stop.is_set():
-            active = [policy for policy in active if self._try_step(policy, step)]
-            worked = worked or bool(active)
-        return worked
+        while active_policies and not stop.is_set():
+            active_policies = [policy for policy in active_policies if self._try_step(policy, step)]
+            did_work = did_work or bool(active_policies)
+        return did_work
 
     def _is_needed(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
+        """Return whether the archive table is installed. Warn of ``after_delete`` jobs that have no handler."""
         for job in policy.after_delete:
             if job.handler not in self._queue.handlers():
                 self._warn(policy, f"this worker has no handler {job.handler}")
@@ -57,6 +58,7 @@ class SweepMaintenance:
     def _step(
         self, indexes: Mapping[SweptDatabase, ArchiveIndex], target: SweptDatabase, policy: RetentionPolicy
     ) -> bool:
+        """Enqueue one outbox entry's jobs, or else erase one expired archive batch. Return False if idle."""
         return relay_next(target, [policy.name], self._queue) or erase_next(target, policy, indexes[target])
 
     def _try_step(self, policy: RetentionPolicy, step: Callable[[SweptDatabase, RetentionPolicy], bool]) -> bool:

@@ -35,13 +35,13 @@ _KEY_TYPES: Final = AllowedTypes(
 _FLAG_TYPES: Final = AllowedTypes((sa.Boolean, *NUMBERS), "a boolean or integer column, or test a status with where")
 _FLAG_OR_TIME_TYPES: Final = AllowedTypes((*_FLAG_TYPES.types, *_TIME_TYPES), "a boolean, integer or time column")
 _PERIOD_TYPES: Final = AllowedTypes((*NUMBERS, sa.Numeric, sa.Float, sa.String), "a column that contains a number")
-_MEANS_OPEN: Final = re.compile(
+_ACTIVE_FLAG_NAME: Final = re.compile(
     r"(is)?(legal)?(hold|case)?(is|still)?(active|open|enabled|held|(on)?hold|inforce|ineffect|current|valid)(flag)?"
 )
-_MEANS_ENDED: Final = re.compile(
+_RELEASED_FLAG_NAME: Final = re.compile(
     r"(is)?(legal)?(hold|case)?(is)?(released|closed|lifted|ended|inactive|disabled|revoked|expired|deleted)(flag)?"
 )
-_MEANS_START: Final = re.compile(
+_HOLD_START_NAME: Final = re.compile(
     r"(?!.*(until|till|through|(?<!susp)end|expir|releas|lift))"
     r".*((held|hold|ed|set|frozen)(at|on)|date|time|timestamp|since|from|(start|begin)s?(at|on)?)"
 )
@@ -137,7 +137,7 @@ def check_action(catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
         if isinstance(column_type, NUMBERS) and not is_flag(column, column_type) and policy.unit is None:
             hint = "use a time or boolean column, or a numeric age column with the same unit"
             raise ConfigError(f"{table}.{column} is a numeric time without a unit", param="soft_delete", hint=hint)
-        if _name_matches(column, _MEANS_OPEN):
+        if _name_matches(column, _ACTIVE_FLAG_NAME):
             hint = f"to clear a flag, use anonymise = {{ {column} = false }}"
             raise ConfigError(f"soft_delete would set {table}.{column} to true", param="soft_delete", hint=hint)
 
@@ -148,7 +148,7 @@ def check_row_hold(catalog: SchemaCatalog, table: str, hold: RowHold) -> None:
     check_condition(catalog, table, hold.where)
     if hold.column is None or isinstance(catalog.columns(table)[hold.column], sa.Boolean):
         return
-    if _name_matches(hold.column, _MEANS_START):
+    if _name_matches(hold.column, _HOLD_START_NAME):
         where = json.dumps(f"{catalog.db.dialect.identifier_preparer.quote(hold.column)} IS NOT NULL")
         message = f"{table}.{hold.column} looks like the start of a hold, but holds.column is read as its end"
         raise ConfigError(message, param="holds", hint=f"use holds = {{ where = {where} }}")
@@ -168,8 +168,8 @@ def check_hold_table(
     if holds.names is None:
         _check_default_names(catalog, table, holds, names)
     for option, column, opposite, pattern in (
-        ("released", holds.released, "active", _MEANS_OPEN),
-        ("active", holds.active, "released", _MEANS_ENDED),
+        ("released", holds.released, "active", _ACTIVE_FLAG_NAME),
+        ("active", holds.active, "released", _RELEASED_FLAG_NAME),
     ):
         if _name_matches(column, pattern):
             message = f'{option} = "{column}" looks inverted: open holds in {holds.table} would be ignored'

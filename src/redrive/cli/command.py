@@ -275,6 +275,10 @@ def _set_signature(
 
 
 def _build_session(ctx: typer.Context, arguments: dict[str, Any], flags: Mapping[str, Any]) -> CliSession:
+    """Build the session from the shared options, which are removed from ``arguments``.
+
+    An option given before the command name applies unless it is also given after it.
+    """
     from redrive.cli.session import CliSession
 
     root_options: dict[str, Any] = ctx.obj or {}

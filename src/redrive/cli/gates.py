@@ -103,7 +103,7 @@ def apply_to_gate(session: CliSession, options: Mapping[str, Any], act: Callable
 
 
 def _warn_if_shared(session: CliSession, gate: Gate) -> None:
-    """Warn that the tenant setting does not confine a scope that all tenants share."""
+    """Warn if a tenant is selected but the limit scope (``gate``) is shared by all tenants."""
     is_webhook = gate.kind is GateKind.DESTINATION and gate.name.startswith("dst_")
     if session.selected_tenant is not None and gate.kind is not GateKind.TENANT and not is_webhook:
         session.out.warn(f"{gate} is shared by all tenants, so this does not affect only {session.selected_tenant}")

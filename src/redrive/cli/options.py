@@ -207,7 +207,9 @@ def settings_from_options(
     values = {name: value for name, value in options.items() if value not in (None, []) and name != "generate_secret"}
     changes: dict[str, Any] = _default_values(clear or [])
     policy: dict[str, Any] = {name: values.pop(name) for name in _POLICY_FIELDS if name in values}
-    timeouts = {name: read_seconds(values.pop(name), f"{name}_timeout") for name in _TIMEOUTS if name in values}
+    timeouts = {
+        name: read_seconds(values.pop(name), f"{name}_seconds_until_wakeup") for name in _TIMEOUTS if name in values
+    }
     for name, value in values.items():
         changes[name] = _READERS[name](value) if name in _READERS else value
     if policy:

@@ -31,16 +31,18 @@ def main(fd: int) -> int:
 
     The code is 2 if the child cannot run the parent's application.
     """
-    hello = _read_hello(fd)
-    if hello is None:
+    startup_message = _read_startup_message(fd)
+    if startup_message is None:
         return 0
-    settings = WorkerSettings(**{**hello["worker"], "breaker": BreakerRules(**hello["worker"]["breaker"])})
+    settings = WorkerSettings(
+        **{**startup_message["worker"], "breaker": BreakerRules(**startup_message["worker"]["breaker"])}
+    )
     stop_with_parent(fd, lambda: settings.drain_s)
-    mark_as_child(json.dumps(hello).encode() + b"\n")
+    mark_as_child(json.dumps(startup_message).encode() + b"\n")
     try:
-        app = _load_application(hello)
+        app = _load_application(startup_message)
         app.worker_settings = settings
-        run(app, burst=True, linger=hello["idle_s"], solo=fd, owned=True, supervised=True)
+        run(app, burst=True, linger=startup_message["idle_s"], solo=fd, owned=True, supervised=True)
     except (RedriveError, ImportError) as exc:
         sys.stderr.write(f"redrive: {exc}\n")
         return 2
@@ -48,39 +50,40 @@ def main(fd: int) -> int:
     return 0
 
 
-def _read_hello(fd: int) -> dict[str, Any] | None:
+def _read_startup_message(fd: int) -> dict[str, Any] | None:
     """Read the parent's startup message, one line of JSON. Return None if the parent has exited."""
     received = b""
     while not received.endswith(b"\n"):
         if not (chunk := os.read(fd, 65536)):
             return None
         received += chunk
-    hello: dict[str, Any] = json.loads(received)
-    return hello
+    startup_message: dict[str, Any] = json.loads(received)
+    return startup_message
 
 
-def _load_application(hello: dict[str, Any]) -> Any:
+def _load_application(startup_message: dict[str, Any]) -> Any:
     """Load the parent's application with the parent's ledger. Raise :class:`ConfigError` if a handler is missing."""
     from redrive.app import Redrive
 
-    sys.path[:] = hello["path"]
-    app: Any = _import_once(hello["module"], hello["file"])
-    for module, file in hello["homes"]:
+    sys.path[:] = startup_message["path"]
+    app: Any = _import_once(startup_message["module"], startup_message["file"])
+    for module, file in startup_message["homes"]:
         _import_once(module, file)
-    for part in hello["name"].split("."):
+    for part in startup_message["name"].split("."):
         app = getattr(app, part, None)
-    where = f"{hello['module'] or hello['file']}:{hello['name']}"
+    import_path = f"{startup_message['module'] or startup_message['file']}:{startup_message['name']}"
     if not isinstance(app, Redrive):
-        raise ConfigError(f"{where} is a {type(app).__name__}, not a Redrive", param="solo_app")
-    for name, versions in hello["routes"]:
+        raise ConfigError(f"{import_path} is a {type(app).__name__}, not a Redrive", param="solo_app")
+    for name, versions in startup_message["routes"]:
         job = app.job_handlers.get(name)
         if job is None or not job.envelope_versions.issuperset(versions):
             raise ConfigError(
-                f"importing {where} registers no handler {name!r} that decodes versions {versions}", param="solo_app"
+                f"importing {import_path} registers no handler {name!r} that decodes versions {versions}",
+                param="solo_app",
             )
     app.close()
-    app.url, app.environment = hello["ledger"], hello["environment"]
-    app.max_payload_bytes = hello.get("max_payload_bytes", app.max_payload_bytes)
+    app.url, app.environment = startup_message["ledger"], startup_message["environment"]
+    app.max_payload_bytes = startup_message.get("max_payload_bytes", app.max_payload_bytes)
     return app
 
 

@@ -162,6 +162,7 @@ def _path(name: str) -> str:
 
 
 def _tenant_param(tenant: str) -> str | None:
+    """Return the tenant to send, or None if the caller left the argument at its default."""
     return None if tenant is DEFAULT_TENANT else tenant
 
 

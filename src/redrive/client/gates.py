@@ -30,7 +30,10 @@ class RemoteLimits(RemoteService):
     def set(
         self, gate: Gate, *, reason: str | None = None, actor: str = "", seen: Limit | None = None, **changes: Any
     ) -> GateView:
-        """Update the given limits of a scope and keep the others. A value of None removes that limit."""
+        """Update the given limits of a scope (``gate``) and keep the others. A value of None removes that limit.
+
+        If ``seen`` is given, the update succeeds only if the scope still has those limits.
+        """
         new_limits = {name: _encode_limit(value) for name, value in changes.items() if value is not None}
         removed_limits = [name for name, value in changes.items() if value is None]
         body = {"gate": gate_params(gate), "reason": reason, "without": removed_limits, **new_limits}

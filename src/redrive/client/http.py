@@ -88,7 +88,7 @@ class Http:
         """Send a GET request and return the decoded body. Query values of None are omitted."""
         query["restrict"] = self._restriction and json.dumps(self._restriction)
         query_string = urlencode([(name, text) for name, value in query.items() for text in _query_values(value)])
-        return self._request("GET", quote(path) + (f"?{query_string}" if query_string else ""), None, repeat=True)
+        return self._request("GET", quote(path) + (f"?{query_string}" if query_string else ""), None, idempotent=True)
 
     def pages(self, path: str, after: str | None = None, **query: Any) -> Iterator[Any]:
         """Yield every item of a paginated list, optionally starting ``after`` a cursor."""
@@ -102,20 +102,20 @@ class Http:
     def post(self, path: str, body: Mapping[str, Any], *, repeat: bool = False, method: str = "POST") -> Any:
         """Send a JSON request and return the decoded body. ``repeat`` marks it as idempotent and safe to retry."""
         fields = {name: value for name, value in {**body, "restrict": self._restriction}.items() if value is not None}
-        return self._request(method, quote(path), canonical_json(fields), repeat=repeat)
+        return self._request(method, quote(path), canonical_json(fields), idempotent=repeat)
 
     def close(self) -> None:
         """Close the idle connections. A later request opens a new one."""
         self._pool.close()
 
-    def _request(self, method: str, path: str, body: bytes | None, *, repeat: bool) -> Any:
+    def _request(self, method: str, path: str, body: bytes | None, *, idempotent: bool) -> Any:
         deadline = time.monotonic() + self._retry_timeout_s
         while True:
             try:
                 response = self._pool.request(method, self._base_path + path, body, self._headers)
             except HTTPError as exc:
                 cause = exc.__cause__ or next((arg for arg in exc.args if isinstance(arg, Exception)), exc)
-                if not repeat or isinstance(cause, ssl.SSLCertVerificationError) or time.monotonic() >= deadline:
+                if not idempotent or isinstance(cause, ssl.SSLCertVerificationError) or time.monotonic() >= deadline:
                     reason = cause.strerror or str(cause) if isinstance(cause, OSError) else type(cause).__name__
                     raise LedgerUnavailable(f"{self.where} cannot be reached: {reason}") from exc
                 time.sleep(min(1.0, max(0.0, deadline - time.monotonic())))
@@ -125,7 +125,7 @@ class Http:
                 return document
             error = _api_error(status, document)
             # Only the API can promise that a rejected request had no effect.
-            may_retry = status in (429, 503) if error else repeat and status in _TRANSIENT_STATUSES
+            may_retry = status in (429, 503) if error else idempotent and status in _TRANSIENT_STATUSES
             error = error or _proxy_error(self.where, response)
             if isinstance(error, TooMuchWaiting):
                 error.retry_after_s = delay

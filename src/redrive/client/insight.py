@@ -88,6 +88,7 @@ def fetch_diagnosis(http: Http) -> Diagnosis:
 
 
 def _decode_suspect(document: dict[str, Any]) -> ProblemGroup:
+    """Decode one problem in the doctor's report: its findings, an example delivery and the totals."""
     findings = tuple(DoctorFinding(Rule(item["rule"]), item["evidence"]) for item in document["findings"])
     delivery = LoggedDelivery(
         document["event"] or "", document["destination"] or "", tuple(map(_decode_budget, document["budgets"]))
@@ -96,6 +97,7 @@ def _decode_suspect(document: dict[str, Any]) -> ProblemGroup:
 
 
 def _decode_budget(document: dict[str, Any]) -> AttemptSeries:
+    """Decode one job's series of attempts under a single retry budget from the doctor's report."""
     job, delivered_at = (
         document["job"],
         None if document["delivered_at"] is None else _parse_time_us(document["delivered_at"]),

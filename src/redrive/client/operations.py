@@ -84,6 +84,7 @@ def _decode_status(document: dict[str, Any]) -> StatusView:
 
 
 def _decode_due(document: dict[str, Any]) -> DueView:
+    """Decode the counts of due deliveries. If ``startable`` is missing, assume that all due ones can start."""
     return decode_record(DueView, {"startable": document["due"], **document})  # Older servers do not report startable.
 
 

@@ -139,7 +139,7 @@ def _parse_ledger(raw: Any, name: str) -> str:
     return str(raw)
 
 
-def _import_path(raw: Any, name: str) -> str:
+def _parse_import_path(raw: Any, name: str) -> str:
     module, _, attribute = string(raw, name).partition(":")
     if not all(part.isidentifier() for part in (*module.split("."), *attribute.split("."))):
         raise InvalidSetting("module:attribute, for example shop.tasks:app")
@@ -158,7 +158,7 @@ def _parse_size(raw: Any, name: str) -> int:
     return raw
 
 
-def _seconds_parser(raw: Any, name: str) -> float:
+def _parse_seconds(raw: Any, name: str) -> float:
     if isinstance(raw, bool) or not isinstance(raw, int | float | str):
         raise InvalidSetting("a duration, for example 30, 2.5 or '500ms'")
     return duration_us(raw, name) / 1e6
@@ -176,14 +176,14 @@ def _parse_ports(raw: Any, name: str) -> tuple[int, ...]:
     return tuple(ports)
 
 
-def _parse_share(raw: Any, name: str) -> float:
+def _parse_fraction(raw: Any, name: str) -> float:
     try:
         return float(raw)
     except (TypeError, ValueError):
         raise InvalidSetting("a number from 0 to 1") from None
 
 
-def _address(raw: Any, name: str) -> tuple[str, int] | None:
+def _parse_listen_address(raw: Any, name: str) -> tuple[str, int] | None:
     if raw is False or raw == OFF:
         return None
     host, _, port = string(raw, name).rpartition(":")
@@ -224,12 +224,14 @@ def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None)
     return ValueType(read, None, display=display, is_table=True)
 
 
-ADDRESS: Final = ValueType(_address, "ADDRESS", display=lambda pair: ":".join(map(str, pair)) if pair else OFF)
+ADDRESS: Final = ValueType(
+    _parse_listen_address, "ADDRESS", display=lambda pair: ":".join(map(str, pair)) if pair else OFF
+)
 BOOLEAN: Final = ValueType(boolean, "", _boolean_from_text, cli_type=bool)
 COUNT: Final = ValueType(integer, "N", _integer_from_text)
-DURATION: Final = ValueType(_seconds_parser, "TIME", unit="s")
+DURATION: Final = ValueType(_parse_seconds, "TIME", unit="s")
 HANDLERS: Final = ValueType(_strings, "NAME", _handlers_from_text, cli_type=list[str])
-IMPORT_PATH: Final = ValueType(_import_path, "MODULE:ATTR")
+IMPORT_PATH: Final = ValueType(_parse_import_path, "MODULE:ATTR")
 LABEL: Final = ValueType(check_label, "NAME")
 LEDGER_URL: Final = ValueType(_parse_ledger, "URL")
 LOG_FORMAT: Final = ValueType(one_of(("text", "json")), "FORMAT")
@@ -242,7 +244,7 @@ PUBLIC_URL: Final = ValueType(_parse_public_url, "URL")
 RETENTION: Final = ValueType(
     lambda raw, name: RetentionRules.parse(raw), "RULES", display=lambda rules: rules and str(rules), is_table=True
 )
-SHARE: Final = ValueType(_parse_share, "N")
+SHARE: Final = ValueType(_parse_fraction, "N")
 SIZE: Final = ValueType(_parse_size, "SIZE")
 SLUG: Final = ValueType(check_slug, "NAME")
 THREADS: Final = COUNT._replace(read=optional(integer, AS_SLOTS), display=lambda count: count or AS_SLOTS)

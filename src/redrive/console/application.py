@@ -191,7 +191,7 @@ class Console:
             app.recovery = with_file_rules(app.recovery, app.url, app.environment)
         self._app = app
         self._access = Access(app, resolve_actor, origin)
-        self._refusals = DenialRecorder(app)
+        self._denials = DenialRecorder(app)
         self._background_queries = BackgroundQueries()
         routes = [
             Route("/static/{name}", self._serve_asset),
@@ -200,7 +200,7 @@ class Console:
             Route("/sign-in/{link}", self._follow_link, methods=["GET"]),
             Route("/sign-out", self._sign_out, methods=["POST"]),
             Route("/theme", self._cycle_theme, methods=["POST"]),
-            Route("/metrics", MetricsEndpoint(app, self._access, self._refusals).answer, methods=["GET"]),
+            Route("/metrics", MetricsEndpoint(app, self._access, self._denials).answer, methods=["GET"]),
             *(Route(path, self._page_endpoint(page), methods=["GET"]) for path, page in PAGES.items()),
             *(Route(path, self._action_endpoint(action), methods=["POST"]) for path, action in ACTIONS.items()),
             Route(
@@ -227,6 +227,7 @@ class Console:
         return endpoint
 
     async def _handle_request(self, request: Request, page: Page, action: Action | None) -> Response:
+        """Authenticate a request and run its page or form action, or ask the user to sign in."""
         description = action.doing if action is not None else "view a page"
         context = RequestContext(self._app, request, {}, None if action is None else _form_page_path(action, request))
         try:
@@ -253,7 +254,7 @@ class Console:
     ) -> Response:
         access = self._access
         visit = UserContext(
-            context, actor, self._refusals, self._background_queries, guest=access.uses_host_auth, origin=access.origin
+            context, actor, self._denials, self._background_queries, guest=access.uses_host_auth, origin=access.origin
         )
         return await run_in_threadpool(_run_view, visit, page, action)
 

@@ -103,6 +103,7 @@ def build_bar_chart(slices: Sequence[TimeBucket], now: int, mark_at: int | None 
 
 
 def _axis_label(at: int, now: int, *, precise: bool) -> str:
+    """Format a time for an axis. Unless ``precise``, omit the seconds for today and the year for other days."""
     text = clock(at, now)
     if precise:
         return text
@@ -110,7 +111,10 @@ def _axis_label(at: int, now: int, *, precise: bool) -> str:
 
 
 def build_rate_chart(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate) -> BarChart:
-    """Chart the deliveries replayed per 10 seconds against the planned rate."""
+    """Chart the deliveries replayed per 10 seconds against the planned rate.
+
+    ``went_out`` contains (time, whether it failed) pairs.
+    """
     start = max(since, now - _MAX_BARS * _BAR_US)
     bar_count = max(_MIN_BARS, -(-(now - start) // _BAR_US))
     counts = [[0, 0] for _ in range(bar_count)]

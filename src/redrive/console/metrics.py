@@ -25,7 +25,7 @@ class MetricsEndpoint:
     def __init__(self, app: Redrive, access: Access, refusals: DenialRecorder) -> None:
         self._app = app
         self._access = access
-        self._refusals = refusals
+        self._denials = refusals
         self._scrapes = ScrapeQueue(app.metrics)
 
     async def answer(self, request: Request) -> Response:
@@ -53,7 +53,7 @@ class MetricsEndpoint:
         try:
             require_permission(actor, Role.VIEWER, "read metrics", None)
         except Forbidden as exc:
-            self._refusals.record(actor, "read metrics", exc.message)
+            self._denials.record(actor, "read metrics", exc.message)
             raise
         status, text = self._scrapes.answer()
         return Response(text, status, media_type=CONTENT_TYPE)

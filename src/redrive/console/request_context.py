@@ -76,6 +76,7 @@ class RequestContext:
     """
 
     def __init__(self, app: Redrive, request: Request, form: Mapping[str, str], stands: str | None = None) -> None:
+        """Store the request's data. For a POST, ``stands`` is the path of the page that contains the form."""
         self.app = app
         self.request = request
         self.form = form
@@ -175,6 +176,7 @@ class UserContext(RequestContext):
         guest: bool,
         origin: str | None,
     ) -> None:
+        """Extend an unauthenticated request's context (``asked``) with the signed-in user."""
         super().__init__(asked.app, asked.request, asked.form, asked.stands)
         self.actor = actor
         self.denials = refusals

@@ -22,10 +22,12 @@ class AdviceTarget(NamedTuple):
 
 
 def _pause_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
+    """Return the command that pauses the affected handler or destination."""
     return f"redrive pause {target.gate} --reason ..."
 
 
 def _test_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
+    """Return the command that tests a registered webhook destination, or else the pause command."""
     return f"redrive destination test {target.registered}" if target.registered else _pause_command(target, delivery)
 
 
@@ -35,6 +37,7 @@ def _more_attempts_command(target: AdviceTarget, delivery: LoggedDelivery) -> st
 
 
 def _longer_age_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
+    """Return the command that doubles a webhook destination's maximum delivery age, or '' if there is none."""
     entries = [entry for budget in delivery.budgets for entry in budget.entries]
     ages_s = [(entry.expires_at - entries[0].at) // 1_000_000 for entry in entries if entry.expires_at is not None]
     if not target.registered or not ages_s:

@@ -27,7 +27,7 @@ _STEPS: Final = {word: step for step, words in _STATUS_WORDS.items() for word in
 _NUMBER: Final = re.compile(r"[+-]?\d+(?:[.,]\d+)?")
 _THOUSANDS: Final = re.compile(r"[+-]?\d{1,3}([., '\u2019\u00a0\u202f])\d{3}(?:\1\d{3})*(?:(?!\1)[.,]\d+)?")
 """Both 1,000 and 1.000 mean one thousand, because no column holds thousandths."""
-_ROUNDED: Final = re.compile(r"\d(?:[.,]\d+)?E\+\d+", re.IGNORECASE)
+_SCIENTIFIC_NOTATION: Final = re.compile(r"\d(?:[.,]\d+)?E\+\d+", re.IGNORECASE)
 _LOCAL_TIME: Final = re.compile(
     r"(\d{1,2})([./-])(\d{1,2})\2(\d{4}),?[ T]+(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,](\d{1,6})\d*)?)? ?([AaPp][Mm])?"
 )
@@ -80,7 +80,7 @@ def _strip_separators(text: str) -> str:
 def name(value: Any, place: str) -> str:
     """Return an ID as text. Raises :class:`InvalidInput` if a spreadsheet rounded it, since IDs could collide."""
     text = str(value).strip()
-    if _ROUNDED.fullmatch(text):
+    if _SCIENTIFIC_NOTATION.fullmatch(text):
         raise InvalidInput(f"{place}: a spreadsheet has rounded the ID {text}", param="id", hint=_TEXT_FORMAT_HINT)
     return text
 
@@ -129,7 +129,7 @@ def _parse_time(value: Any, location: str, day_first: bool | None) -> int:
     if value is None or isinstance(value, bool) or value in ("", 0):
         return 0
     text = str(value).strip()
-    if _ROUNDED.fullmatch(text):
+    if _SCIENTIFIC_NOTATION.fullmatch(text):
         raise _invalid_time_error(text, location, f"a spreadsheet has rounded it: {_TEXT_FORMAT_HINT}")
     digits = _strip_separators(text)
     if _NUMBER.fullmatch(digits):

@@ -46,7 +46,7 @@ def find_duplicates(
         second_producers = [
             repeats[job.seq][1] for job in jobs if job.seq in repeats and repeats[job.seq][0] - job.at <= TWINS_US
         ]
-        if len(second_producers) >= MIN_DELIVERIES and _is_large_share(len(second_producers), jobs):
+        if len(second_producers) >= MIN_DELIVERIES and _is_large_majority(len(second_producers), jobs):
             names = [name for name, _ in Counter(map(_strip_pid, second_producers)).most_common()]
             evidence = (
                 f"{len(second_producers):,} of {len(jobs):,} were enqueued twice at once, "
@@ -54,11 +54,11 @@ def find_duplicates(
             )
             yield DuplicateEnqueue(destination, len(second_producers), DoctorFinding(Rule.TWO_PRODUCERS, evidence))
         pairs = sorted(_duplicate_pairs(jobs))
-        if len(pairs) >= _MIN_PAIRS and _is_large_share(2 * len(pairs), jobs):
+        if len(pairs) >= _MIN_PAIRS and _is_large_majority(2 * len(pairs), jobs):
             yield DuplicateEnqueue(destination, 2 * len(pairs), _duplicate_finding(pairs, schedules))
 
 
-def _is_large_share(count: int, jobs: Sequence[AcceptedDelivery]) -> bool:
+def _is_large_majority(count: int, jobs: Sequence[AcceptedDelivery]) -> bool:
     return 10 * count >= 8 * len(jobs)
 
 
@@ -80,6 +80,7 @@ def _duplicate_pairs(jobs: Iterable[AcceptedDelivery]) -> Iterator[tuple[Accepte
 def _duplicate_finding(
     pairs: Sequence[tuple[AcceptedDelivery, AcceptedDelivery]], schedules: Collection[str]
 ) -> DoctorFinding:
+    """Describe pairs of jobs enqueued twice at once, naming the schedules if the keys identify several."""
     keys = [job.key for job in pairs[-1]]
     names = sorted({name for name in schedules for key in keys if key.startswith(f"{name}:")})
     if len(names) > 1:

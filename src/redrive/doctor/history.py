@@ -215,15 +215,16 @@ def _is_retry_chain(jobs: Sequence[_LoggedJob], overlapping: bool) -> bool:
 
 
 def _build_delivery(jobs: Sequence[_LoggedJob]) -> LoggedDelivery:
+    """Combine jobs that did the same work into one delivery, noting why each series of attempts started."""
     budgets = sorted((budget for job in jobs for budget in job.budgets), key=lambda budget: budget.at)
     job_ids = {job.id for job in jobs}
     labeled_budgets = [budgets[0]]
     for budget in budgets[1:]:
-        opened = budget.opened
-        if opened is SeriesReason.FIRST:
+        start_reason = budget.opened
+        if start_reason is SeriesReason.FIRST:
             is_replay = budget.first("replay_of") in job_ids
-            opened = SeriesReason.REPLAYED if is_replay else SeriesReason.NEW_ID
-        labeled_budgets.append(replace(budget, opened=opened))
+            start_reason = SeriesReason.REPLAYED if is_replay else SeriesReason.NEW_ID
+        labeled_budgets.append(replace(budget, opened=start_reason))
     event = next((job.event for job in jobs if job.event), "")
     destination = next((job.destination for job in jobs if job.destination), "")
     is_certain = {job.key for job in jobs} == {("event", event, destination)}
@@ -231,6 +232,7 @@ def _build_delivery(jobs: Sequence[_LoggedJob]) -> LoggedDelivery:
 
 
 def _build_jobs(entries: Iterable[LogEntry]) -> Iterator[_LoggedJob]:
+    """Group log entries by job ID and destination, and split each job into its series of attempts."""
     by_id: dict[str, list[LogEntry]] = defaultdict(list)
     for entry in sorted(entries, key=lambda entry: entry.at):
         by_id[entry.job].append(entry)
@@ -257,43 +259,44 @@ def _build_jobs(entries: Iterable[LogEntry]) -> Iterator[_LoggedJob]:
 def _split_at_restarts(entries: Sequence[LogEntry]) -> Iterator[tuple[list[LogEntry], SeriesReason]]:
     """Split a job's entries wherever the attempt count restarts. Yield each part with the reason."""
     run: list[LogEntry] = []
-    opened = SeriesReason.FIRST
+    start_reason = SeriesReason.FIRST
     first_seen_at: dict[tuple[LogStep, int], int] = {}
-    highest = highest_at = 0
+    highest_attempt = highest_at = 0
     for entry in entries:
         attempt = entry.attempt or 0
         restart_reason = None
         if run and entry.step is LogStep.ENQUEUED and entry.replay_of == entry.job:
             # BullMQ requeues an ordinary retry the same way, but then logs no end for the attempt.
             restart_reason = SeriesReason.REPLAYED if run[-1].step is not LogStep.STARTED else None
-        elif 0 < attempt < highest and entry.step is not LogStep.ENQUEUED:
+        elif 0 < attempt < highest_attempt and entry.step is not LogStep.ENQUEUED:
             earlier_at = first_seen_at.get((entry.step, attempt), entry.at)
             if entry.at - earlier_at >= SECOND or entry.at - highest_at >= _LATE_US:
                 restart_reason = SeriesReason.COUNTED_ANEW
         if restart_reason is not None:
-            yield run, opened
-            run, opened, first_seen_at, highest = [], restart_reason, {}, 0
+            yield run, start_reason
+            run, start_reason, first_seen_at, highest_attempt = [], restart_reason, {}, 0
         run.append(entry)
         if attempt:
             first_seen_at.setdefault((entry.step, attempt), entry.at)
-            if attempt >= highest:
-                highest, highest_at = attempt, entry.at
-    yield run, opened
+            if attempt >= highest_attempt:
+                highest_attempt, highest_at = attempt, entry.at
+    yield run, start_reason
 
 
-def _build_budget(run: Sequence[LogEntry], opened: SeriesReason) -> AttemptSeries:
+def _build_budget(run: Sequence[LogEntry], start_reason: SeriesReason) -> AttemptSeries:
+    """Summarize the log entries of one series of attempts under a single retry budget."""
     starts = sum(entry.step is LogStep.STARTED for entry in run)
     failures = [entry.at for entry in run if entry.step is LogStep.FAILED]
     successes = [entry.at for entry in run if entry.step is LogStep.DELIVERED]
-    highest = max((entry.attempt or 0 for entry in run), default=0)
-    if not failures and highest > 1:  # earlier attempts must have failed, even if they are not logged
+    highest_attempt = max((entry.attempt or 0 for entry in run), default=0)
+    if not failures and highest_attempt > 1:  # earlier attempts must have failed, even if they are not logged
         failures = [next(entry.at for entry in run if (entry.attempt or 0) > 1)]
     return AttemptSeries(
         job=run[0].job,
-        opened=opened,
+        opened=start_reason,
         entries=tuple(run),
-        attempts=max(starts, len(failures) + len(successes), highest),
-        highest=highest,
+        attempts=max(starts, len(failures) + len(successes), highest_attempt),
+        highest=highest_attempt,
         allowed=max((entry.max_attempts for entry in run if entry.max_attempts), default=None),
         failed_at=failures[0] if failures else None,
         delivered_at=successes[0] if successes else None,

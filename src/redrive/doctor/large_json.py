@@ -61,6 +61,7 @@ class JsonMembers:
             raise self._error("the JSON document is invalid or cut off") from None
 
     def _iter_container(self, depth: int) -> Iterator[Any]:
+        """Yield the members of a JSON array or object that may hold log entries, descending into oversized ones."""
         closing_bracket = {"[": "]", "{": "}"}.get(self._peek())
         if closing_bracket is None or depth > _MAX_DEPTH:
             raise TooLarge

@@ -71,10 +71,13 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
 
 
 def _target(names: ScopeFormatter, handler: str, destination: str) -> AdviceTarget:
+    """Return the command-line arguments that identify a destination, or the handler if there is none."""
     if not destination:
         return AdviceTarget(names.options(Gate(GateKind.HANDLER, handler)))
-    gate = names.options(Gate(GateKind.DESTINATION, destination))
-    return AdviceTarget(gate, gate.removeprefix("--destination ") if has_registered_destinations(handler) else "")
+    scope_options = names.options(Gate(GateKind.DESTINATION, destination))
+    return AdviceTarget(
+        scope_options, scope_options.removeprefix("--destination ") if has_registered_destinations(handler) else ""
+    )
 
 
 def _label(names: ScopeFormatter, handler: str, tenant: str, destination: str) -> str:
@@ -89,7 +92,10 @@ def _payload_hex(digest: bytes) -> str:
 def _entries(
     tx: Tx, rows: Sequence[Row], targets: dict[str, AdviceTarget], reusable_seqs: set[int]
 ) -> Iterator[LogEntry]:
-    """Yield log entries for the rows, and add each destination to ``targets`` under its label."""
+    """Yield log entries for the deliveries' enqueues, replays and attempts. Add destinations to ``targets``.
+
+    ``targets`` is keyed by label. Generation 0 is a delivery's original series of attempts, and each replay adds one.
+    """
     names = ScopeFormatter(tx)
     first_seq = rows[-1][0]
     generations = {
@@ -157,12 +163,12 @@ def _find_duplicates(tx: Tx, rows: Sequence[Row], reusable_seqs: set[int]) -> It
 
 
 def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
-    """Find work that no running worker can handle."""
+    """Find waiting deliveries whose handler and payload version (``route``) no running worker supports."""
     live_workers = tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
-    served_routes = {(handler, version) for routes, _ in live_workers for handler, version in json.loads(routes)}
+    supported_versions = {(handler, version) for routes, _ in live_workers for handler, version in json.loads(routes)}
     for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         handler, version = tx.rows(sql("route_name"), (route,))[0]
-        if (handler, version) in served_routes:
+        if (handler, version) in supported_versions:
             continue
         waiting_count = tx.rows(sql("route_waiting"), (route, _MAX_WAITING))[0][0]
         evidence = (

@@ -140,6 +140,7 @@ def _parse_deadline(row: LogRow, day_first: bool | None, *names: str) -> int | N
 
 
 def _parse_columns(row: LogRow, day_first: bool | None) -> list[LogEntry]:
+    """Parse a row of a generic log, whose columns are recognized by name, into at most one entry."""
     job = name(row.get(*_NAMES["id"]) or "", row.place)
     builder = _EntryBuilder(row, day_first, job)
     try:

@@ -22,7 +22,7 @@ MAX_BYTES: Final = 100 * 1024 * 1024
 _SEPARATORS: Final = ",;\t|"
 _HEADER_SEARCH_LINES: Final = 50
 """Number of lines searched for the CSV header."""
-_NO_NAME: Final = frozenset('{":')
+_NON_HEADER_CHARS: Final = frozenset('{":')
 """Characters that occur in JSON but not in column names."""
 _LOG_HEAD: Final = 20_000
 """Number of characters searched for the start of JSON after leading text."""
@@ -30,9 +30,9 @@ _LIST_KEYS: Final = ("messages", "records", "tasks", "jobs", "items")
 """Keys under which SQS, Lambda, Flower and custom exports store the list of entries."""
 _ENTRY_KEYS: Final = frozenset(("id", "jobid", "messageid", "uuid", "jid", "time", "timestamp"))
 """Keys that distinguish an entry from a document that wraps a list of entries."""
-_BETWEEN: Final = re.compile(r"[\s,\x1e\]]*")
+_DOCUMENT_SEPARATORS: Final = re.compile(r"[\s,\x1e\]]*")
 _OBJECT: Final = re.compile(r'\{\s*"')
-_FENCE: Final = re.compile(r"^[ \t]*```[^{[\n]*$", re.MULTILINE)
+_MARKDOWN_FENCE: Final = re.compile(r"^[ \t]*```[^{[\n]*$", re.MULTILINE)
 """A Markdown code fence around a pasted log."""
 _LIST: Final = re.compile(r"\[\s*(?=\{)")
 """The start of a JSON array of objects."""
@@ -145,7 +145,9 @@ def _find_header(text: str, known_columns: Collection[str]) -> _CsvHeader:
     first_lines = text.split("\n", _HEADER_SEARCH_LINES)[:_HEADER_SEARCH_LINES]
 
     def count_known(cells: Sequence[str]) -> int:
-        return len({normalize_name(cell) for cell in cells if _NO_NAME.isdisjoint(cell)}.intersection(known_columns))
+        return len(
+            {normalize_name(cell) for cell in cells if _NON_HEADER_CHARS.isdisjoint(cell)}.intersection(known_columns)
+        )
 
     return max(
         (
@@ -229,7 +231,7 @@ def _split_line(line: str, separator: str, width: int) -> list[str]:
 
 def _read_json(text: str, notes: list[str]) -> Iterator[LogRow]:
     """Read consecutive JSON documents, with or without newlines between them. Skip lines that are not JSON."""
-    text = _FENCE.sub("", text) if "```" in text else text
+    text = _MARKDOWN_FENCE.sub("", text) if "```" in text else text
     offset, line, counted_to = _skip_separators(text, 0), 1, 0
     entry_count = invalid_count = 0
     first_error, in_list = "", False
@@ -282,11 +284,12 @@ def _read_json(text: str, notes: list[str]) -> Iterator[LogRow]:
 
 
 def _skip_separators(text: str, offset: int) -> int:
-    match = _BETWEEN.match(text, offset)
+    match = _DOCUMENT_SEPARATORS.match(text, offset)
     return match.end() if match else offset
 
 
 def _flatten_objects(document: Any) -> Iterator[dict[str, Any]]:
+    """Yield the job records in a JSON export, unwrapping lists, envelope objects and maps keyed by ID."""
     document = parse_json(document)
     if isinstance(document, list):
         for item in document:

@@ -92,6 +92,7 @@ def check_delivery(delivery: LoggedDelivery) -> tuple[DoctorFinding, ...]:
 
 
 def _check_attempts_rise(delivery: LoggedDelivery) -> str | None:
+    """Report a logged delivery that was attempted far more often than its limit and replays allow."""
     limit = attempt_limit(delivery)
     replays = sum(budget.opened is SeriesReason.REPLAYED for budget in delivery.budgets)
     allowed_attempts = limit * (1 + replays)
@@ -110,6 +111,7 @@ def _check_no_limit(delivery: LoggedDelivery) -> str | None:
 
 
 def _check_several_ids(delivery: LoggedDelivery) -> str | None:
+    """Report an event that one producer enqueued under several job IDs, which defeats deduplication."""
     new_budgets = [budget for budget in delivery.budgets if budget.opened in (SeriesReason.FIRST, SeriesReason.NEW_ID)]
     producers = {budget.first("producer") for budget in new_budgets}
     if len(new_budgets) < 2 or len(new_budgets) == len(producers):
@@ -127,6 +129,7 @@ def _check_several_ids(delivery: LoggedDelivery) -> str | None:
 
 
 def _check_count_reset(delivery: LoggedDelivery) -> str | None:
+    """Report a job whose attempt counter restarted in the log, and any deployment that coincided with it."""
     resets = [
         (previous, budget)
         for previous, budget in itertools.pairwise(delivery.budgets)

@@ -30,6 +30,7 @@ def timeline(delivery: LoggedDelivery) -> Iterator[Line]:
 
 
 def _describe_budget_start(budget: AttemptSeries, previous: AttemptSeries | None) -> str:
+    """Describe why a new series of attempts began: a first enqueue, a counter reset, a replay or a new ID."""
     producer, release = budget.first("producer"), budget.first("release")
     producer_text = f", enqueued by {producer}" if producer else ""
     if previous is None:

@@ -119,6 +119,7 @@ def ambiguity_of(attempts: Iterable[AttemptRecord], *, imported: bool = False) -
 
 
 def _ambiguity_reason(attempt: AttemptRecord) -> Ambiguity:
+    """Classify why a failed attempt may still have taken effect."""
     if attempt.idempotent:
         return Ambiguity.IDEMPOTENT
     if attempt.outcome == OutcomeKind.UNKNOWN or attempt.status in GATEWAY_STATUSES or attempt.flags & AMBIGUOUS_FLAGS:

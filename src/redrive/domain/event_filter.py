@@ -26,7 +26,7 @@ class EventFilter:
 
     text: str
     _segments: tuple[str, ...]
-    _open: bool
+    _matches_suffix: bool
 
     @classmethod
     def parse(cls, text: object, param: str = "event_types") -> EventFilter:
@@ -35,8 +35,8 @@ class EventFilter:
         if pattern in ("*", "**"):
             return cls(pattern, (), True)
         segments = pattern.split(".")
-        is_open = segments[-1] == "**"
-        fixed_segments = segments[:-1] if is_open else segments
+        matches_suffix = segments[-1] == "**"
+        fixed_segments = segments[:-1] if matches_suffix else segments
         for segment in fixed_segments:
             if segment == "**":
                 raise InvalidInput("** is allowed at the end of an event filter only", param=param)
@@ -48,7 +48,7 @@ class EventFilter:
                     param=param,
                     hint="for example order.*, order.** or *",
                 )
-        return cls(pattern, tuple(fixed_segments), is_open)
+        return cls(pattern, tuple(fixed_segments), matches_suffix)
 
     def matches(self, event_type: str) -> bool:
         """Return whether the event type matches this filter."""
@@ -56,7 +56,7 @@ class EventFilter:
         if not patterns:
             return True
         segments = event_type.split(".")
-        if len(segments) <= len(patterns) if self._open else len(segments) != len(patterns):
+        if len(segments) <= len(patterns) if self._matches_suffix else len(segments) != len(patterns):
             return False
         return all(pattern in ("*", segment) for pattern, segment in zip(patterns, segments, strict=False))
 
@@ -67,9 +67,9 @@ class EventFilter:
             "*" not in (left, right) and left != right for left, right in zip(segments, other_segments, strict=False)
         ):
             return False
-        if self._open:
-            return other._open or len(other_segments) > len(segments)
-        return len(segments) > len(other_segments) if other._open else len(segments) == len(other_segments)
+        if self._matches_suffix:
+            return other._matches_suffix or len(other_segments) > len(segments)
+        return len(segments) > len(other_segments) if other._matches_suffix else len(segments) == len(other_segments)
 
     def __str__(self) -> str:
         return self.text

@@ -78,7 +78,10 @@ def capacity(slots: int, attempt_us: float | None, rate: float | None, concurren
 
 
 def drain_us(waiting: int, attempts_each: float, per_second: float | None, offered: float) -> int | None:
-    """Estimate the microseconds needed to drain the backlog at the current load, or None if it never drains."""
+    """Estimate the microseconds needed to drain the backlog at the current load, or None if it never drains.
+
+    ``per_second`` is the capacity and ``offered`` is the incoming load, both in attempts per second.
+    """
     if waiting <= 0:
         return 0
     spare_per_second = (per_second or 0.0) - offered

@@ -225,7 +225,7 @@ def next_adaptive_rate(before: Rate | None, succeeded: int, refused: int) -> Rat
 
 
 def available_tokens(tat_ns: int, interval_ns: int, burst: int, now_us: int) -> int:
-    """Return the number of attempts that may start now."""
+    """Return the number of attempts that a rate limit allows now. Its token bucket is full at ``tat_ns``."""
     now_ns = now_us * 1000
     return max(0, (now_ns + burst * interval_ns - max(tat_ns, now_ns)) // interval_ns)
 

@@ -145,7 +145,7 @@ def _digest(prefix: bytes, suffix: bytes) -> bytes:
 
 @lru_cache(maxsize=1024)
 def _single_header(tag: bytes, length: int) -> bytes:
-    """Encode a one-part tuple up to its part's content."""
+    """Return the encoded bytes that precede the content of a one-part key with this type tag and length."""
     return _encode_tagged(b"l", _encode_tagged(tag, bytes(length)))[:-length]
 
 

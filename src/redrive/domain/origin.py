@@ -85,7 +85,10 @@ def locate_origin(message: QueueMessage, topology: Topology) -> Origin:
 def _choose_origin(
     named_queues: set[str], deaths: Sequence[_Death], route: _Route | None, topology: Topology
 ) -> tuple[str, str | None]:
-    """Return the origin and the doubt about it, given the queues that the headers name."""
+    """Return the queue that a dead letter came from ("" if unknown), and why that is uncertain, if it is.
+
+    ``named_queues`` are the queues that the message's headers name.
+    """
     possible_queues = list(topology.queues)
     bound_queues: set[str] = set()
     if route and route.exchange and not route.exchange.startswith(RETURN_EXCHANGE):
@@ -102,13 +105,17 @@ def _choose_origin(
         return "", f"the headers point to different queues: {', '.join(sorted(candidates))}"
 
     # Any deaths are expiries or overflows in queues that are not configured, usually the delay before a retry.
-    history = [death.queue for death in deaths if not _is_retry_queue(death.queue)]
-    if history and len(owners := [queue for queue in possible_queues if _is_retry_queue(history[0], queue)]) == 1:
-        return owners[0], f"the message waited in its retry queue {history[0]}"
+    expired_in_queues = [death.queue for death in deaths if not _is_retry_queue(death.queue)]
+    if (
+        expired_in_queues
+        and len(source_queues := [queue for queue in possible_queues if _is_retry_queue(expired_in_queues[0], queue)])
+        == 1
+    ):
+        return source_queues[0], f"the message waited in its retry queue {expired_in_queues[0]}"
     if topology.default in possible_queues:
         return str(topology.default), "it has default_origin"
-    if history:
-        return "", f"the message expired or overflowed in {history[0]}, which is not configured"
+    if expired_in_queues:
+        return "", f"the message expired or overflowed in {expired_in_queues[0]}, which is not configured"
     # A route or a common retry queue suggests other consumers, unless the dead-letter queue is named after this one.
     is_dedicated = len(topology.queues) == len(possible_queues) == 1 and not topology.shared
     if is_dedicated and (not (route or deaths) or _is_retry_queue(topology.dead, possible_queues[0])):
@@ -185,9 +192,9 @@ def _is_retry_queue(name: str, queue: str = "") -> bool:
     words, queue_words = _split_words(name), _split_words(queue)
     for start in range(len(words) - len(queue_words) + 1 if queue_words else 1):
         if words[start : start + len(queue_words)] == queue_words:
-            before, after = words[:start], words[start + len(queue_words) :]
+            prefix_words, suffix_words = words[:start], words[start + len(queue_words) :]
             # The first added word must not be a number, or orders.2.retry would belong to orders.
-            if (added_words := before + after) and _RETRY_WORD.fullmatch(added_words[0]):
+            if (added_words := prefix_words + suffix_words) and _RETRY_WORD.fullmatch(added_words[0]):
                 return all(_RETRY_WORD.fullmatch(word) or _QUALIFIER.fullmatch(word) for word in added_words)
     return False
 

@@ -114,7 +114,7 @@ def parse_json_bytes(body: bytes, *, unique_keys: bool = False) -> object:
         # The bracket count is a cheap upper bound on depth, and is enough for most payloads.
         if body.count(b"{") + body.count(b"[") > MAX_DEPTH and _nesting_depth(text) > MAX_DEPTH:
             raise PayloadInvalid(f"the payload is nested deeper than {MAX_DEPTH} levels", param="payload")
-        value, reason = _parse(text, suspicious=_is_suspicious(body), unique_keys=unique_keys)
+        value, reason = _parse(text, validate_values=_may_have_invalid_values(body), unique_keys=unique_keys)
     if reason is not None:
         if as_utf8(body) != body:
             reason = "the payload is not JSON: it begins with a byte-order mark"
@@ -129,11 +129,11 @@ def _decode(body: bytes) -> tuple[str, str | None]:
         return "", f"the payload is not UTF-8 at byte {error.start}"
 
 
-def _parse(text: str, *, suspicious: bool, unique_keys: bool) -> tuple[object, str | None]:
-    hook = _unique_object if unique_keys else _validated_object if suspicious else None
+def _parse(text: str, *, validate_values: bool, unique_keys: bool) -> tuple[object, str | None]:
+    hook = _unique_object if unique_keys else _validated_object if validate_values else None
     try:
         value: object = _DECODERS[hook].decode(text)
-        if suspicious:
+        if validate_values:
             _validate_value(value, 0)
     except json.JSONDecodeError as error:
         if not text.strip():
@@ -147,7 +147,7 @@ def _parse(text: str, *, suspicious: bool, unique_keys: bool) -> tuple[object, s
     return value, None
 
 
-def _is_suspicious(body: bytes) -> bool:
+def _may_have_invalid_values(body: bytes) -> bool:
     """Return whether the body may contain a surrogate escape, NaN, Infinity or a number beyond double range.
 
     A false positive only costs a full walk of the value.

@@ -39,7 +39,7 @@ def _parse_role_limit(raw: object, name: str) -> ReplayLimit:
     return ReplayLimit(integer_in(0)(raw["deliveries"], f"{name}.deliveries"), Rate.parse(raw["rate"]))
 
 
-def _causes(raw: object, name: str) -> frozenset[str]:
+def _parse_causes(raw: object, name: str) -> frozenset[str]:
     if not isinstance(raw, Iterable):
         raise InvalidInput(f'{name} must be a list of dead-letter causes, for example ["permanent"]')
     return frozenset([raw] if isinstance(raw, str) else map(str, raw))
@@ -62,7 +62,7 @@ class RecoveryRules:
     )
     proof_for: frozenset[str] = option(
         frozenset(),
-        _causes,
+        _parse_causes,
         'Dead-letter causes, such as ``"permanent"``, that can be replayed only if the ledger shows a change since the '
         "failure. For other causes, a stated reason is enough.",
     )

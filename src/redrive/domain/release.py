@@ -16,7 +16,7 @@ MAX_IN_FLIGHT_S: Final = 60
 """Limit on unfinished deliveries, in seconds' worth of the replay rate. Protects a slow receiver."""
 MAX_QUEUED_S: Final = 1
 """Limit on released but unattempted deliveries, in seconds' worth of the rate. Prevents a burst after a pause."""
-_LEAST_UNDER_WAY: Final = 100
+_MIN_IN_FLIGHT_LIMIT: Final = 100
 """Minimum limit on unfinished deliveries, regardless of the rate."""
 
 
@@ -85,7 +85,7 @@ def releasable_count(
     elif lately.ended < min(canary, lately.released):
         allowance = 0
     else:
-        allowance = max(_LEAST_UNDER_WAY, int(rate.per_second * MAX_IN_FLIGHT_S)) - progress.in_flight + watched
+        allowance = max(_MIN_IN_FLIGHT_LIMIT, int(rate.per_second * MAX_IN_FLIGHT_S)) - progress.in_flight + watched
     lookahead_allowance = max(1, int(rate.per_second * MAX_QUEUED_S)) - unstarted
     return max(0, min(allowance, lookahead_allowance, progress.remaining))
 

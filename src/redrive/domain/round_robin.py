@@ -19,12 +19,12 @@ def allocate_leases(
         if count <= left:
             return allocation, (last, left - count)
     rounds, remainder = divmod(count - left, sum(weights.values()) or 1)
-    order = [*(share for share in weights if share != last or not left), *([last] if left else ())]
+    order = [*(tenant_id for tenant_id in weights if tenant_id != last or not left), *([last] if left else ())]
     resume_position = (order[-1], 0) if order else None
-    for share in order:
-        extra = min(weights[share], remainder)
-        allocation[share] += rounds * weights[share] + extra
+    for tenant_id in order:
+        extra = min(weights[tenant_id], remainder)
+        allocation[tenant_id] += rounds * weights[tenant_id] + extra
         if extra:
-            resume_position = (share, weights[share] - extra)
+            resume_position = (tenant_id, weights[tenant_id] - extra)
         remainder -= extra
     return allocation, resume_position

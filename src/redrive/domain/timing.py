@@ -136,6 +136,7 @@ class Cron:
             day += _ONE_DAY
 
     def _matches(self, day: date) -> bool:
+        """Return whether a date matches the cron expression's day-of-month and day-of-week fields."""
         day_matches = day.day in self._days or (_LAST in self._days and (day + _ONE_DAY).day == 1)
         weekday, is_last = day.isoweekday() % 7, (day + 7 * _ONE_DAY).month != day.month
         weekday_matches = (weekday, (day.day + 6) // 7) in self._weekdays or (

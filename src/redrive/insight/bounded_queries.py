@@ -56,13 +56,13 @@ def _waiting_with_unknown_outcome(
     Reads the retry queues, so the cost does not depend on the backlog of new deliveries. Returns None if that search is
     incomplete and found nothing; the caller then falls back to a scan.
     """
-    flows = unknown_outcomes.find_flow_ranges(
+    queue_ranges = unknown_outcomes.find_flow_ranges(
         tx, tenant=filters.tenant, destination=filters.destination, handler=filters.handler
     )
-    if flows is None:
+    if queue_ranges is None:
         return None
     attempted_seqs, has_more = unknown_outcomes.retrying_seqs(
-        tx, flows, None if filters.held is None else HoldReason.DESTINATION_DISABLED
+        tx, queue_ranges, None if filters.held is None else HoldReason.DESTINATION_DISABLED
     )
     before_seq, matching_seqs = None if after is None else timeline.resolve_seq(tx, after), list[int]()
     attempted_seqs = sorted((seq for seq in attempted_seqs if before_seq is None or seq < before_seq), reverse=True)

@@ -164,6 +164,7 @@ class _Snapshot:
         only: str | None = None,
         count_dead: Callable[[Tx, DeadLetterFilter], list[DeadLetterCount]] = _count_dead,
     ) -> None:
+        """Read the destinations, limits, pauses and delivery counts that the overview page is computed from."""
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
         self.rows = {row.destination_id: row for row in destinations_table.list_destinations(tx, tenant)}
         self.gates = {view.name: view for view in gates.list_gates(tx, now) if view.kind == GateKind.DESTINATION.label}
@@ -206,27 +207,30 @@ class _Snapshot:
         return {dst_id for dst_id, row in self.rows.items() if not row.removed} | self.dead.keys() | self.live.keys()
 
     def system_summary(self) -> SystemSummary:
+        """Build the overview page's summary of the backlog, workers, pauses and unhealthy destinations."""
         from redrive.ledger.queries import search
 
-        all_health = self.destination_summaries(self.known)
-        problems = [health for health in all_health if health.does or health.total]
+        destination_summaries = self.destination_summaries(self.known)
+        problems = [health for health in destination_summaries if health.does or health.total]
         success_times = [
-            health.answers.succeeded_at for health in all_health if health.answers and health.answers.succeeded_at
+            health.answers.succeeded_at
+            for health in destination_summaries
+            if health.answers and health.answers.succeeded_at
         ]
         live_workers = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.MAX_WORKERS))
         heartbeat_times = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.MAX_WORKERS))]
         global_pause = next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None)
-        overall = fleet.count_due(self.tx, self.now) if self.tenant is None else None
-        due, has_blocked, oldest_due_us, running, has_deliveries, unserved = self._summarize_work(overall)
+        global_backlog = fleet.count_due(self.tx, self.now) if self.tenant is None else None
+        due, has_blocked, oldest_due_us, running, has_deliveries, unserved = self._summarize_work(global_backlog)
         # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
         may_be_stuck = due.count > 0 and (has_blocked or (oldest_due_us or 0) >= STUCK_AFTER_US)
-        situation = SystemSummary(
+        summary = SystemSummary(
             now_at=self.now,
             since_at=self.since,
             cause=OverallStatus.FINE,
             due=due,
             oldest_due_us=oldest_due_us,
-            startable=None if overall is None else overall.startable,
+            startable=None if global_backlog is None else global_backlog.startable,
             running=running,
             workers=len(live_workers),
             slots=sum(slots for _, slots in live_workers),
@@ -237,14 +241,14 @@ class _Snapshot:
             others=len(self.known - {health.destination for health in problems} - {""}),
             pauses=tuple(pause for pause in self.pauses if self._is_relevant(pause)),
             stuck=find_stuck_delivery(self.tx, self.now, self.tenant) if may_be_stuck else None,
-            accepted_at=self._accepted_at(),
+            accepted_at=self._latest_enqueue_time(),
             delivered_at=max(success_times, default=None),
             unreleased=not live_workers and self._replay_running(),
             dead_before=NONE
             if self.dead
             else search.count_bounded(self.tx, replace(self.dead_letter_filter, since=None), _MAX_COUNT),
         )
-        return replace(situation, cause=_main_cause(situation, has_deliveries=has_deliveries))
+        return replace(summary, cause=_main_cause(summary, has_deliveries=has_deliveries))
 
     def _replay_running(self) -> bool:
         """Return whether a replay is running. With a tenant, only replays limited to that tenant count."""
@@ -254,7 +258,7 @@ class _Snapshot:
         tenant_sets = (set(redrives.get_replay(self.tx, number).shown.get("tenants", ())) for number in running_replays)
         return any(self.tenant is None or tenants == {self.tenant} for tenants in tenant_sets)
 
-    def _accepted_at(self) -> int | None:
+    def _latest_enqueue_time(self) -> int | None:
         if self.tenant is None:
             newest = self.tx.rows(sql("overview_accepted"))
         else:
@@ -273,21 +277,24 @@ class _Snapshot:
         )
 
     def _summarize_work(
-        self, overall: fleet.DueView | None
+        self, global_backlog: fleet.DueView | None
     ) -> tuple[Count, bool, int | None, Count, bool, tuple[str, ...]]:
-        """Summarize unfinished work from ``overall``, or the tenant's work if that is None.
+        """Summarize unfinished work from ``global_backlog``, or the tenant's work if that is None.
 
         Returns the due count, whether any due delivery is blocked, the longest wait, the running count, whether
         anything was ever accepted, and the handlers without a worker.
         """
-        if overall is not None:
-            total_due = Count(overall.due.count + overall.kept_back.count, overall.due.more or overall.kept_back.more)
+        if global_backlog is not None:
+            total_due = Count(
+                global_backlog.due.count + global_backlog.kept_back.count,
+                global_backlog.due.more or global_backlog.kept_back.more,
+            )
             has_deliveries = self.tx.rows(sql("figures_span"))[0][0] is not None
             return (
                 total_due,
-                overall.kept_back.count > 0,
-                overall.oldest_due_us,
-                Count(overall.leased),
+                global_backlog.kept_back.count > 0,
+                global_backlog.oldest_due_us,
+                Count(global_backlog.leased),
                 has_deliveries,
                 handlers_without_worker(self.tx, self.now),
             )
@@ -348,6 +355,7 @@ class _Snapshot:
         return self._assess_destination(health.destination, assess=True, deliveries=_HISTORY)
 
     def _assess_destination(self, destination: str, *, assess: bool, deliveries: int = _SAMPLE) -> DestinationSummary:
+        """Summarize one destination's health and backlog, sampling its recent attempts if ``assess`` is set."""
         row, gate = self.rows.get(destination), self.gates.get(destination)
         # Tenants can share an unregistered destination, so its attempts are hidden from a single tenant.
         should_sample = assess and (self.tenant is None or row is not None)
@@ -370,7 +378,7 @@ class _Snapshot:
                 destination_health.recent_attempts(self.tx, destination, _BACKLOG_SAMPLE, 0)
             )
         tested_at = None if row is None or responses is None else self._recovered_at(destination, responses)
-        status, since, until, reason = self._health(
+        status, since, until, reason = self._classify_health(
             destination, row, gate, responses, has_recovered=tested_at is not None
         )
         return DestinationSummary(
@@ -401,7 +409,7 @@ class _Snapshot:
         later_changes = self.tx.rows(sql("audit_newest"), (destination, "destination.change", last_test.at))
         return None if later_changes else last_test.at
 
-    def _health(
+    def _classify_health(
         self,
         destination: str,
         row: DestinationRow | None,
@@ -438,20 +446,21 @@ def _sum_by_destination(counts: Iterable[DeadLetterCount]) -> Counter[str]:
     return totals
 
 
-def _main_cause(situation: SystemSummary, *, has_deliveries: bool) -> OverallStatus:
+def _main_cause(summary: SystemSummary, *, has_deliveries: bool) -> OverallStatus:
+    """Choose the overall status to display: the most serious problem in the summary, or ``FINE``."""
     if not has_deliveries:
         return OverallStatus.EMPTY
-    if not situation.workers and (situation.due.count or situation.unreleased):
+    if not summary.workers and (summary.due.count or summary.unreleased):
         return OverallStatus.NO_WORKER
-    if situation.pause is not None:
+    if summary.pause is not None:
         return OverallStatus.PAUSED
-    if situation.unserved and situation.workers:
+    if summary.unserved and summary.workers:
         return OverallStatus.UNSERVED
-    worst = situation.worst
+    worst = summary.worst
     if worst is not None and worst.does >= HealthLevel.BREAKER:
         return OverallStatus.FAILING
     if worst is not None and worst.does and (worst.waits or (worst.does >= HealthLevel.PAUSED and worst.total)):
         return OverallStatus.KEPT_BACK
-    if situation.stuck is not None or situation.pauses:
+    if summary.stuck is not None or summary.pauses:
         return OverallStatus.WAITS
-    return OverallStatus.DYING if situation.dead else OverallStatus.FINE
+    return OverallStatus.DYING if summary.dead else OverallStatus.FINE

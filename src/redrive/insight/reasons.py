@@ -98,6 +98,7 @@ def _scope_reasons(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> l
 
 
 def _blockers(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[_RankedReason]:
+    """List the pause, throttling, circuit breaker and limits that now block deliveries in one limit scope."""
     gate, scope_name, blockers = view.gate, names.gate(view.gate), []
     if view.paused:
         blockers.append(_pause_reason(tx, now, view, scope_name))
@@ -205,6 +206,7 @@ def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: Scop
 
 
 def _hold_reason(tx: Tx, now: int, seq: int, category: str, release_condition: str) -> StateReason:
+    """Explain who put a delivery on hold, when and why, from the latest matching entry in its history."""
     hold_rows = [row for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "held"]
     hold_rows = [row for row in hold_rows if row[5] == category] or hold_rows
     if not hold_rows:
@@ -220,6 +222,7 @@ def _hold_reason(tx: Tx, now: int, seq: int, category: str, release_condition: s
 
 
 def _disabled_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason | None:
+    """Explain that a delivery waits because its destination is or was disabled, or return None."""
     rows = tx.rows(sql("why_destination"), (view.destination,)) if has_registered_destinations(view.handler) else []
     if not rows or rows[0][2]:
         if view.hold != "destination_disabled":
@@ -295,15 +298,18 @@ def _next_attempt_reason(tx: Tx, now: int, seq: int, view: DeliveryView) -> Stat
 
 
 def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeFormatter) -> StateReason:
-    route, flow, share, stage = tx.rows(sql("why_state"), (seq,))[0]
+    """Explain that a due delivery is waiting its turn, with its queue position and the competing tenants."""
+    handler_id, queue_id, tenant_id, queue_stage = tx.rows(sql("why_state"), (seq,))[0]
     since = f"due since {format_time(view.available_at, now)}"
-    if stage == QueueStage.SOLO:
+    if queue_stage == QueueStage.SOLO:
         text = f"{since}; a worker was lost while running it, so it is queued to run in an isolated process"
         return StateReason("solo", text, view.available_at)
     lane = Lane[view.lane.upper()]
-    params = (route, int(lane), share, flow, view.priority, view.available_at, seq, now, _MAX_AHEAD + 1)
+    params = (handler_id, int(lane), tenant_id, queue_id, view.priority, view.available_at, seq, now, _MAX_AHEAD + 1)
     ahead_count = tx.rows(sql("why_ahead"), params)[0][0]
-    due_tenants = [row for row in tx.rows(sql("figures_shares"), (route, int(lane), _MAX_TENANTS)) if row[2] <= now]
+    due_tenants = [
+        row for row in tx.rows(sql("figures_shares"), (handler_id, int(lane), _MAX_TENANTS)) if row[2] <= now
+    ]
     destination_text = f" for {names.destination(view.destination)}" if view.destination else ""
     if ahead_count:
         count_text = (

@@ -251,6 +251,7 @@ def _require_known_scope(tx: Tx, now: int, gate: Gate) -> Gate:
 
 
 def _resolve_target(tx: Tx, actor: str, target: str | None, destination: str | None, tenant: str | None) -> Gate:
+    """Resolve the name given to ``redrive why`` to a destination, a tenant or the whole system."""
     if target is not None and destination is not None:
         raise InvalidInput("specify either a target or --destination, not both", param="target")
     name = destination if destination is not None else target
@@ -328,15 +329,19 @@ def _explain_delivery(tx: Tx, now: int, seq: int) -> StatusExplanation:
 
 
 def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
-    meter = LoadMeter(tx, now)
-    names = meter.names
+    """Explain why the deliveries of a destination, tenant or other limit scope (``gate``) are waiting.
+
+    One unfinished delivery serves as the example. Blocks and overloads of the whole scope are added.
+    """
+    load_meter = LoadMeter(tx, now)
+    names = load_meter.names
     scope_name = "all tenants and destinations" if gate.kind is GateKind.ALL else names.gate(gate)
-    groups = _unfinished_groups(tx, now, gate)
-    main_kind = next((kind for kind in _EXPLAIN_ORDER if kind in groups), None)
-    has_due = WaitCondition.DUE in groups or WaitCondition.SOLO in groups
-    scopes = meter.enclosing_scopes(gate)[0]
+    unfinished_by_state = _unfinished_groups(tx, now, gate)
+    main_state = next((kind for kind in _EXPLAIN_ORDER if kind in unfinished_by_state), None)
+    has_due = WaitCondition.DUE in unfinished_by_state or WaitCondition.SOLO in unfinished_by_state
+    scopes = load_meter.enclosing_scopes(gate)[0]
     scope_keys = {str(scope) for scope in scopes}
-    scope_views = [meter.gates[scope] for scope in scopes if scope in meter.gates]
+    scope_views = [load_meter.gates[scope] for scope in scopes if scope in load_meter.gates]
     blockers = [
         reason
         for view in scope_views
@@ -344,27 +349,36 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
         if reason.code in _ALWAYS_REPORTED
     ]
     example_id: str | None = None
-    if main_kind is None:
+    if main_state is None:
         dead_reason = _dead_letter_reason(tx, now, gate, names)
         truncation_note = f" among its newest {MAX_SCANNED:,} deliveries" if _is_truncated(tx, gate) else ""
         idle_reason = StateReason("nothing", f"nothing is waiting for {scope_name}{truncation_note}")
         reasons = [idle_reason, *([] if dead_reason is None else [dead_reason]), *blockers]
     else:
-        view, causes = explain_delivery(tx, now, groups[main_kind].seq, names)
+        view, example_reasons = explain_delivery(tx, now, unfinished_by_state[main_state].seq, names)
         example_id = view.id
-        causes = [cause for cause in causes if has_due or cause.code not in ("rate", "concurrency")]
+        example_reasons = [cause for cause in example_reasons if has_due or cause.code not in ("rate", "concurrency")]
         # List reasons that block the whole target first. Attribute the others to the individual delivery.
-        shared_causes = [cause for cause in causes if cause.over in scope_keys]
-        own_causes = [cause for cause in causes if cause not in shared_causes]
-        reasons = [*shared_causes, *(_secondary_reason(cause, example_id) for cause in own_causes)]
-        if not shared_causes:
-            reasons[0] = replace(own_causes[0], text=_group_text(own_causes[0], main_kind, groups, example_id, now))
-        reasons[0] = replace(reasons[0], text=f"{reasons[0].text}; {_format_counts(groups)} for {scope_name}")
-        if main_kind in (WaitCondition.RUNNING, WaitCondition.LOST):
+        scope_reasons = [cause for cause in example_reasons if cause.over in scope_keys]
+        delivery_reasons = [cause for cause in example_reasons if cause not in scope_reasons]
+        reasons = [*scope_reasons, *(_secondary_reason(cause, example_id) for cause in delivery_reasons)]
+        if not scope_reasons:
+            reasons[0] = replace(
+                delivery_reasons[0],
+                text=_group_text(delivery_reasons[0], main_state, unfinished_by_state, example_id, now),
+            )
+        reasons[0] = replace(
+            reasons[0], text=f"{reasons[0].text}; {_format_counts(unfinished_by_state)} for {scope_name}"
+        )
+        if main_state in (WaitCondition.RUNNING, WaitCondition.LOST):
             reasons += blockers
     main_reason, *other_reasons = reasons
-    scope_load = meter.load(gate, _due_count(groups)) if has_due and gate.kind is not GateKind.CREDENTIAL else None
-    overloads = [] if scope_load is None else _overloads(meter, gate, scope_load)
+    scope_load = (
+        load_meter.load(gate, _due_count(unfinished_by_state))
+        if has_due and gate.kind is not GateKind.CREDENTIAL
+        else None
+    )
+    overloads = [] if scope_load is None else _overloads(load_meter, gate, scope_load)
     other_reasons += [
         StateReason("overload", f"{capacity.describe_overload(overload)}: {capacity.format_remedies(overload)}")
         for overload in overloads
@@ -380,13 +394,15 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
         until_at=main_reason.until_at,
         also=tuple(other_reasons),
         delivery=example_id,
-        live=tuple(StateCount(kind.name.lower(), group.count, group.at) for kind, group in sorted(groups.items())),
+        live=tuple(
+            StateCount(kind.name.lower(), group.count, group.at) for kind, group in sorted(unfinished_by_state.items())
+        ),
         load=scope_load,
         goes_on=has_due
         and not overloads
         and main_reason.code in _PROGRESSING_CODES
         and (main_reason.over is None or main_reason.over in scope_keys)
-        and not _partly_blocked(meter, gate, scopes),
+        and not _partly_blocked(load_meter, gate, scopes),
         remedies=capacity.remedies(scope_load) if scope_load is not None and scope_load.over else (),
     )
 
@@ -487,6 +503,7 @@ def _due_count(groups: Live) -> Count:
 
 
 def _is_truncated(tx: Tx, gate: Gate) -> bool:
+    """Return whether there are too many unfinished deliveries for a scan of this limit scope to see all."""
     return (
         gate.kind not in (GateKind.ALL, GateKind.TENANT)
         and tx.rows(sql("count_live"), (MAX_SCANNED + 1,))[0][0] > MAX_SCANNED

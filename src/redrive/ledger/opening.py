@@ -226,10 +226,10 @@ def reset_after_fork(url: str) -> None:
 
 def is_same_ledger(one: str, other: str) -> bool:
     """Return whether two URLs refer to the same ledger, without connecting."""
-    return _identity(one) == _identity(other)
+    return _canonical_location(one) == _canonical_location(other)
 
 
-def _identity(url: str) -> object:
+def _canonical_location(url: str) -> object:
     if is_postgres(url):
         return _parse_url(url).place
     from redrive.ledger.sqlite.connect import path_of

@@ -178,6 +178,7 @@ class Limits:
 
 
 def _check_unchanged(gate: Gate, expected: Limit | None, current: Limit) -> None:
+    """Raise :class:`Conflict` if a scope's limit has changed since the caller read it as ``expected``."""
     if expected not in (None, current):
         raise Conflict(
             f"the limit on {gate} was changed by another request",

@@ -262,11 +262,11 @@ class Pausing:
         return self._ledger.transact_sync(release_if_enabled, "operator")
 
 
-def _filter_visible(tx: Tx, board: ActivePauses, actor: str, tenant: str | None) -> ActivePauses:
+def _filter_visible(tx: Tx, active: ActivePauses, actor: str, tenant: str | None) -> ActivePauses:
     """Remove the pauses that belong to other tenants. Only unrestricted actors see those of shared scopes."""
     allowed_tenants = lookup.resolve_tenants(actor, tenant)
-    if not board.pauses or (allowed_tenants is None and is_unrestricted_actor(actor)):
-        return board
+    if not active.pauses or (allowed_tenants is None and is_unrestricted_actor(actor)):
+        return active
     owners = {row.destination_id: row.tenant for row in lookup.visible_destinations(tx, actor, tenant)}
     tenants = set(owners.values()) if allowed_tenants is None else allowed_tenants
     shows_shared = tenant is None and is_unrestricted_actor(actor)
@@ -278,8 +278,8 @@ def _filter_visible(tx: Tx, board: ActivePauses, actor: str, tenant: str | None)
             return gate.name in owners
         return gate.kind is GateKind.ALL or shows_shared
 
-    credentials = {key: scope for key, scope in board.credentials.items() if shows_shared and key in owners}
-    return ActivePauses(tuple(pause for pause in board.pauses if is_visible(pauses.gate_of(pause))), credentials)
+    credentials = {key: scope for key, scope in active.credentials.items() if shows_shared and key in owners}
+    return ActivePauses(tuple(pause for pause in active.pauses if is_visible(pauses.gate_of(pause))), credentials)
 
 
 def _lock_delivery(tx: Tx, actor: str, delivery_id: str) -> tuple[int, StateRow]:
@@ -305,6 +305,7 @@ def _already_ended_error(delivery_id: str, row: StateRow) -> Conflict:
 
 
 def _describe_hold(tx: Tx, seq: int, category: str) -> str:
+    """Return a message suffix that says who last held the delivery, when and why, or an empty string."""
     entries = [row for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "held" and row[5] == category]
     if not entries:
         return ""

@@ -57,7 +57,7 @@ class ForkLock:
         """The thread that is about to fork. Other threads cannot enter until it has forked."""
         self._forked_while_held = False
         """Whether this process was forked after the wait timed out, with another thread still inside."""
-        self._ready_pipes: list[tuple[int, int]] = []
+        self._child_ready_pipes: list[tuple[int, int]] = []
         """Pipes that the child closes to signal that its fork hooks have finished."""
         self.before_forks = _CallbackRegistry()
         """Callbacks run before a fork, once all other threads have left."""
@@ -91,13 +91,13 @@ class ForkLock:
                 lambda: self._forking_thread in (None, thread_id)
             )  # a signal handler may fork during a fork
             self._forking_thread = thread_id
-            others_left = self._condition.wait_for(
+            all_released = self._condition.wait_for(
                 lambda: not self._depth_by_thread.keys() - {thread_id}, FORK_TIMEOUT_S
             )
-        if others_left:
+        if all_released:
             self.before_forks.call()
         with contextlib.suppress(OSError):  # out of file descriptors: do not wait for the child
-            self._ready_pipes.append(os.pipe())
+            self._child_ready_pipes.append(os.pipe())
 
     def open(self) -> None:
         """After a fork, let the parent's threads acquire this lock again."""
@@ -113,8 +113,8 @@ class ForkLock:
 
         Until then, closing the parent's last connection would delete the write-ahead log.
         """
-        if self._ready_pipes:
-            read_fd, write_fd = self._ready_pipes.pop()
+        if self._child_ready_pipes:
+            read_fd, write_fd = self._child_ready_pipes.pop()
             os.close(write_fd)
             try:
                 poller = select.poll()
@@ -135,8 +135,8 @@ class ForkLock:
 
     def signal_child_ready(self) -> None:
         """Signal to the parent that the child's fork hooks have finished."""
-        while self._ready_pipes:
-            for fd in self._ready_pipes.pop():
+        while self._child_ready_pipes:
+            for fd in self._child_ready_pipes.pop():
                 os.close(fd)
 
 

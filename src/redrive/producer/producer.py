@@ -111,9 +111,9 @@ class Producer:
         self._close_within_s: float | None = None
         self._open_lock = threading.Lock()
         self._fan_out: Any = None
-        fork.register_after_fork(self, type(self)._begin_anew)
+        fork.register_after_fork(self, type(self)._reset_after_fork)
 
-    def _begin_anew(self) -> None:
+    def _reset_after_fork(self) -> None:
         """Reset state in a forked child. Rejection counts stay with the parent."""
         self._open_lock = threading.Lock()
         self.rejections = RejectionCounter()
@@ -490,4 +490,5 @@ class Producer:
                 return _emit_spans(request, await self.ledger.submit_async(request, counts), started_ns)
 
     def _path_of(self, connection: Any) -> str:
+        """Return the label that records how a call was made: ``connection`` if in the caller's transaction."""
         return self.path if connection is None else "connection"

@@ -70,6 +70,7 @@ class TicketBroker:
 
     @contextlib.asynccontextmanager
     async def _request(self, timeout_s: float) -> AsyncIterator[None]:
+        """Apply a timeout to a broker call, and convert its failures to :class:`RedriveError`."""
         try:
             if self._has_other_messages:  # receiving them again would use up their delivery limits
                 raise NotATicket
@@ -87,7 +88,7 @@ class TicketBroker:
 
 
 async def check(mechanism: str, environment: str) -> CheckResult:
-    """Read the ticket queue's depth for ``redrive check``.
+    """Check for ``redrive check`` that the broker at the URL ``mechanism`` responds, by reading its depth.
 
     An outage is only a warning: workers keep running without the broker, so it must not fail their health probes.
     """

@@ -29,12 +29,14 @@ class RabbitMqTickets:
         self._connecting = asyncio.Lock()
 
     async def send(self, count: int) -> None:
+        """Publish ``count`` wake-up messages (tickets) for idle workers."""
         session = await self._ensure_session()
         await session.declare(self._queue)
         for _ in range(count):
             session.channel.basic_publish("", self._queue, TICKET)
 
     async def take(self, timeout_s: int) -> bool:
+        """Wait for one wake-up message (ticket) and return whether it came. Requeue any other message and raise."""
         session = await self._ensure_session()
         if not await session.declare(self._queue) and not timeout_s:
             return False

@@ -29,6 +29,7 @@ class RedisTickets:
         await self._client.rpush(self._key, *[TICKET] * count)
 
     async def take(self, timeout_s: int) -> bool:
+        """Pop one wake-up message (ticket) and return whether there was one. Restore any other message and raise."""
         if timeout_s:
             _, body = await self._client.blpop([self._key], timeout_s) or (None, None)
         else:

@@ -62,7 +62,7 @@ class Relay:
         self._hint.set()
 
     async def step(self) -> None:
-        """Wait for a change in the ledger or for a due time, then send the tickets that are needed."""
+        """Wait for a ledger change or a due time, then send wake-up messages (tickets) to idle workers as needed."""
         await self._wait()
         oldest_due_at = await self._ledger.next_due(self._routes)
         now = self._ledger.estimate()
@@ -91,6 +91,7 @@ class Relay:
             await asyncio.sleep(_POLL_S)  # busy workers change the ledger constantly
 
     async def _wait(self) -> None:
+        """Wait until a hint arrives, another process commits to the ledger, or the next poll is due."""
         while not self._hint.is_set() and self._stamp == self._ledger.stamp():
             remaining_s = (self._next_poll_at - self._ledger.estimate()) / 1e6
             if remaining_s <= 0:
@@ -102,7 +103,7 @@ class Relay:
         self._stamp, self._next_poll_at = self._ledger.stamp(), 0
 
     async def _announce(self, is_new: bool) -> None:
-        """Send one ticket, unless one is waiting."""
+        """Send one wake-up message (ticket) to the workers, unless one is already waiting."""
         was_quiet = is_new and time.monotonic() - self._announced_at >= TOP_UP_S
         if (self._queue.depth_lags and was_quiet) or not await self._queue.depth():
             await self._queue.send(1)
@@ -142,7 +143,9 @@ class LaggingDepth:
         self._backoff_s = self._retry_at = 0.0
 
     def missing(self, wanted: int, depth: int, oldest: int | None, now: float) -> int:
-        """Return the number of tickets to send. ``oldest`` is the due time of the oldest startable delivery.
+        """Return how many wake-up messages (tickets) to send when the broker reports its queue depth late.
+
+        ``oldest`` is the due time of the oldest startable delivery.
 
         Recently sent tickets count as waiting. If nothing starts they may be gone, so single tickets follow with
         exponential backoff.

@@ -42,6 +42,7 @@ class SqsTickets:
             raise ConfigError(f"mechanism {url}: {exc}", param="mechanism", hint=hint) from None
 
     async def send(self, count: int) -> None:
+        """Send ``count`` wake-up messages (tickets) for idle workers, in batches."""
         entries = [{"Id": str(number), "MessageBody": TICKET} for number in range(count)]
         for start in range(0, count, _BATCH_SIZE):
             response = await self._call("send_message_batch", Entries=entries[start : start + _BATCH_SIZE])
@@ -49,6 +50,7 @@ class SqsTickets:
                 raise ConnectionError(f"SQS rejected a ticket with {failed[0]['Code']}")
 
     async def take(self, timeout_s: int) -> bool:
+        """Receive and delete one wake-up message (ticket), and return whether there was one."""
         # A poll without a wait samples only some servers, and would miss a ticket that an abandoned poll has hidden.
         wait_s = timeout_s or _VISIBILITY_S + 1
         response = await self._call("receive_message", WaitTimeSeconds=wait_s, VisibilityTimeout=_VISIBILITY_S)

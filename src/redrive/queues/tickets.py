@@ -65,12 +65,13 @@ class TicketMechanism(DatabaseMechanism):
 
     @property
     def _is_polling(self) -> bool:
+        """Return whether the worker must poll the ledger instead of waiting for the broker to wake it."""
         return self._temporary or self._is_broker_down or self._solo or self._last.solo
 
     async def receive(
         self, worker: int, routes: Sequence[tuple[str, int]], wants: LaneDemand, lease_us: int, **options: Any
     ) -> ClaimResult:
-        """Claim as the database mechanism does, using up the current ticket."""
+        """Claim deliveries from the ledger, and tell the current wake-up message's consumer if the batch filled."""
         was_full, self._claim_was_full = self._claim_was_full, None
         self._claimed_at = time.monotonic()
         leased = 0
@@ -84,7 +85,10 @@ class TicketMechanism(DatabaseMechanism):
         return claimed
 
     async def wait(self, routes: Sequence[tuple[str, int]], timeout_s: float) -> None:
-        """Return on a ticket, on a hint, or when a limit reopens. ``timeout_s`` applies only while polling."""
+        """Wait for a broker wake-up message (ticket), a hint, or a limit to reopen.
+
+        ``timeout_s`` applies only while the worker polls the ledger.
+        """
         self._has_free_slot.set()
         try:
             if self._is_polling:
@@ -100,7 +104,7 @@ class TicketMechanism(DatabaseMechanism):
             self._has_free_slot.clear()
 
     async def consume(self) -> None:
-        """Take tickets until cancelled, asking for the next one only when the worker has a free slot."""
+        """Receive wake-up messages (tickets) until cancelled, requesting the next only when a slot is free."""
         while True:
             try:
                 if await self._queue.take(_RECEIVE_TIMEOUT_S):
@@ -112,7 +116,7 @@ class TicketMechanism(DatabaseMechanism):
             await self._has_free_slot.wait()
 
     async def _use_ticket(self) -> None:
-        """Wake the worker, and send another ticket if it may have left due work behind."""
+        """Wake the worker, and send another wake-up message (ticket) if it may have left due work behind."""
         was_full = self._claim_was_full = asyncio.Future[bool]()
         self.hint()
         await asyncio.wait({was_full}, timeout=_HANDOFF_TIMEOUT_S)
@@ -122,6 +126,7 @@ class TicketMechanism(DatabaseMechanism):
             await self._queue.send(1)
 
     async def _poll_until_recovery(self) -> None:
+        """Make the worker poll the ledger during a broker outage, and return when the broker responds again."""
         unsubscribe = self._subscribe()
         self._is_broker_down = True
         self.hint()

@@ -197,6 +197,7 @@ class _BulkRun:
         )
 
     def _batches(self, as_of: int) -> Iterator[_Batch]:
+        """Preview or apply the bulk action in batches, then handle rows that were locked one at a time."""
         for seqs in batches(self._ledger, self._deliveries, self._actor, as_of):
             if self._reason is None:
                 yield self._ledger.read_sync(partial(self._plan_batch, now=as_of, seqs=seqs))
@@ -207,15 +208,18 @@ class _BulkRun:
                 yield self._ledger.transact_sync(partial(self._change_one, seq=seq))
 
     def _change_unlocked(self, tx: Tx, now: int, seqs: Sequence[int]) -> tuple[_Batch, list[int]]:
+        """Apply the action to the rows that can be locked at once. Also return the seqs of the others."""
         prefer_index_scans(tx)
         locked = {seq for (seq,) in tx.rows(sql("bulk_lock"), (int_array(tx, seqs),))}
         return self._change(tx, now, sorted(locked)), [seq for seq in seqs if seq not in locked]
 
     def _change_one(self, tx: Tx, now: int, seq: int) -> _Batch:
+        """Wait for one delivery's row lock, then retry or cancel it."""
         tx.rows(sql("standing"), (seq,))
         return self._change(tx, now, [seq])
 
     def _change(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
+        """Retry the eligible deliveries if a rate is set, or else cancel them, and write an audit entry."""
         batch = self._plan_batch(tx, now, seqs)
         if not batch.changed:
             return batch
@@ -244,6 +248,7 @@ class _BulkRun:
                 )
 
     def _plan_batch(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
+        """Decide which deliveries the bulk retry or cancellation changes, and count the reasons for skips."""
         rows = [row for row in load(tx, seqs, self._actor) if self._was_selected(row)]
         batch = _Batch(max(self._next_slot_ns, now * 1000))
         if is_unrestricted_actor(self._actor):

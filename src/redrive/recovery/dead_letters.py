@@ -92,6 +92,7 @@ class DeadLetters:
         return self._ledger.read_sync(lambda tx: self._with_approval(tx, _preview(tx, selection, actor)))
 
     def _with_approval(self, tx: Tx, preview: DiscardPreview) -> DiscardPreview:
+        """Mark a discard preview as needing approval if it exceeds the threshold, and add any recent approver."""
         threshold = self._rules.approve_discard_over
         if threshold is None or preview.count <= threshold:
             return preview

@@ -100,6 +100,7 @@ def blocked_groups(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup
 
 
 def _scopes(work: QueuedGroup | ReleaseCandidate) -> tuple[Gate, ...]:
+    """Return the handler, tenant and destination scopes whose limits can block this work."""
     return (
         Gate(GateKind.HANDLER, work.handler),
         Gate(GateKind.TENANT, work.tenant),

@@ -194,7 +194,7 @@ class Plans:
         if start:
             check_person()
         pacing = pacing or Pacing()
-        selection = self._ledger.read_sync(partial(_in_scope, selection=selection, actor=actor))
+        selection = self._ledger.read_sync(partial(_restrict_to_actor, selection=selection, actor=actor))
         preview = seen or self.preview(selection, actor=actor)
         if not lookup.is_in_scope(actor, preview.tenants, preview.event_types) and preview.selected:
             raise InvalidInput("seen must be a preview of the same selection", param="seen")
@@ -251,6 +251,7 @@ class Plans:
         return self._ledger.transact_sync(finish, "operator")
 
     def _check_plan(self, selection: Selection | Resend, preview: PlanPreview, pacing: Pacing, actor: str) -> None:
+        """Raise if a replay plan is empty, exceeds the limits of the actor's role, or lacks evidence of a fix."""
         if isinstance(selection, Resend) is not isinstance(preview, ResendPlanPreview):
             raise InvalidInput("seen must be a preview of the same selection", param="seen")
         if not preview.selected:
@@ -491,7 +492,7 @@ class Plans:
         return view
 
 
-def _in_scope(tx: Tx, selection: Selection | Resend, actor: str) -> Selection | Resend:
+def _restrict_to_actor(tx: Tx, selection: Selection | Resend, actor: str) -> Selection | Resend:
     return (
         resend.restrict_selection(selection, actor)
         if isinstance(selection, Resend)

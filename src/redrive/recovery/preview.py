@@ -314,6 +314,7 @@ class _PreviewBuilder:
         return self._build_preview()
 
     def _add_page(self, page: Sequence[tuple[int, DeadLetterView]]) -> None:
+        """Load the facts that decide replay eligibility for a page of dead letters, and count each one."""
         seqs = [seq for seq, _ in page]
         claimed_seqs = {row[0] for row in redrives.other_replays(self.tx, self.now, self.ignored_replay, seqs)}
         if self.selection.deliveries:

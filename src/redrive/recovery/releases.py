@@ -343,6 +343,7 @@ class Releases:
         return self._ledger.read_sync(query)
 
     def _check_fixed(self, redrive_id: str, actor: str, attended: bool) -> None:
+        """Reject an unattended start or resume if earlier replays failed and there is no evidence of a fix."""
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> None:
@@ -393,9 +394,9 @@ class Releases:
         )
         if previous_progress != self._last_progress:
             return True
-        pauses = [step_result.pause_s for step_result in steps.values() if step_result.has_more]
-        time.sleep(min(pauses, default=0.0))
-        return bool(pauses)
+        delays_s = [step_result.pause_s for step_result in steps.values() if step_result.has_more]
+        time.sleep(min(delays_s, default=0.0))
+        return bool(delays_s)
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def watch(

@@ -175,7 +175,7 @@ def build_preview(
     tx: Tx, now: int, selection: Resend, actor: str, besides: int = 0, *, unpaused: bool = False
 ) -> ResendPlanPreview:
     """Preview a resend. The items of the resend numbered ``besides`` stay eligible, and ``unpaused`` ignores pauses."""
-    targets, board = (
+    targets, active_pauses = (
         _Targets(tx, selection.as_dict()),
         pauses.ActivePauses() if unpaused else pauses.load_active(tx, now),
     )
@@ -189,7 +189,7 @@ def build_preview(
             return ExclusionReason.ELSEWHERE
         if not targets.rows[destination].enabled:
             return ExclusionReason.DESTINATION_DISABLED
-        return ExclusionReason.PAUSED if board.for_delivery(WEBHOOK, destination, match.tenant) else None
+        return ExclusionReason.PAUSED if active_pauses.for_delivery(WEBHOOK, destination, match.tenant) else None
 
     # Keyed by event and destination, so that an event that was resent before is still sent only once.
     eligible: dict[tuple[str, str], _Match] = {}

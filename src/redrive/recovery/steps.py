@@ -50,21 +50,21 @@ class StepResult(NamedTuple):
 
 
 def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> StepResult:
-    """Advance a replay."""
+    """Record a replay's finished deliveries, queue more, and complete or halt the replay if necessary."""
     view = redrives.lock_replay(tx, redrive_id)
     progress, resumed_from, reached, settled_count = redrives.record_finished_items(tx, now, view, _BATCH_SIZE)
     since_resume = progress.since(*resumed_from)
     watched_imports = (
         tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.in_flight else 0
     )
-    full_ns, pause_s, has_more = view.full_ns, POLL_INTERVAL_S if progress.remaining else _IDLE_POLL_S, False
+    bucket_full_ns, pause_s, has_more = view.full_ns, POLL_INTERVAL_S if progress.remaining else _IDLE_POLL_S, False
     if view.state is ReplayState.RELEASING and progress.remaining:
-        progress, reached, full_ns, pause_s, has_more = _release_more(
+        progress, reached, bucket_full_ns, pause_s, has_more = _release_more(
             tx, now, view, progress, since_resume, reached, watched_imports, scanner
         )
     if (progress, reached) != (view.progress, view.reached):
         counts = (progress.released, progress.skipped, progress.delivered, progress.failed)
-        tx.run(sql("redrive_progress"), (view.number, full_ns, reached, *counts, *resumed_from))
+        tx.run(sql("redrive_progress"), (view.number, bucket_full_ns, reached, *counts, *resumed_from))
     _complete_or_halt(tx, now, view, progress, since_resume, watched_imports)
     if view.state in _STOPPED_STATES and progress.in_flight and any(_count_unstarted(tx, view)):
         withdraw_unstarted(tx, now, redrive_id=redrive_id)  # a worker returned a delivery unstarted after the halt
@@ -94,9 +94,9 @@ def _release_more(
     scanner: Scanner,
 ) -> _ReleaseProgress:
     """Queue as many deliveries as the canary, the rate limit and the replay's backlog allow."""
-    full_ns, pause_s = view.full_ns, POLL_INTERVAL_S
+    bucket_full_ns, pause_s = view.full_ns, POLL_INTERVAL_S
     interval_ns, burst = view.pace.interval_ns, view.pace.default_burst
-    tokens = gates.available_tokens(full_ns, interval_ns, burst, now)
+    tokens = gates.available_tokens(bucket_full_ns, interval_ns, burst, now)
     unstarted, held = _count_unstarted(tx, view) if progress.in_flight else (0, 0)
     all_blocked = obstacles.blocked_groups(tx, now, view) if progress.in_flight else ()
     blocked = [block for block in all_blocked if block.gate.kind is not GateKind.ALL]
@@ -125,13 +125,13 @@ def _release_more(
         )
         has_more = not is_last and allowed > len(rows)
         released = (resend.release if view.is_resend else _reopen)(tx, now, view, rows) if rows else 0
-        full_ns = gates.spend_tokens(full_ns, interval_ns, now, released)
+        bucket_full_ns = gates.spend_tokens(bucket_full_ns, interval_ns, now, released)
         skipped = progress.skipped + len(rows) - released
         progress = progress._replace(released=progress.released + released, skipped=skipped)
     if has_more:
-        refill_at = gates.refilled_at(full_ns, interval_ns, burst, gates.token_batch_size(interval_ns, burst))
+        refill_at = gates.refilled_at(bucket_full_ns, interval_ns, burst, gates.token_batch_size(interval_ns, burst))
         pause_s = max(0.0, min((refill_at - now) / 1e6, POLL_INTERVAL_S))
-    return _ReleaseProgress(progress, reached, full_ns, pause_s, has_more)
+    return _ReleaseProgress(progress, reached, bucket_full_ns, pause_s, has_more)
 
 
 def _complete_or_halt(

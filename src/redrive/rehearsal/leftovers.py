@@ -87,6 +87,7 @@ def _revoke_lease(delivery_id: str, tx: Tx, now: int) -> None:
 
 
 def _park_destinations(app: Redrive, reason: str) -> None:
+    """Point the rehearsal's webhook destinations at an unresolvable URL, so that they can reach nothing."""
     registry = Destinations(app.ledger, AddressPolicy())
     for tenant in TENANTS:
         if any(

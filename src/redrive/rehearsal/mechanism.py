@@ -14,7 +14,7 @@ from redrive.rehearsal.rig import RehearsalHarness
 
 
 def private_queue(mechanism: str, environment: str) -> str:
-    """Return the URL of the rehearsal's ticket queue on the same broker as ``mechanism``."""
+    """Return the URL of a separate wake-up queue for the rehearsal, on the broker at the URL ``mechanism``."""
     url = BrokerUrl.parse(mechanism)
     if url.kind == "sqs":
         return f"{url.address}-rehearsal"
@@ -23,7 +23,10 @@ def private_queue(mechanism: str, environment: str) -> str:
 
 
 def check(rig: RehearsalHarness) -> Iterator[str]:
-    """Pass a ticket through the broker. On success, the rehearsal's workers use the same queue."""
+    """Check the broker by sending and receiving a wake-up message (ticket) on a separate queue.
+
+    On success, the rehearsal's workers use the same queue.
+    """
     mechanism, environment = rig.app.mechanism, rig.app.environment
     if mechanism == DATABASE:
         yield f"database (no broker); other workers on this ledger: {len(rig.app.operations.workers())}"

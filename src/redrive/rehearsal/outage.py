@@ -34,9 +34,9 @@ _SELECTION: Final = Selection(DeadLetterFilter(tenant=TENANT, event_type=EVENT_T
 
 def role_and_rate(rules: RecoveryRules) -> tuple[Role, Rate]:
     """Return the lowest role that may complete the replay in a short time, and the rate for it to use."""
-    for role, ceiling in ((Role.OPERATOR, rules.operator), (Role.APPROVER, rules.approver)):
-        if ceiling.deliveries >= EVENTS and ceiling.rate.per_second >= _MIN_RATE.per_second:
-            return role, min(_RATE, ceiling.rate, key=lambda rate: rate.per_second)
+    for role, role_limit in ((Role.OPERATOR, rules.operator), (Role.APPROVER, rules.approver)):
+        if role_limit.deliveries >= EVENTS and role_limit.rate.per_second >= _MIN_RATE.per_second:
+            return role, min(_RATE, role_limit.rate, key=lambda rate: rate.per_second)
     return Role.ADMIN, _RATE
 
 

@@ -107,11 +107,11 @@ class RehearsalReport:
             ET.SubElement(properties, "property", name=name, value=_printable(value))
         for result in self.results:
             seconds = f"{result.duration_us / 1e6:.3f}"
-            case = ET.SubElement(suite, "testcase", classname="redrive.rehearse", name=result.name, time=seconds)
+            testcase = ET.SubElement(suite, "testcase", classname="redrive.rehearse", name=result.name, time=seconds)
             if result.problem is not None:
                 tag = "failure" if result.status is RehearsalStatus.FAILED else "skipped"
-                ET.SubElement(case, tag, message=_printable(result.problem))
-            ET.SubElement(case, "system-out").text = "\n".join(map(_printable, (result.title, *result.evidence)))
+                ET.SubElement(testcase, tag, message=_printable(result.problem))
+            ET.SubElement(testcase, "system-out").text = "\n".join(map(_printable, (result.title, *result.evidence)))
         ET.indent(root)
         return f'<?xml version="1.0" encoding="utf-8"?>\n{ET.tostring(root, encoding="unicode")}\n'
 

@@ -102,12 +102,12 @@ class RehearsalHarness:
 
     def start_workers(self, count: int, lease_s: float = TIMEOUT_S) -> list[WorkerProcess]:
         """Start workers until ``count`` are running, and return all of them once they have registered."""
-        planted, app = self.receiver.secrets, self.app
-        variables = {_SIGNING_KEY: planted.signing_key, _AUTHORIZATION: planted.authorization_header}
+        canary_secrets, app = self.receiver.secrets, self.app
+        env_vars = {_SIGNING_KEY: canary_secrets.signing_key, _AUTHORIZATION: canary_secrets.authorization_header}
         for _ in range(count - len(self._running_workers)):
             name = f"rehearsal_{self._run_id}_{len(self.workers) + 1}"
             launch = WorkerLaunch(name, app.place, app.environment, self.mechanism, self.receiver.port, lease_s)
-            self.workers.append(WorkerProcess(launch, variables))
+            self.workers.append(WorkerProcess(launch, env_vars))
         names = {worker.name for worker in self._running_workers}
         self.wait("the workers to start", lambda: names <= {worker.name for worker in app.operations.workers()})
         return self._running_workers

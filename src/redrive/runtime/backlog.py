@@ -67,10 +67,10 @@ def worker_routes(app: Application) -> list[fleet.Route]:
 
 def next_due(app: Application) -> BurstResult:
     """Report when this application next has work to do."""
-    blocked_count, opens_at = count_throttled(app)
+    blocked_count, unblocked_at = count_throttled(app)
     # Blocked deliveries are already due, so use their unblock time or the next future due time.
-    after = app.ledger.estimate() if blocked_count.count else -1
-    next_due_at = asyncio.run(app.ledger.next_due(worker_routes(app), after))
+    due_after = app.ledger.estimate() if blocked_count.count else -1
+    next_due_at = asyncio.run(app.ledger.next_due(worker_routes(app), due_after))
     return build_burst_result(
-        app, min((at for at in (next_due_at, opens_at) if at is not None), default=None), blocked_count
+        app, min((at for at in (next_due_at, unblocked_at) if at is not None), default=None), blocked_count
     )

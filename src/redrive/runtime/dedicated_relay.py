@@ -44,7 +44,7 @@ def run(app: Application) -> None:
 
 
 async def relay(app: Application, stop: asyncio.Event) -> None:
-    """Send tickets, run schedules and maintain the ledger until ``stop`` is set.
+    """Send wake-up messages to workers, run schedules and maintain the ledger until ``stop`` is set.
 
     Raises:
         ConfigError: The application's mechanism is not a broker.
@@ -76,6 +76,7 @@ async def relay(app: Application, stop: asyncio.Event) -> None:
 
 
 async def _serve(app: Application, role: RelayRole, registration: Registration, stop: asyncio.Event) -> None:
+    """Run the relay's tasks and heartbeat until ``stop`` is set, then give up the role and deregister."""
     ledger, lease_s, loop = app.ledger, app.worker_settings.lease_s, asyncio.get_running_loop()
     version_errors: list[LedgerVersion] = []
 
@@ -113,25 +114,33 @@ async def _serve(app: Application, role: RelayRole, registration: Registration, 
 def _maintenance_jobs(
     app: Application, role: RelayRole, registration: Registration, heartbeat: Heartbeat
 ) -> list[MaintenanceTask]:
-    ledger, rules = app.ledger, app.worker_settings.breaker
-    closer, tally = OutcomeWriter(ledger, registration.number, lambda: None, app.random), WorkerStatistics()
+    """Return the relay's periodic tasks: recovering expired leases, shared maintenance and scheduling."""
+    ledger, breaker_rules = app.ledger, app.worker_settings.breaker
+    outcome_writer, statistics = (
+        OutcomeWriter(ledger, registration.number, lambda: None, app.random),
+        WorkerStatistics(),
+    )
 
     async def reap_and_report() -> None:
         await reap(
             ledger,
             role.routes,
-            closer,
+            outcome_writer,
             heartbeat.loss_cutoff,
             app.random,
-            reaped=lambda reap_result: tally.counts.record_lost(reap_result.lost),
+            reaped=lambda reap_result: statistics.counts.record_lost(reap_result.lost),
         )
-        if (report := tally.drain_report()) is not None:
-            await ledger.report(registration.number, report, rules)
+        if (report := statistics.drain_report()) is not None:
+            await ledger.report(registration.number, report, breaker_rules)
 
-    disabling = AutoDisabler(
-        ledger, app.destinations, app.publish_system_event, after_us=rules.disable_us, probe_us=rules.probe_us
+    auto_disabler = AutoDisabler(
+        ledger,
+        app.destinations,
+        app.publish_system_event,
+        after_us=breaker_rules.disable_us,
+        probe_us=breaker_rules.probe_us,
     )
-    jobs = [MaintenanceTask("reaping", app.worker_settings.reap_s, reap_and_report), *shared_jobs(app, disabling)]
+    jobs = [MaintenanceTask("reaping", app.worker_settings.reap_s, reap_and_report), *shared_jobs(app, auto_disabler)]
     if app.known_schedules:
         jobs.append(
             MaintenanceTask(

@@ -44,7 +44,7 @@ class HookRunner:
         self._queue: asyncio.Queue[DeadLetterRef] = asyncio.Queue()
         self._pending = 0
         self._dropped = 0
-        self._has_run = False
+        self._hooks_ran = False
         self._drain_until = math.inf
 
     @contextlib.asynccontextmanager
@@ -64,7 +64,7 @@ class HookRunner:
 
     async def has_more(self, other: Callable[[], Awaitable[bool]] | None) -> bool:
         """Return whether an idle worker should continue, because a hook may enqueue a job or ``other`` finds work."""
-        has_run, self._has_run = self._has_run, False
+        has_run, self._hooks_ran = self._hooks_ran, False
         return has_run or self._pending > 0 or (other is not None and await other())
 
     def _time_left(self) -> float:
@@ -95,14 +95,14 @@ class HookRunner:
                 if missed := self._pending + self._dropped:
                     _log.error("hooks did not finish for %d dead letters; see: redrive dead list", missed)
 
-    def _notify(self, committed: DeadLetterRef) -> None:
+    def _notify(self, dead_letter_ref: DeadLetterRef) -> None:
         with contextlib.suppress(RuntimeError):  # the loop has closed
-            self._loop.call_soon_threadsafe(self._add, committed)
+            self._loop.call_soon_threadsafe(self._add, dead_letter_ref)
 
-    def _add(self, committed: DeadLetterRef) -> None:
+    def _add(self, dead_letter_ref: DeadLetterRef) -> None:
         if self._pending < MAX_PENDING:
             self._pending += 1
-            self._queue.put_nowait(committed)
+            self._queue.put_nowait(dead_letter_ref)
             return
         if self._dropped % MAX_PENDING == 0:
             _log.error("skipping dead-letter hooks because %d calls are already pending", MAX_PENDING)
@@ -114,24 +114,24 @@ class HookRunner:
                 for hook in self._hooks.dead_letter:
                     await _call_hook(f"{dead_letter.delivery}: dead-letter", hook, dead_letter, timeout_s=TIMEOUT_S)
             self._pending -= 1
-            self._has_run = True
+            self._hooks_ran = True
             self._queue.task_done()
 
-    async def _read_dead_letter(self, committed: DeadLetterRef) -> DeadLetterView | None:
+    async def _read_dead_letter(self, dead_letter_ref: DeadLetterRef) -> DeadLetterView | None:
         """Read a dead letter, retrying during an outage. Return None if it belongs to another ledger."""
         failures = FailureStreak("reading a dead letter for its hooks", self._app.random)
         while True:
             try:
-                return await to_daemon_thread(self._find_dead_letter, committed)
+                return await to_daemon_thread(self._find_dead_letter, dead_letter_ref)
             except Exception as exc:
                 await asyncio.sleep(failures.record_failure(exc))
 
-    def _find_dead_letter(self, committed: DeadLetterRef) -> DeadLetterView | None:
+    def _find_dead_letter(self, dead_letter_ref: DeadLetterRef) -> DeadLetterView | None:
         from redrive.ledger.queries.filters import DeadLetterFilter
 
-        filters = DeadLetterFilter(deliveries=[to_text("dlv", committed.delivery_id)], state=None)
+        filters = DeadLetterFilter(deliveries=[to_text("dlv", dead_letter_ref.delivery_id)], state=None)
         for dead_letter in self._app.operations.dead_letters(filters).items:
-            if (dead_letter.generation, dead_letter.died_at) == (committed.generation, committed.died_at):
+            if (dead_letter.generation, dead_letter.died_at) == (dead_letter_ref.generation, dead_letter_ref.died_at):
                 return dead_letter
         return None
 

@@ -81,6 +81,7 @@ class _IsolatedChild:
         self.thread.start()
 
     def _wait(self) -> None:
+        """Track the child in a thread: read its "ready" and "claimed work" bytes, then wait for it to exit."""
         with contextlib.suppress(OSError):
             self.is_ready = self.socket.recv(1) == READY
             self._on_change()
@@ -125,7 +126,7 @@ class IsolatedProcessPool:
         self._empty_rounds = 0
         """Consecutive rounds in which no child found work. Used to back off, as work may be blocked for hours."""
         self._backoff_until = 0.0
-        self._round_worked = False
+        self._round_found_work = False
         self.started = 0
         """Total number of children started."""
 
@@ -161,21 +162,21 @@ class IsolatedProcessPool:
                 child.process.kill()
         previous_children, self._children = self._children, [child for child in self._children if not child.has_exited]
         if previous_children and not self._children:
-            self._empty_rounds = 0 if self._round_worked else self._empty_rounds + 1
+            self._empty_rounds = 0 if self._round_found_work else self._empty_rounds + 1
             self._backoff_until = (
-                0.0 if self._round_worked else now + min(IDLE_TIMEOUT_S * 2 ** (self._empty_rounds - 1), PAUSE_S)
+                0.0 if self._round_found_work else now + min(IDLE_TIMEOUT_S * 2 ** (self._empty_rounds - 1), PAUSE_S)
             )
-            self._round_worked = False
+            self._round_found_work = False
 
     def _handle_exit(self, child: _IsolatedChild) -> None:
         child.socket.close()
         status = child.process.returncode
         if not child.is_ready:
             self._record_start_failure(f"the last one exited with status {status}")
-            self._round_worked = True  # a startup failure does not mean that there was no work
+            self._round_found_work = True  # a startup failure does not mean that there was no work
             return
         self._start_failures = 0
-        self._round_worked = self._round_worked or child.has_worked
+        self._round_found_work = self._round_found_work or child.has_worked
         if status:
             exit_text = f"signal {signal.Signals(-status).name}" if status < 0 else f"status {status}"
             _log.warning("an isolated process exited with %s", exit_text)
@@ -345,7 +346,7 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
 
 
 def warn_isolation_unavailable(app: Application) -> Callable[[], bool]:
-    """Return an ``on_solo`` callback that warns once that isolated processes are unavailable."""
+    """Return a callback (``on_solo``) that warns once that isolated processes are unavailable."""
     has_warned = False
 
     def warn_once() -> bool:

@@ -42,6 +42,7 @@ class JobLedger:
         return any(gate.paused or gate.blocked_until_at is not None for gate in scopes)
 
     def _close_operation(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], CompletionStatus]:
+        """Return the transaction callback that records the outcome and duration of the leased attempt."""
         ledger = self._ledger()
         duration_us = max(0, ledger.estimate() - lease.started_at)
         return completion_operation(lease, outcome, self._random(), duration_us)

@@ -46,6 +46,7 @@ class JobProcess:
     """
 
     def __init__(self, app: Application, jobs: Mapping[str, JobHandler], launch: ChildLaunch | None) -> None:
+        """Start the child in the process group of a watchdog, which kills the group if this process dies."""
         with contextlib.ExitStack() as parent_resources, contextlib.ExitStack() as child_resources:
 
             def connect() -> tuple[socket.socket, socket.socket]:
@@ -172,6 +173,7 @@ class _ChildLeaseGuard(LeaseGuard):
         """Do nothing, because attempts in the child do not time out."""
 
     def holds(self) -> bool:
+        """Return whether this attempt still holds its lease. A ledger error counts as a lost lease."""
         try:
             return not self._started or self._app.ledger.peek_sync(self._is_current)  # the worker checks at the start
         except LedgerError:

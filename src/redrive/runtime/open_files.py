@@ -20,12 +20,12 @@ def webhook_slots(settings: WorkerSettings, *, raised: bool = False) -> int:
 
     With ``raised``, return the number that it will have after :func:`raise_limit`.
     """
-    wanted = _wanted_slots(settings)
+    wanted_slots = _wanted_slots(settings)
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1 if raised else 0]
     if limit == resource.RLIM_INFINITY:
-        return wanted
+        return wanted_slots
     # A very low limit still allows as many webhooks as the regular slots would.
-    return min(wanted, max(settings.slots, (limit - _RESERVED_FILES) // _FILES_PER_SLOT))
+    return min(wanted_slots, max(settings.slots, (limit - _RESERVED_FILES) // _FILES_PER_SLOT))
 
 
 def describe_slots(settings: WorkerSettings) -> str:

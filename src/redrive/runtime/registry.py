@@ -75,15 +75,16 @@ class HandlerRegistry(Producer):
 
             self.configured_schedules = parse_schedules(schedules)
         self._random = random or _new_random_source()
-        self._own_random = random is None
+        self._uses_default_random = random is None
         self._drain_sandbox: Callable[[], Awaitable[None]] | None = None
         self._pool: Threads | None = None
         self._control: LedgerJobControl | None = None
 
-    def _begin_anew(self) -> None:
-        super()._begin_anew()
+    def _reset_after_fork(self) -> None:
+        """Reset per-process state after a fork: the thread pool and the default random source."""
+        super()._reset_after_fork()
         self._pool = None
-        if self._own_random:
+        if self._uses_default_random:
             self._random = _new_random_source()
 
     def close(self) -> None:
@@ -164,7 +165,7 @@ class HandlerRegistry(Producer):
             raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
         payload_decoders = Decoders(decoders)
         self._control = self._control or LedgerJobControl(self, self._handlers)
-        effects = JobLedger(lambda: self.ledger, lambda: self._random())
+        job_ledger = JobLedger(lambda: self.ledger, lambda: self._random())
         if envelope_version not in payload_decoders.versions:
             raise ConfigError(
                 "this handler has no decoder for its envelope_version",
@@ -184,10 +185,10 @@ class HandlerRegistry(Producer):
                 outcomes=outcome_map,
                 confirm=confirm,
                 threads=self._threads,
-                close_in=effects.complete_in,
-                close_in_async=effects.complete_in_async,
-                was_closed=effects.was_closed,
-                stopped=effects.stopped,
+                close_in=job_ledger.complete_in,
+                close_in_async=job_ledger.complete_in_async,
+                was_closed=job_ledger.was_closed,
+                stopped=job_ledger.stopped,
                 idempotent=idempotent,
                 store_error_message=store_error_message,
                 store_result=store_result,

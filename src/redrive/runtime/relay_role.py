@@ -51,7 +51,10 @@ class RelayRole:
         return self.is_held
 
     async def serve(self, jobs: Sequence[MaintenanceTask], *, dedicated: bool = False) -> None:
-        """Send tickets and run ``jobs`` until another process renews the role. A ``dedicated`` relay never yields."""
+        """Send wake-up messages to workers and run ``jobs`` until another process renews the relay role.
+
+        A ``dedicated`` relay never yields the role.
+        """
         _log.debug("this process is now the relay for %s", self._broker.where)
         jobs = [*jobs, MaintenanceTask("sending tickets", _STEP_S, self._relay.step)]
         unsubscribe = subscribe(self._ledger, self._relay.hint)
@@ -67,7 +70,9 @@ class RelayRole:
             await asyncio.wait({serve_task})
 
     async def hand_over(self) -> None:
-        """Free the role and send a ticket, whose receiver applies for it. If either fails, the role expires.
+        """Release the relay role and send a wake-up message (ticket), so that its receiver takes over.
+
+        If either step fails, the role expires.
 
         Workers without the role also send a ticket, because they may just have taken the previous relay's.
         """

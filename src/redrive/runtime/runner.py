@@ -221,38 +221,42 @@ async def _work(
     burst: bool,
     linger_s: float,
     stop: asyncio.Event | None,
-    solo: int | None,
-    solo_command: Sequence[str] | None,
+    parent_fd: int | None,
+    child_command: Sequence[str] | None,
 ) -> BurstResult | None:
     """Assemble and run the worker. It enqueues the runs of every schedule, including those of other pools."""
     wrapped_jobs = {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
-    if solo is not None and (channel := inherited_channel()) is not None:
+    if parent_fd is not None and (channel := inherited_channel()) is not None:
         await serve(app, wrapped_jobs, channel)
         return None
     ledger = app.ledger
     loop = asyncio.get_running_loop()
-    prepare = partial(prepare_ledger, app, stop or asyncio.Event()) if solo is None else None
+    prepare = partial(prepare_ledger, app, stop or asyncio.Event()) if parent_fd is None else None
     if prepare is not None:
         await prepare()
-    settings = app.worker_settings if solo is None else replace(app.worker_settings, slots=1, threads=None)
-    webhook_slots = open_files.webhook_slots(settings) if solo is None else 0
-    catalog = DestinationCache(ledger, app.address_policy)
-    tickets = TicketWorker(app, temporary=burst or until_idle) if solo is None and app.mechanism != DATABASE else None
-    mechanism: Mechanism = DatabaseMechanism(ledger, app.random) if tickets is None else tickets.mechanism
-    if solo is not None:
-        mechanism = _ReportingMechanism(mechanism, solo)
+    settings = app.worker_settings if parent_fd is None else replace(app.worker_settings, slots=1, threads=None)
+    webhook_slots = open_files.webhook_slots(settings) if parent_fd is None else 0
+    destination_cache = DestinationCache(ledger, app.address_policy)
+    ticket_worker = (
+        TicketWorker(app, temporary=burst or until_idle) if parent_fd is None and app.mechanism != DATABASE else None
+    )
+    mechanism: Mechanism = DatabaseMechanism(ledger, app.random) if ticket_worker is None else ticket_worker.mechanism
+    if parent_fd is not None:
+        mechanism = _ReportingMechanism(mechanism, parent_fd)
 
     def wake_worker() -> None:
         with contextlib.suppress(RuntimeError):
             loop.call_soon_threadsafe(mechanism.hint)
 
     idle_s = isolation.BURST_IDLE_S if burst else isolation.IDLE_TIMEOUT_S
-    children = isolation.create_pool(app, solo_command, wake_worker, idle_s) if solo is None else None
+    isolation_pool = isolation.create_pool(app, child_command, wake_worker, idle_s) if parent_fd is None else None
     on_solo = (
-        isolation.warn_isolation_unavailable(app) if children is None and settings.children and solo is None else None
+        isolation.warn_isolation_unavailable(app)
+        if isolation_pool is None and settings.children and parent_fd is None
+        else None
     )
     breaker_rules = app.worker_settings.breaker
-    disabling = AutoDisabler(
+    auto_disabler = AutoDisabler(
         ledger,
         app.destinations,
         app.publish_system_event,
@@ -262,71 +266,75 @@ async def _work(
     async with (
         _open_sender(webhook_slots) as sender,
         open_outboxes(app.queues.values(), ledger) as outboxes,
-        isolated_handlers(app, wrapped_jobs, solo_command) as isolated,
+        isolated_handlers(app, wrapped_jobs, child_command) as isolated,
     ):
         handlers: dict[str, Handler] = {**wrapped_jobs, **isolated, **outboxes}
-        handlers[WebhookHandler.name] = _webhook_handler(app, catalog, sender, disabling)
-        scheduler = create_scheduler(app, lambda: worker.number) if solo is None and app.known_schedules else None
+        handlers[WebhookHandler.name] = _webhook_handler(app, destination_cache, sender, auto_disabler)
+        scheduler = create_scheduler(app, lambda: worker.number) if parent_fd is None and app.known_schedules else None
         check_schedules_due = None if scheduler is None else partial(to_daemon_thread, scheduler.tick_now)
         has_more_work = (
-            finishing_replays(app, check_schedules_due) if until_idle and solo is None else check_schedules_due
+            finishing_replays(app, check_schedules_due) if until_idle and parent_fd is None else check_schedules_due
         )
-        has_more_work = finishing_sweeps(app, has_more_work) if solo is None else has_more_work
+        has_more_work = finishing_sweeps(app, has_more_work) if parent_fd is None else has_more_work
         has_more_work = partial(hooks.has_more, has_more_work)
         consumers = Consumers(
-            app, app.queues.values() if solo is None else (), has_more_work, bounded=burst or until_idle
+            app, app.queues.values() if parent_fd is None else (), has_more_work, bounded=burst or until_idle
         )
         worker = Worker(
             ledger,
             mechanism,
             {name: handler for name, handler in handlers.items() if settings.runs(name)},
-            name=f"wrk_{secrets.token_hex(8)}" + ("" if solo is None else "_solo"),
+            name=f"wrk_{secrets.token_hex(8)}" + ("" if parent_fd is None else "_solo"),
             settings=settings,
             random=app.random,
-            dormant=lambda: tickets is not None and tickets.is_dormant(),
+            dormant=lambda: ticket_worker is not None and ticket_worker.is_dormant(),
             sync_extend=ledger.extend_sync,
             sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
             grants=[job.grant for job in app.job_handlers.values()],
-            solo=solo is not None,
-            on_solo=on_solo if children is None else children.scale_to_demand,
+            solo=parent_fd is not None,
+            on_solo=on_solo if isolation_pool is None else isolation_pool.scale_to_demand,
             held_s=max((job.timeout_s or DEFAULT_BLOCK_LIMIT_S for job in app.job_handlers.values()), default=0.0),
             more=consumers.has_more,
             prepare=prepare,
             webhook_slots=webhook_slots,
             siblings=Siblings.inherited(),
-            uses_tickets=tickets is not None and not tickets.temporary,
+            uses_tickets=ticket_worker is not None and not ticket_worker.temporary,
             account=lambda lease: (
-                catalog.account(lease.destination) if has_registered_destinations(lease.handler) else lease.destination
+                destination_cache.account(lease.destination)
+                if has_registered_destinations(lease.handler)
+                else lease.destination
             ),
         )
-        jobs = background_jobs(app, worker, disabling, child=solo is not None)
+        jobs = background_jobs(app, worker, auto_disabler, child=parent_fd is not None)
         if scheduler is not None:
             jobs.append(MaintenanceTask("scheduling", SCHEDULE_INTERVAL_S, in_thread(scheduler.tick)))
-        jobs = jobs if tickets is None else tickets.jobs(jobs, scheduler)
+        jobs = jobs if ticket_worker is None else ticket_worker.jobs(jobs, scheduler)
         maintenance = Maintenance(jobs, app.random, partial(try_acquire_turn, ledger))
         side_tasks = []
         if stop is not None:
-            side_tasks.append(asyncio.create_task(_stop_when(stop, worker, children, settings.drain_s + 1.0)))
-        unsubscribe = ledger.subscribe(wake_worker) if tickets is None or tickets.temporary else lambda: None
+            side_tasks.append(asyncio.create_task(_drain_on_stop(stop, worker, isolation_pool, settings.drain_s + 1.0)))
+        unsubscribe = (
+            ledger.subscribe(wake_worker) if ticket_worker is None or ticket_worker.temporary else lambda: None
+        )
         try:
-            if solo is not None:
-                _notify_parent(solo, isolation.READY)
-            idle_limit_s = linger_s if burst or solo is not None else None
+            if parent_fd is not None:
+                _notify_parent(parent_fd, isolation.READY)
+            idle_limit_s = linger_s if burst or parent_fd is not None else None
             async with consumers.running(stop):
                 await worker.run(maintenance, until_idle=until_idle, linger_s=idle_limit_s)
-            if worker.burst.is_finished and children is not None:
+            if worker.burst.is_finished and isolation_pool is not None:
                 # The children's attempts are part of the burst run, so wait for them without a timeout.
-                joined = asyncio.ensure_future(to_daemon_thread(children.join))
+                joined = asyncio.ensure_future(to_daemon_thread(isolation_pool.join))
                 await asyncio.wait({joined, *side_tasks}, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            if children is not None:
-                await to_daemon_thread(children.close, settings.drain_s + 1.0)
+            if isolation_pool is not None:
+                await to_daemon_thread(isolation_pool.close, settings.drain_s + 1.0)
             unsubscribe()
             for task in side_tasks:
                 task.cancel()
             await asyncio.gather(*side_tasks, return_exceptions=True)
-            if tickets is not None:
-                await tickets.close(ran_out=worker.burst.is_finished)
+            if ticket_worker is not None:
+                await ticket_worker.close(ran_out=worker.burst.is_finished)
             if not worker.retired:
                 app.hurry()
     if not worker.burst.is_finished:
@@ -354,22 +362,22 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
 
 
 def _webhook_handler(
-    app: Application, catalog: DestinationCache, sender: Sender, disabling: AutoDisabler
+    app: Application, destination_cache: DestinationCache, sender: Sender, auto_disabler: AutoDisabler
 ) -> WebhookHandler:
     """Create the webhook handler, with callbacks that disable or enable destinations based on their responses."""
     breaker_rules = app.worker_settings.breaker
 
     async def on_gone(destination_id: str) -> None:
         await to_daemon_thread(app.destinations.disable_gone, destination_id, breaker_rules.probe_us)
-        catalog.invalidate()
+        destination_cache.invalidate()
 
     async def on_trial_result(destination_id: str, seq: int, delivered: bool) -> None:
-        await to_daemon_thread(disabling.record_probe, destination_id, seq, delivered=delivered)
-        catalog.invalidate()
+        await to_daemon_thread(auto_disabler.record_probe, destination_id, seq, delivered=delivered)
+        destination_cache.invalidate()
 
     # SQLite ledger time can stay ahead after the host clock is corrected, so use the host clock.
     clock = app.ledger.estimate if is_postgres(app.url) else wall_us
-    return WebhookHandler(catalog, sender, app.confirms, on_gone, on_trial_result, clock)
+    return WebhookHandler(destination_cache, sender, app.confirms, on_gone, on_trial_result, clock)
 
 
 def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
@@ -379,7 +387,7 @@ def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
     return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number)
 
 
-async def _stop_when(
+async def _drain_on_stop(
     stop: asyncio.Event, worker: Worker, children: isolation.IsolatedProcessPool | None, within_s: float
 ) -> None:
     await stop.wait()
@@ -398,6 +406,7 @@ class _ReportingMechanism:
         self._reported = False
 
     async def receive(self, *arguments: Any, **options: Any) -> ClaimResult:
+        """Claim deliveries, and notify the parent process the first time that a claim returns any."""
         claimed = await self._inner.receive(*arguments, **options)
         if claimed.leases and not self._reported:
             self._reported = True

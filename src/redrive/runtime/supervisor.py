@@ -100,12 +100,12 @@ class Supervisor:
             with self._signal_selector() as selector:
                 while True:
                     self._forward_signals()
-                    self._start_due(read_fd)
+                    self._start_due_children(read_fd)
                     self._cancel_hopeless_restarts()
                     if not any(child.process or child.restart_at is not None for child in self._children):
                         break
-                    selector.select(self._timeout())
-                    self._reap()
+                    selector.select(self._seconds_until_wakeup())
+                    self._collect_exited_children()
         finally:
             # Closing the pipe stops the children even if the supervisor raised.
             os.close(write_fd)
@@ -187,7 +187,7 @@ class Supervisor:
     def _stopping(self) -> bool:
         return self._signal_count > 0 or self._startup_refused
 
-    def _start_due(self, parent_fd: int) -> None:
+    def _start_due_children(self, parent_fd: int) -> None:
         now = time.monotonic()
         for child in self._children:
             if child.restart_at is None or child.restart_at > now or self._stopping:
@@ -210,22 +210,22 @@ class Supervisor:
 
     def _cancel_hopeless_restarts(self) -> None:
         """Cancel restarts if no child is running and all have repeatedly failed to spawn."""
-        waiting = [child for child in self._children if child.restart_at is not None]
-        if not waiting or any(child.process for child in self._children):
+        awaiting_restart = [child for child in self._children if child.restart_at is not None]
+        if not awaiting_restart or any(child.process for child in self._children):
             return
-        if all(child.refused_starts >= MAX_SPAWN_FAILURES for child in waiting):
+        if all(child.refused_starts >= MAX_SPAWN_FAILURES for child in awaiting_restart):
             self._report(f"exiting: no worker is running, and starting one failed {MAX_SPAWN_FAILURES} times in a row")
-            for child in waiting:
+            for child in awaiting_restart:
                 child.restart_at = None
                 child.status = max(child.status, 1)
 
-    def _timeout(self) -> float | None:
+    def _seconds_until_wakeup(self) -> float | None:
         wake_times = [child.restart_at for child in self._children if child.restart_at is not None]
         if self._kill_at is not None:
             wake_times.append(self._kill_at)
         return max(0.0, min(wake_times) - time.monotonic()) if wake_times else None
 
-    def _reap(self) -> None:
+    def _collect_exited_children(self) -> None:
         for child in self._children:
             if child.process is None or child.process.poll() is None:
                 continue

@@ -45,7 +45,7 @@ class TicketWorker:
         return not self._role.is_held and self.mechanism.idle_s >= IDLE_S
 
     def jobs(self, jobs: Sequence[MaintenanceTask], scheduler: Scheduler | None) -> list[MaintenanceTask]:
-        """Return the tasks to run in place of a database worker's ``jobs``."""
+        """Add broker polling to ``jobs``. Unless the worker is temporary, leave shared tasks to the relay."""
         consume_job = MaintenanceTask("taking tickets", _NO_DELAY_S, self.mechanism.consume)
         if self.temporary:
             return [*jobs, consume_job]
@@ -59,7 +59,10 @@ class TicketWorker:
         ]
 
     async def close(self, *, ran_out: bool) -> None:
-        """Disconnect. If the worker ``ran_out`` of work, discard leftover tickets, which would start more workers."""
+        """Disconnect from the broker, first handing over the relay role unless this worker is temporary.
+
+        A temporary worker that ``ran_out`` of work discards leftover wake-up messages, which would start more workers.
+        """
         try:
             if not self.temporary:
                 await self._role.hand_over()
@@ -73,7 +76,7 @@ class TicketWorker:
             await self._broker.close()
 
     async def _stand_by(self, shared_jobs: Sequence[MaintenanceTask]) -> None:
-        """Serve as the relay if the role is free, then wait until it is time to apply again."""
+        """Act as the relay (the elected leader) if the role is free, then wait for the next election."""
         if self._undeclared_scheduler is not None:
             await in_thread(self._undeclared_scheduler.declare)()
             self._undeclared_scheduler = None

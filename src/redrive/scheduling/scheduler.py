@@ -97,7 +97,10 @@ class Scheduler:
             raise failures[0]
 
     def _has_work(self, schedule: Schedule, state: ScheduleState | None, now: int) -> bool:
-        """Return whether the schedule needs a write transaction. Most polls do not."""
+        """Return whether the schedule is new or changed, has a run to start or skip, or needs a new owner.
+
+        Only then does it need a write transaction. Most polls do not.
+        """
         if state is None or state.timing != str(schedule.timing):
             return state is None or not self._is_overruled(state)
         can_start = not state.busy or schedule.overlap is Overlap.ALLOW
@@ -114,21 +117,21 @@ class Scheduler:
         return state.counts and state.worker > self._worker_number()
 
     def _process_chunk(self, schedule: Schedule, tx: Tx, now: int) -> bool:
-        """Process one chunk of due times, and return whether more may remain."""
+        """Enqueue or skip one chunk of the schedule's elapsed due times, and return whether more may remain."""
         state = schedules.lock(tx, now, schedule.name)
         if state is None:
-            first = next(schedule.timing.after(now))
+            first_due_at = next(schedule.timing.after(now))
             schedules.insert_schedule(
-                tx, now, schedule.name, str(schedule.timing), schedule.handler, self._worker_number(), first
+                tx, now, schedule.name, str(schedule.timing), schedule.handler, self._worker_number(), first_due_at
             )
             return False
         if state.timing != str(schedule.timing):
             return not self._is_overruled(state) and self._switch_timing(schedule, state, tx, now)
         paused = state.paused_at is not None
         if state.next_at <= now and not state.live:
-            until = schedules.last_undeclared_at(tx, state, self._worker_number())
-            if until is not None and until > state.decided_at:
-                self._skip_removed_period(schedule, state, until, tx, now)
+            removed_until = schedules.last_undeclared_at(tx, state, self._worker_number())
+            if removed_until is not None and removed_until > state.decided_at:
+                self._skip_removed_period(schedule, state, removed_until, tx, now)
                 return True
         due_times, has_more = elapsed_due_times(schedule.timing, state.decided_at, now, CHUNK_SIZE)
         decisions = decide_due_times(schedule, due_times, now, more=has_more, paused=paused, busy=state.busy)
@@ -139,17 +142,17 @@ class Scheduler:
             if decision is DueDecision.RUN and at not in existing_runs
         }
         runs |= {at: at for at in self._startable_requests(schedule, tx, busy=state.busy or bool(runs))}
-        items = [self._build_delivery(schedule, at)._replace(available_at=start) for at, start in runs.items()]
-        enqueued = self._ledger.accept_own(tx, now, items)
+        new_deliveries = [self._build_delivery(schedule, at)._replace(available_at=start) for at, start in runs.items()]
+        enqueued = self._ledger.accept_own(tx, now, new_deliveries)
         skipped = [(at, decision, None) for at, decision in decisions if decision is not DueDecision.RUN]
         started = [(at, DueDecision.RUN, delivery.seq) for at, delivery in zip(runs, enqueued, strict=True)]
         schedules.record(tx, now, schedule.name, [*skipped, *started])
-        reached = decisions[-1][0] if decisions else state.decided_at
+        last_decided_at = decisions[-1][0] if decisions else state.decided_at
         state = state._replace(
             handler=schedule.handler,
             worker=self._worker_number() if self._should_take_over(state) else state.worker,
-            decided_at=reached,
-            next_at=next(schedule.timing.after(reached)),
+            decided_at=last_decided_at,
+            next_at=next(schedule.timing.after(last_decided_at)),
             run_seq=enqueued[-1].seq if enqueued else state.run_seq,
         )
         schedules.save_progress(tx, state)
@@ -160,8 +163,10 @@ class Scheduler:
         """Skip the due times from a period in which the application ran without this schedule."""
         due_times, has_more = elapsed_due_times(schedule.timing, state.decided_at, until, CHUNK_SIZE)
         schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due_times])
-        reached = due_times[-1] if has_more else until
-        schedules.save_progress(tx, state._replace(decided_at=reached, next_at=next(schedule.timing.after(reached))))
+        last_decided_at = due_times[-1] if has_more else until
+        schedules.save_progress(
+            tx, state._replace(decided_at=last_decided_at, next_at=next(schedule.timing.after(last_decided_at)))
+        )
 
     def _startable_requests(self, schedule: Schedule, tx: Tx, *, busy: bool) -> list[int]:
         """Return the requested runs that can start now: all if overlap is allowed, otherwise at most one."""

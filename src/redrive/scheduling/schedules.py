@@ -387,13 +387,13 @@ class Schedules:
 
         Times at which the application ran without this schedule are excluded.
         """
-        since = state.paused_at or 0
+        paused_at = state.paused_at or 0
         removed_until = None if state.live else schedules.last_undeclared_at(tx, state)
-        occurrences = reversed(schedules.history(tx, state.name, since, DueDecision.PAUSED, MAX_DUE_TIMES))
+        occurrences = reversed(schedules.history(tx, state.name, paused_at, DueDecision.PAUSED, MAX_DUE_TIMES))
         due_times = [
             occurrence.due_at
             for occurrence in occurrences
-            if occurrence.decided_at >= since and occurrence.due_at > (removed_until or 0)
+            if occurrence.decided_at >= paused_at and occurrence.due_at > (removed_until or 0)
         ]
         definition = self._definitions.get(state.name) or Schedule(state.name, read_timing(state.timing), state.handler)
         # The scheduler applies the overlap rule when it starts the runs.
@@ -449,8 +449,8 @@ def _skip_paused_times(tx: Tx, now: int, state: ScheduleState) -> None:
     while has_more:
         due_times, has_more = elapsed_due_times(timing, state.decided_at, now, MAX_DUE_TIMES)
         schedules.record(tx, now, state.name, [(at, DueDecision.PAUSED, None) for at in due_times])
-        reached = due_times[-1] if due_times else state.decided_at
-        state = state._replace(decided_at=reached, next_at=next(timing.after(reached)))
+        last_decided_at = due_times[-1] if due_times else state.decided_at
+        state = state._replace(decided_at=last_decided_at, next_at=next(timing.after(last_decided_at)))
     schedules.save_progress(tx, state)
 
 

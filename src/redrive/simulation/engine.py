@@ -81,35 +81,35 @@ class _SimulationRun:
         self._fleet = Fleet(self._clock, scenario.workers, scaling, self._arrivals[0])
         self._throttle = Throttle(self._clock, scenario.limits, scenario.breaker, self._policy.retry_after_cap)
         self._lanes = Lanes(scenario.workers.retry_share)
-        self._due_first: deque[_Delivery] = deque()
+        self._due_first_attempts: deque[_Delivery] = deque()
         self._due_retries: deque[_Delivery] = deque()
         self._by_deadline: deque[_Delivery] = deque()
         self._running: dict[_Delivery, SimulatedWorker] = {}
         self._wake_at = 0
-        self._log = Measurements()
+        self._measurements = Measurements()
 
     def run(self, progress: Callable[[int], None]) -> Measurements:
-        clock, log, count = self._clock, self._log, len(self._arrivals)
+        clock, log, count = self._clock, self._measurements, len(self._arrivals)
         clock.call_at(self._arrivals[0], self._arrive, 0)
         for termination in self._scenario.terminations:
             clock.call_at(termination.at, self._terminate, termination.workers)
-        first_attempts, retries, ends = self._due_first, self._due_retries, log.ends
-        while len(ends) < count:
-            self._check_size()
+        first_attempts, retries, finish_times = self._due_first_attempts, self._due_retries, log.ends
+        while len(finish_times) < count:
+            self._check_attempt_limit()
             for _ in range(_STEPS_PER_UPDATE):
                 clock.step()
                 if first_attempts or retries:
                     self._dispatch()
-                if len(ends) == count:
+                if len(finish_times) == count:
                     break
-            progress(len(ends))
+            progress(len(finish_times))
         log.admitted, log.throttled = self._receiver.admitted, self._throttle.throttled
         log.duplicates, log.breaker_openings = self._receiver.duplicates, self._throttle.openings
         log.cold_starts, log.uptime = self._fleet.cold_starts, self._fleet.uptime()
         return log
 
-    def _check_size(self) -> None:
-        if len(self._log.starts) > MAX_RUN_ATTEMPTS:
+    def _check_attempt_limit(self) -> None:
+        if len(self._measurements.starts) > MAX_RUN_ATTEMPTS:
             key = f"policies.{self._policy_name}"
             raise InvalidInput(
                 f"{self._scenario.name}: {key} needs more than {MAX_RUN_ATTEMPTS:,} attempts",
@@ -122,7 +122,7 @@ class _SimulationRun:
         if not self._by_deadline:
             clock.call_at(clock.now + self._policy.max_age, self._expire, None)
         delivery = _Delivery(number, clock.now)
-        self._due_first.append(delivery)
+        self._due_first_attempts.append(delivery)
         self._by_deadline.append(delivery)
         if number + 1 < len(self._arrivals):
             clock.call_at(self._arrivals[number + 1], self._arrive, number + 1)
@@ -139,7 +139,7 @@ class _SimulationRun:
 
     def _dispatch(self) -> None:
         """Start as many due deliveries as the limits and the free slots allow."""
-        first_attempts, retries = self._due_first, self._due_retries
+        first_attempts, retries = self._due_first_attempts, self._due_retries
         while first_attempts or retries:
             if first_attempts and first_attempts[0].finished:
                 first_attempts.popleft()
@@ -170,7 +170,7 @@ class _SimulationRun:
             delivery.outcome, duration = self._receiver.respond(delivery.number, now, draws)
         delivery.jitter, delivery.is_probe = draws.jitter, self._throttle.start()
         self._running[delivery] = worker = self._fleet.acquire()
-        self._log.starts.append(now)
+        self._measurements.starts.append(now)
         self._clock.call_at(now + duration, self._finish, (delivery, worker))
 
     def _confirm_then_send(self, number: int, draws: RandomDraws) -> tuple[Outcome, int]:
@@ -190,7 +190,7 @@ class _SimulationRun:
 
     def _stop_running(self, delivery: _Delivery) -> None:
         del self._running[delivery]
-        self._log.busy += self._clock.now - delivery.started_at
+        self._measurements.busy += self._clock.now - delivery.started_at
 
     def _terminate(self, workers: int) -> None:
         """Kill workers. Their attempts end when the leases expire, which were extended after every third of a lease."""
@@ -204,7 +204,7 @@ class _SimulationRun:
 
     def _record(self, delivery: _Delivery) -> None:
         """Apply an outcome as the ledger does, which calls :func:`decide` for everything but a plain success."""
-        now, log, policy, outcome = self._clock.now, self._log, self._policy, delivery.outcome
+        now, log, policy, outcome = self._clock.now, self._measurements, self._policy, delivery.outcome
         self._throttle.finish(outcome, now - delivery.started_at, delivery.jitter)
         if delivery.is_probe:
             self._throttle.finish_probe(outcome, delivery.started_at + self._scenario.workers.lease)
@@ -227,6 +227,6 @@ class _SimulationRun:
 
     def _dead_letter(self, delivery: _Delivery, cause: DeadLetterCause) -> None:
         delivery.finished = True
-        self._log.causes[cause] += 1
-        self._log.ambiguous_dead_letters += delivery.ambiguous
-        self._log.ends.append(self._clock.now)
+        self._measurements.causes[cause] += 1
+        self._measurements.ambiguous_dead_letters += delivery.ambiguous
+        self._measurements.ends.append(self._clock.now)

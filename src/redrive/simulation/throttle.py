@@ -58,7 +58,7 @@ class Throttle:
         self._clock = clock
         self._rules = rules
         self._retry_after_cap = retry_after_cap
-        self._permits = limit.concurrency or FOREVER
+        self._free_permits = limit.concurrency or FOREVER
         self._bucket = None if limit.rate is None else Bucket(limit.rate, limit.burst)
         self._is_adaptive = limit.empty
         self._adapted_at = 0
@@ -74,7 +74,7 @@ class Throttle:
 
     def opens_at(self) -> int:
         """Return the earliest start of the next attempt, or ``FOREVER`` if a running attempt must finish first."""
-        if not self._permits:
+        if not self._free_permits:
             return FOREVER
         at = self._blocked_until if self._blocked_until > self._open_until else self._open_until  # faster than max()
         return self._bucket.next_token_at if self._bucket and self._bucket.next_token_at > at else at
@@ -83,11 +83,11 @@ class Throttle:
         """Return how many attempts may start now, provided that :meth:`opens_at` has passed."""
         if self._state.opens:
             return 1
-        return min(self._permits, self._bucket.tokens(self._clock.now) if self._bucket else FOREVER)
+        return min(self._free_permits, self._bucket.tokens(self._clock.now) if self._bucket else FOREVER)
 
     def start(self) -> bool:
         """Count the start of an attempt, and return whether it is the circuit breaker's probe."""
-        self._permits -= 1
+        self._free_permits -= 1
         if self._bucket is not None:
             self._bucket.spend(self._clock.now)
         if not self._state.opens:
@@ -98,7 +98,7 @@ class Throttle:
 
     def finish(self, outcome: Outcome, duration: int, jitter: float) -> None:
         """Count the end of an attempt."""
-        self._permits += 1
+        self._free_permits += 1
         tally, healthy = self._tally, outcome is DELIVERED or health_signal(outcome)
         if healthy is not None:
             tally.succeeded += healthy
@@ -128,6 +128,7 @@ class Throttle:
         self._clock.call_at(self._clock.now + _REPORT_US, self._report, self._tally)
 
     def _report(self, tally: _Tally) -> None:
+        """Apply the latest attempt counts to the adaptive rate limit and circuit breaker, then reset them."""
         now, since, rules = self._clock.now, self._window_since, self._rules
         if self._is_adaptive and (self._bucket or tally.throttled):
             self._adapt(tally)

@@ -32,6 +32,7 @@ _MAX_SHARED_DRAWS: Final = 100_000
 
 
 def _latencies(destination: DestinationModel) -> list[int]:
+    """Return evenly spaced quantiles of a log-normal distribution with the destination's median and p99."""
     normal = NormalDist().inv_cdf
     sigma = math.log(destination.latency_p99 / destination.latency) / normal(0.99)
     return [
@@ -51,6 +52,7 @@ class Workload:
     """
 
     def __init__(self, scenario: Scenario) -> None:
+        """Draw each delivery's arrival time, and whether it is invalid or fails for a while, from the seed."""
         draw = random.Random(scenario.seed).random  # noqa: S311 - must be reproducible
         self.scenario = scenario
         self.arrivals = sorted(
@@ -63,13 +65,13 @@ class Workload:
         self.recovering: dict[int, RecoveryModel] = {}
         self.draws: dict[tuple[int, int], RandomDraws] = {}
         recovery = scenario.failures.recovery
-        bounds = list(accumulate((group.share for group in recovery), initial=scenario.failures.invalid))
+        cumulative_shares = list(accumulate((group.share for group in recovery), initial=scenario.failures.invalid))
         for delivery in range(len(self.arrivals)):
-            group = bisect_right(bounds, draw())
-            if group == 0:
+            group_index = bisect_right(cumulative_shares, draw())
+            if group_index == 0:
                 self.invalid.add(delivery)
-            elif group < len(bounds):
-                self.recovering[delivery] = recovery[group - 1]
+            elif group_index < len(cumulative_shares):
+                self.recovering[delivery] = recovery[group_index - 1]
 
 
 @dataclass(slots=True)

@@ -121,9 +121,9 @@ def check(
         grace_s: Seconds by which a delivery may be overdue. Allow for one lease and one reaper interval.
     """
     ledger = read_ledger(ledger_at)
-    request_lines, steps = read_lines(requests), read_lines(effects if effects is not None else ())
+    request_lines, handler_steps = read_lines(requests), read_lines(effects if effects is not None else ())
     producer_lines = read_lines(producer_log)
-    unknown_ids = attach_requests(ledger, request_lines) + attach_effects(ledger, steps)
+    unknown_ids = attach_requests(ledger, request_lines) + attach_effects(ledger, handler_steps)
     acknowledged, submitted_ids = _parse_producer_log(producer_lines)
     now = max(ledger.now, time.time_ns() // 1000) if drained else ledger.now
     problems: list[CheckerProblem] = []
@@ -136,18 +136,18 @@ def check(
     for delivery_id in sorted(set(unknown_ids)):
         problems.append(CheckerProblem("unexpected", delivery_id, "observed but not on the ledger"))
     observed_handlers = {WEBHOOK} if effects is None else None
-    for delivery_id, case in ledger.cases.items():
-        event = case.facts["event_id"]
-        if delivery_id not in submitted_ids and (event is None or to_text("evt", event) not in submitted_ids):
+    for delivery_id, evidence in ledger.cases.items():
+        event_id = evidence.facts["event_id"]
+        if delivery_id not in submitted_ids and (event_id is None or to_text("evt", event_id) not in submitted_ids):
             problems.append(
                 CheckerProblem("unexpected", delivery_id, "on the ledger but not submitted by any producer")
             )
-        if case.facts["disposition"] is None:
+        if evidence.facts["disposition"] is None:
             if delivery_id not in acknowledged:
                 problems.append(CheckerProblem("lost", delivery_id, "the delivery has no state"))
             continue
         rules = GuaranteeRules(
-            case, ledger, oracle=observed_handlers is None or case.facts["handler"] in observed_handlers
+            evidence, ledger, oracle=observed_handlers is None or evidence.facts["handler"] in observed_handlers
         )
         problems += [
             CheckerProblem(rule, delivery_id, message)
@@ -161,7 +161,7 @@ def check(
         "unacknowledged": len({delivery_id for delivery_id in ledger.cases if delivery_id not in acknowledged}),
         "deliveries": len(ledger.cases),
         "requests": len(request_lines),
-        "handler_calls": sum(step["step"] == "start" for step in steps),
+        "handler_calls": sum(step["step"] == "start" for step in handler_steps),
     }
     names = ("attempts", *STATE_NAMES, "held", "unknown", "late", "recovered", "duplicates_explained")
     return CheckerReport({**totals, **{name: counts[name] for name in names}}, tuple(problems))
@@ -180,18 +180,18 @@ def _parse_producer_log(lines: list[Mapping[str, Any]]) -> tuple[dict[str, str |
 
 
 def _check_lost(ledger: LedgerSnapshot, delivery_id: str) -> Iterator[str]:
-    case = ledger.cases.get(delivery_id)
-    if case is None or delivery_id not in ledger.identities:
+    evidence = ledger.cases.get(delivery_id)
+    if evidence is None or delivery_id not in ledger.identities:
         yield "acknowledged but not on the ledger"
-    elif case.facts["disposition"] not in range(len(STATE_NAMES)):
+    elif evidence.facts["disposition"] not in range(len(STATE_NAMES)):
         yield "acknowledged but has no valid state"
 
 
 def _check_payload(ledger: LedgerSnapshot, delivery_id: str, body_sha256: str | None) -> Iterator[str]:
-    case = ledger.cases.get(delivery_id)
+    evidence = ledger.cases.get(delivery_id)
     if (
-        case is not None
+        evidence is not None
         and body_sha256 is not None
-        and hashlib.sha256(case.facts["payload"]).hexdigest() != body_sha256
+        and hashlib.sha256(evidence.facts["payload"]).hexdigest() != body_sha256
     ):
         yield "the stored payload differs from the submitted payload"

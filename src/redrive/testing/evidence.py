@@ -152,19 +152,19 @@ def read_ledger(place: Path | str) -> LedgerSnapshot:
 
     Raises the driver's exception, such as :class:`sqlite3.Error`, if the ledger does not exist.
     """
-    with _open_postgres(str(place)) if is_postgres(str(place)) else _open_sqlite(place) as rows:
-        by_seq = {row["seq"]: DeliveryEvidence(row) for row in rows("deliveries")}
+    with _open_postgres(str(place)) if is_postgres(str(place)) else _open_sqlite(place) as run_query:
+        by_seq = {row["seq"]: DeliveryEvidence(row) for row in run_query("deliveries")}
         for table in ("attempts", "generations", "dead_letters", "transitions"):
-            for row in rows(table):
-                case = by_seq.get(row["seq"])
-                if case is not None:
-                    getattr(case, "dead" if table == "dead_letters" else table).append(row)
+            for row in run_query(table):
+                evidence = by_seq.get(row["seq"])
+                if evidence is not None:
+                    getattr(evidence, "dead" if table == "dead_letters" else table).append(row)
         return LedgerSnapshot(
-            rows("clock")[0]["now"],
-            [to_text("dlv", row["delivery_id"]) for row in rows("identities")],
-            {case.name: case for case in by_seq.values()},
-            {row["version"]: json.loads(row["spec"]) for row in rows("policies")},
-            {row["destination_id"]: json.loads(row["settings"]) for row in rows("destinations")},
+            run_query("clock")[0]["now"],
+            [to_text("dlv", row["delivery_id"]) for row in run_query("identities")],
+            {evidence.name: evidence for evidence in by_seq.values()},
+            {row["version"]: json.loads(row["spec"]) for row in run_query("policies")},
+            {row["destination_id"]: json.loads(row["settings"]) for row in run_query("destinations")},
         )
 
 
@@ -200,18 +200,18 @@ def attach_requests(ledger: LedgerSnapshot, requests: Iterable[Mapping[str, Any]
     fences_by_delivery: dict[str, dict[str, int]] = {}
     for request in requests:
         delivery_id = request["delivery"]
-        case = ledger.cases.get(delivery_id)
-        if case is None:
+        evidence = ledger.cases.get(delivery_id)
+        if evidence is None:
             unknown_ids.append(delivery_id)
             continue
         if delivery_id not in fences_by_delivery:
             raw_id = from_text("dlv", delivery_id)
             fences_by_delivery[delivery_id] = {
-                to_text("att", attempt_id(raw_id, fence)): fence for fence in range(1, case.newest + 1)
+                to_text("att", attempt_id(raw_id, fence)): fence for fence in range(1, evidence.newest + 1)
             }
         response = request["answer"]
         success = isinstance(response, int) and 200 <= response < 300
-        case.sightings.append(
+        evidence.sightings.append(
             ObservedAttempt(
                 request["at_us"],
                 request["attempt"],
@@ -230,13 +230,13 @@ def attach_effects(ledger: LedgerSnapshot, effects: Iterable[Mapping[str, Any]])
     """Attach each handler step to its delivery. Return the delivery IDs missing from the ledger."""
     unknown_ids = []
     for step in effects:
-        case = ledger.cases.get(step["delivery"])
-        if case is None:
+        evidence = ledger.cases.get(step["delivery"])
+        if evidence is None:
             unknown_ids.append(step["delivery"])
             continue
         is_effect = step["step"] == "effect"
-        fence = step["fence"] if step["fence"] <= case.newest else 0
-        case.sightings.append(
-            ObservedAttempt(step["at_us"], step["attempt"], fence, not is_effect, is_effect, is_effect)
+        fencing_token = step["fence"] if step["fence"] <= evidence.newest else 0
+        evidence.sightings.append(
+            ObservedAttempt(step["at_us"], step["attempt"], fencing_token, not is_effect, is_effect, is_effect)
         )
     return unknown_ids

@@ -94,7 +94,7 @@ class RequestLog:
         try:
             while self._waiting:
                 batch, self._waiting = self._waiting, []
-                await asyncio.to_thread(self._sync, b"".join(line for line, _ in batch))
+                await asyncio.to_thread(self._write_and_fsync, b"".join(line for line, _ in batch))
                 for _, on_written in batch:
                     on_written()
         except OSError as exc:
@@ -104,7 +104,7 @@ class RequestLog:
         finally:
             self._task = None
 
-    def _sync(self, data: bytes) -> None:
+    def _write_and_fsync(self, data: bytes) -> None:
         view = memoryview(data)
         while view:
             view = view[self._file.write(view) :]
@@ -280,17 +280,17 @@ async def serve(
     """Listen until SIGTERM or SIGINT, or until ``until_eof`` ends."""
     counts = Counter((log_entry["path"], log_entry["delivery"]) for log_entry in read_log(log_path))
     log = RequestLog(_truncate_partial_line(log_path))
-    oracle = ReceiverState(plan, log, counts, secrets)
+    receiver_state = ReceiverState(plan, log, counts, secrets)
     loop = asyncio.get_running_loop()
     stop = asyncio.Event()
     for signum in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signum, stop.set)
     if until_eof is not None:
         loop.add_reader(until_eof, lambda: None if os.read(until_eof.fileno(), 4096) else stop.set())
-    server = await loop.create_server(lambda: ReceiverConnection(oracle.receive), host, port, backlog=1024)
-    temporary = port_file.with_name(port_file.name + ".new")
-    temporary.write_text(f"{server.sockets[0].getsockname()[1]}\n")
-    temporary.replace(port_file)
+    server = await loop.create_server(lambda: ReceiverConnection(receiver_state.receive), host, port, backlog=1024)
+    temp_port_file = port_file.with_name(port_file.name + ".new")
+    temp_port_file.write_text(f"{server.sockets[0].getsockname()[1]}\n")
+    temp_port_file.replace(port_file)
     await stop.wait()
     server.close()
     await log.close()

@@ -24,7 +24,7 @@ _FINAL_STATES: Final = {
 }
 _SUCCESS: Final = {"delivered": 2, "no_op": 3}
 _DEAD: Final = 4
-_LATE, _CONFIRMED, _TOLD_TO_WAIT, _SNOOZED = 1, 8, 64, 128
+_LATE, _CONFIRMED, _POSTPONED, _SNOOZED = 1, 8, 64, 128
 _DEFERRAL_US: Final = 1_000_000
 _JITTER: Final = {"full": Fraction(0), "equal": Fraction(1, 2), "none": Fraction(1)}
 """The minimum delay for each jitter mode, as a fraction of the backoff."""
@@ -34,7 +34,7 @@ Found = Iterator[tuple[str, str]]
 
 def _count_postponed(attempts: list[LedgerRow]) -> int:
     """Count the attempts that the receiver asked to postpone, which do not use up the budget."""
-    return sum(bool(attempt["flags"] & _TOLD_TO_WAIT) for attempt in attempts)
+    return sum(bool(attempt["flags"] & _POSTPONED) for attempt in attempts)
 
 
 class GuaranteeRules:
@@ -44,6 +44,10 @@ class GuaranteeRules:
     """
 
     def __init__(self, case: DeliveryEvidence, ledger: LedgerSnapshot, *, oracle: bool) -> None:
+        """Index a delivery's history, with the retry budget (``grants``) of its first run and each replay.
+
+        ``oracle`` says whether the receiver's or handler's log of observed attempts is available.
+        """
         self.case, self.facts = case, case.facts
         self.ledger = ledger
         self.oracle = oracle
@@ -67,6 +71,7 @@ class GuaranteeRules:
         self.by_fence = sorted(case.attempts, key=lambda attempt: attempt["fence"])
 
     def broken(self, now: int, drained: bool, grace_us: int) -> Found:
+        """Run every rule, and yield ``(rule name, message)`` for each violation."""
         for rule in ("write_ahead", "over_budget", "gaps", "fence", "terminal", "early", "untrue", "unexplained"):
             for message in getattr(self, rule)():
                 yield rule, message
@@ -77,6 +82,7 @@ class GuaranteeRules:
             yield "overdue", message
 
     def counts(self) -> Counter[str]:
+        """Return this delivery's contribution to the report's totals of attempts, states and duplicates."""
         counts: Counter[str] = Counter()
         counts["attempts"] = len(self.case.attempts) + (self.facts["leased_by"] is not None)
         counts[STATE_NAMES[self.facts["disposition"]]] = 1
@@ -103,6 +109,7 @@ class GuaranteeRules:
         return None
 
     def write_ahead(self) -> Iterator[str]:
+        """Report observed attempts that were not recorded in the ledger first, or that were observed twice."""
         sighting_counts: Counter[tuple[int, bool]] = Counter()
         for sighting in self.seen:
             start = self._start_of(sighting.fence)
@@ -116,6 +123,7 @@ class GuaranteeRules:
                 yield f"fence {fence} was seen {times} times"
 
     def over_budget(self) -> Iterator[str]:
+        """Report attempts beyond the attempt limit or deadline, and a first budget that violates the policy."""
         for generation, (max_attempts, deadline, _, _) in self.grants.items():
             attempts = self.case.of(generation)
             starts = [attempt["started_at"] for attempt in attempts]
@@ -138,10 +146,11 @@ class GuaranteeRules:
             yield "the first budget does not match the policy"
 
     def gaps(self) -> Iterator[str]:
+        """Report attempt numbers that are not consecutive, or that differ from the observed ones."""
         for generation in {attempt["generation"] for attempt in self.case.attempts}:
             attempts = self.case.of(generation)
             numbers = [attempt["number"] for attempt in attempts]
-            if numbers != [1 + before - _count_postponed(attempts[:before]) for before in range(len(attempts))]:
+            if numbers != [1 + index - _count_postponed(attempts[:index]) for index in range(len(attempts))]:
                 yield f"attempts of generation {generation} are numbered {numbers}"
         for sighting in self.seen:
             start = self._start_of(sighting.fence)
@@ -149,6 +158,7 @@ class GuaranteeRules:
                 yield f"seen as attempt {sighting.attempt} but recorded as {start[1]}.{start[2]}"
 
     def fence(self) -> Iterator[str]:
+        """Report fencing tokens that are out of order or were never issued, and attempts that overlap."""
         fences = [attempt["fence"] for attempt in self.case.attempts]
         if any(later <= earlier for earlier, later in pairwise(fences)):
             yield f"the fences of consecutive attempts do not increase: {fences}"
@@ -160,16 +170,16 @@ class GuaranteeRules:
         for (_, ended), (started, _) in pairwise(spans):
             if started < ended:
                 yield "an attempt started while another one was open"
-        newest = 0
+        newest_fence = 0
         for sighting in self.seen:
-            if sighting.began and 0 < sighting.fence < newest:
-                yield f"fence {sighting.fence} was used after fence {newest}"
-            newest = max(newest, sighting.fence if sighting.began else 0)
+            if sighting.began and 0 < sighting.fence < newest_fence:
+                yield f"fence {sighting.fence} was used after fence {newest_fence}"
+            newest_fence = max(newest_fence, sighting.fence if sighting.began else 0)
 
     # Internal consistency of the history.
 
     def _final_state(self, generation: int) -> int | None:
-        """Compute a generation's terminal state from its history. Return None if it is still active."""
+        """Compute the terminal state of one run (``generation``) from its history, or None if it is active."""
         for transition in self.case.transitions:
             if transition["generation"] == generation and transition["kind"] in _FINAL_STATES:
                 return _FINAL_STATES[transition["kind"]]
@@ -181,6 +191,7 @@ class GuaranteeRules:
         return _DEAD if is_expired and self.facts["deferrals"] else None
 
     def terminal(self) -> Iterator[str]:
+        """Report activity after a run (``generation``) ended, and replays of a run that was not dead-lettered."""
         for generation in self.grants:
             attempts = self.case.of(generation)
             for attempt in attempts[:-1]:
@@ -199,6 +210,7 @@ class GuaranteeRules:
                 yield f"something followed the end of generation {generation}"
 
     def early(self) -> Iterator[str]:
+        """Report attempts that started before they were due, and retry delays that violate the policy."""
         starts = [(row["fence"], row["generation"], row["started_at"], row["next_at"]) for row in self.by_fence]
         if self.facts["leased_by"] is not None:
             starts.append((self.facts["fence"], self.facts["generation"], self.facts["started_at"], None))
@@ -207,13 +219,13 @@ class GuaranteeRules:
             same_generation = previous is not None and previous[0] == generation
             due_times = [previous[1] or 0 if previous is not None and same_generation else self.grants[generation][3]]
             reschedule = self._last_reschedule(generation, fence)
-            since = -1 if reschedule is None else reschedule["fence"]
-            if reschedule is not None and not any(since < row["fence"] < fence for row in self.by_fence):
+            rescheduled_fence = -1 if reschedule is None else reschedule["fence"]
+            if reschedule is not None and not any(rescheduled_fence < row["fence"] < fence for row in self.by_fence):
                 due_times = [reschedule["amount"]]
             due_times += [
                 transition["at"] + _DEFERRAL_US
                 for transition in self.case.transitions
-                if transition["kind"] in ("deferred", "interrupted") and since < transition["fence"] < fence
+                if transition["kind"] in ("deferred", "interrupted") and rescheduled_fence < transition["fence"] < fence
             ]
             if start < max(due_times):
                 yield f"the attempt with fence {fence} started {max(due_times) - start} us before it was due"
@@ -223,12 +235,14 @@ class GuaranteeRules:
                 yield from self._check_delay(attempt)
 
     def _last_reschedule(self, generation: int, before_fence: int) -> LedgerRow | None:
+        """Return the run's (``generation``) latest reschedule before the given fencing token, or None."""
         reschedules = (row for row in reversed(self.case.transitions) if row["kind"] == "rescheduled")
         return next(
             (row for row in reschedules if row["generation"] == generation and row["fence"] < before_fence), None
         )
 
     def _check_delay(self, attempt: LedgerRow) -> Iterator[str]:
+        """Report a retry delay outside the range that the policy's backoff, jitter and Retry-After allow."""
         policy = self.ledger.policies[self.grants[attempt["generation"]][2]]
         backoff = policy["base"] * Fraction(round(policy["factor"] * 1000), 1000) ** (attempt["number"] - 1)
         capped_backoff = int(min(backoff, policy["cap"]))
@@ -252,6 +266,7 @@ class GuaranteeRules:
         return [sighting for sighting in self.seen if sighting.fence == fence and sighting.success]
 
     def untrue(self) -> Iterator[str]:
+        """Report recorded outcomes that contradict what the receiver or handler observed."""
         if not self.oracle:
             return
         for attempt in self.case.attempts:
@@ -280,6 +295,7 @@ class GuaranteeRules:
                 yield f"attempt {attempt['number']} succeeded but is recorded as {attempt['outcome']}"
 
     def _count_successes(self, generation: int) -> int:
+        """Count the successes observed during one run (``generation``) of the delivery."""
         return sum(sighting.success for sighting in self.seen if sighting.attempt.partition(".")[0] == str(generation))
 
     def _max_successes(self, generation: int) -> int:
@@ -297,12 +313,14 @@ class GuaranteeRules:
         return 1 + len(ambiguous_fences)
 
     def unexplained(self) -> Iterator[str]:
+        """Report duplicate successes that no unknown or late outcome accounts for."""
         for generation in self.grants:
             successes, allowed = self._count_successes(generation), self._max_successes(generation)
             if successes > allowed:
                 yield f"{successes} successes in generation {generation}, {allowed} are explained"
 
     def altered(self) -> Iterator[str]:
+        """Report observed requests whose body differs from the stored payload, or whose signature is invalid."""
         bodies = {sighting.body_sha256 for sighting in self.seen if sighting.body_sha256 is not None}
         if bodies - {hashlib.sha256(self.facts["payload"]).hexdigest()}:
             yield "a body was seen that is not the stored payload"
@@ -312,6 +330,7 @@ class GuaranteeRules:
                 yield f"the signature of attempt {sighting.attempt} is {sighting.signature}"
 
     def dead_letter(self) -> Iterator[str]:
+        """Report dead letters that are missing or surplus, or whose attempt count or cause is wrong."""
         for generation in self.grants:
             dead_letters = [row for row in self.case.dead if row["generation"] == generation]
             was_withdrawn = any(
@@ -344,6 +363,7 @@ class GuaranteeRules:
         return counted_attempts >= max_attempts and (cause == "worker_lost") == (last["category"] == "worker_lost")
 
     def fold(self) -> Iterator[str]:
+        """Recompute the delivery's state row from its history, and report each column that differs."""
         leased = self.facts["leased_by"] is not None
         max_attempts, deadline, _, _ = self.grants[self.latest]
         final_state = self._final_state(self.latest)
@@ -365,6 +385,7 @@ class GuaranteeRules:
                 yield f"{column.removeprefix('state_')} is {self.facts[column]}, the entries add up to {value}"
 
     def overdue(self, now: int, drained: bool, grace_us: int) -> Iterator[str]:
+        """Report a delivery that is still waiting or leased after it should have run, expired or finished."""
         state = STATE_NAMES[self.facts["disposition"]]
         held = self.facts["hold"] != 0
         if drained and state in ("waiting", "leased") and not held:

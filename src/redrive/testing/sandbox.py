@@ -149,7 +149,7 @@ class Sandbox:
     async def drain_async(self, *, may_die: bool = False) -> None:
         """Run :meth:`drain` on the current event loop."""
         already_dead = {dead_letter.delivery for dead_letter in await asyncio.to_thread(self.dead_letters)}
-        with _ExceptionRecorder() as raised:
+        with _ExceptionRecorder() as exception_recorder:
             for _ in range(MAX_ITEMS):
                 burst_result = await self.app.work(burst=True)
                 if stuck := await asyncio.to_thread(self._stuck_handlers):
@@ -173,7 +173,7 @@ class Sandbox:
             )
             raise UnexpectedDeadLetters(
                 f"{len(new_dead_letters)} dead, with may_die=False:\n{listing}"
-            ) from raised.last
+            ) from exception_recorder.last
 
     async def _drain_for_result(self) -> None:
         """Drain for a caller that waits for a result. Callers take turns, so the clock never moves during a job."""

@@ -19,31 +19,32 @@ class ResponseScript:
 
     def answer(self, path: str, delivery: str, n: int) -> Answer:
         """Return the response to a delivery's ``n``-th request to a path, counting from 1."""
-        shares = self._paths.get(path) or self._paths.get("*")
-        if shares is None:
+        buckets = self._paths.get(path) or self._paths.get("*")
+        if buckets is None:
             return OK
         digest = hashlib.sha256(delivery.encode("latin-1", "replace")).digest()
         position = int.from_bytes(digest[:6], "big") / 2**48
-        responses = next(responses for limit, responses in shares if position < limit)
+        responses = next(responses for upper_bound, responses in buckets if position < upper_bound)
         return responses[min(n, len(responses)) - 1]
 
 
 def _parse_shares(path: str, entry: Mapping[str, Any]) -> list[tuple[float, Sequence[Answer]]]:
+    """Parse a path's script into ``(cumulative fraction of deliveries, responses)`` buckets."""
     if set(entry) == {"answers"}:
         return [(2.0, _check_responses(path, entry["answers"]))]
     if set(entry) != {"share"}:
         raise ValueError(f"{path}: specify either answers or share")
-    shares: list[tuple[float, Sequence[Answer]]] = []
-    limit = 0.0
-    for part, responses in entry["share"].items():
-        if part != "default":
-            if not 0 <= float(part) <= 1:
-                raise ValueError(f"{path}: a share must be 0 to 1, not {part}")
-            limit += float(part)
-            shares.append((limit, _check_responses(path, responses)))
-    if limit > 1 + 1e-9:
+    buckets: list[tuple[float, Sequence[Answer]]] = []
+    upper_bound = 0.0
+    for fraction, responses in entry["share"].items():
+        if fraction != "default":
+            if not 0 <= float(fraction) <= 1:
+                raise ValueError(f"{path}: a share must be 0 to 1, not {fraction}")
+            upper_bound += float(fraction)
+            buckets.append((upper_bound, _check_responses(path, responses)))
+    if upper_bound > 1 + 1e-9:
         raise ValueError(f"{path}: the shares add up to more than 1")
-    return [*shares, (2.0, _check_responses(path, entry["share"].get("default", [OK])))]
+    return [*buckets, (2.0, _check_responses(path, entry["share"].get("default", [OK])))]
 
 
 def _check_responses(path: str, responses: Sequence[Answer]) -> Sequence[Answer]:

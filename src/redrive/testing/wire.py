@@ -26,8 +26,8 @@ class ReceiverConnection(asyncio.Protocol):
     def __init__(self, receive: Receive) -> None:
         self._receive = receive
         self._buffer = bytearray()
-        self._first_us = 0
-        self._busy = False
+        self._first_byte_at_us = 0
+        self._awaiting_response = False
         self._transport: asyncio.Transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -36,12 +36,12 @@ class ReceiverConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if not self._buffer:
-            self._first_us = time.time_ns() // 1000
+            self._first_byte_at_us = time.time_ns() // 1000
         self._buffer += data
         self._parse_next_request()
 
     def _parse_next_request(self) -> None:
-        if self._busy or not self._buffer:
+        if self._awaiting_response or not self._buffer:
             return None
         head_end = self._buffer.find(b"\r\n\r\n")
         if head_end < 0:
@@ -69,8 +69,8 @@ class ReceiverConnection(asyncio.Protocol):
             return None
         body = bytes(self._buffer[head_end + 4 : body_end])
         del self._buffer[:body_end]
-        self._busy = True
-        return self._receive(self._first_us, parts[1], headers, body, self._reply)
+        self._awaiting_response = True
+        return self._receive(self._first_byte_at_us, parts[1], headers, body, self._reply)
 
     def _reply(self, response: Answer) -> None:
         if self._transport.is_closing():
@@ -94,8 +94,8 @@ class ReceiverConnection(asyncio.Protocol):
         self._transport.write(
             _encode_response(response["status"], response.get("headers", {}), response.get("body", ""))
         )
-        self._busy = False
-        self._first_us = time.time_ns() // 1000
+        self._awaiting_response = False
+        self._first_byte_at_us = time.time_ns() // 1000
         self._parse_next_request()
 
     def _refuse(self, status: int) -> None:

@@ -118,12 +118,12 @@ class DestinationCache:
         limit: int = MAX_CACHED,
     ) -> None:
         self._ledger = ledger
-        self._guard = guard
+        self._address_policy = guard
         self._clock = clock
         self._limit = limit
         self._secrets = SecretCache()
         self._state = _RegistryState(None, [], None)
-        self._checked_at = self._forgotten_at = float("-inf")
+        self._checked_at = self._invalidated_at = float("-inf")
         self._entries: OrderedDict[str, _CacheEntry] = OrderedDict()
         self._schemas: tuple[list[tuple[str, str]], Schemas] | None = None
         self._waiters: list[tuple[str, asyncio.Future[_CacheEntry]]] = []
@@ -134,7 +134,7 @@ class DestinationCache:
     def invalidate(self) -> None:
         """Force a check for registry changes on the next lookup."""
         self._checked_at = float("-inf")
-        self._forgotten_at = self._clock()
+        self._invalidated_at = self._clock()
 
     async def load(self, destination_id: str) -> CompiledDestination | None:
         """Return the compiled destination, or None if the ID does not exist.
@@ -194,7 +194,7 @@ class DestinationCache:
     def _compile(self, entry: _CacheEntry) -> CompiledDestination | None:
         """Compile an entry on first use, so that unreadable settings fail only their own destination's deliveries."""
         if entry.compiled is None and entry.record is not None:
-            entry.compiled = CompiledDestination(entry.record.parse(), self._guard, self._secrets)
+            entry.compiled = CompiledDestination(entry.record.parse(), self._address_policy, self._secrets)
         return entry.compiled
 
     async def _serve_waiters(self) -> None:
@@ -241,7 +241,7 @@ class DestinationCache:
     ) -> dict[str, _CacheEntry]:
         """Store the result of a read, and return the entries of the destinations that it was for."""
         self._state = update.state
-        if started_at > self._forgotten_at:  # otherwise the read may predate the change that forget() announced
+        if started_at > self._invalidated_at:  # otherwise the read may predate the change that forget() announced
             self._checked_at = started_at
         for destination_id, record in update.records.items():
             entry = self._entries.get(destination_id)

@@ -63,16 +63,16 @@ class CompiledDestination:
         """
         self._secrets = secrets
         self._clock = clock
-        self._guard = settings.address_policy(guard)
+        self._address_policy = settings.address_policy(guard)
         target = parse_url(settings.url)
         self.forbidden = False
         try:
-            self._guard.check_target(target)
+            self._address_policy.check_target(target)
         except Exception:
             self.forbidden = True
         self.path = target.target
         self._target = target
-        self._refs = tuple((parse_ref(secret.ref), secret.until) for secret in settings.secrets)
+        self._secret_refs = tuple((parse_ref(secret.ref), secret.until) for secret in settings.secrets)
         self._signer: tuple[list[Secret], Signer] | None = None
         self._cached_template: (
             tuple[tuple[bytes | None, tuple[tuple[bytes, bytes], ...], bool, bool], RequestTemplate] | None
@@ -114,10 +114,10 @@ class CompiledDestination:
                 target.scheme,
                 target.host,
                 target.port,
-                _address_check(self._guard),
+                _address_check(self._address_policy),
                 settings.tls(),
                 settings.proxy_address(authorization),
-                local_names=bool(self._guard.allowed_private),
+                local_names=bool(self._address_policy.allowed_private),
             )
             # Reuse the endpoint and its connections. Only the proxy authorization can change its identity.
             if self._cached_template is not None and self._cached_template[0][0] == authorization:
@@ -136,9 +136,9 @@ class CompiledDestination:
 
     def _current_signer(self, now_us: int) -> Signer | None:
         """Return a signer for all unexpired secrets, or None if the destination is configured without secrets."""
-        if not self._refs:
+        if not self._secret_refs:
             return None
-        refs = [ref for ref, until in self._refs if until is None or until > now_us]
+        refs = [ref for ref, until in self._secret_refs if until is None or until > now_us]
         if not refs:
             raise SecretUnavailable(
                 "every signing secret has expired, and requests are never sent unsigned",

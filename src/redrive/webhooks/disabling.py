@@ -62,7 +62,7 @@ class AutoDisabler:
         self._ledger = ledger
         self._destinations = destinations
         self._publish = publish
-        self._after_us = after_us
+        self._disable_after_us = after_us
         self._probe_us = probe_us
 
     def run_once(self, stop: threading.Event | None = None) -> None:
@@ -75,7 +75,9 @@ class AutoDisabler:
         for destination_id, opened_at in self._ledger.peek_sync(self._overdue_destinations):
             if stop.is_set():
                 return
-            reason = f"circuit breaker open for {format_span(self._after_us or 0)}, since {format_iso(opened_at)}"
+            reason = (
+                f"circuit breaker open for {format_span(self._disable_after_us or 0)}, since {format_iso(opened_at)}"
+            )
             is_still_overdue = partial(self._overdue_destinations, destination_id=destination_id)
             self._destinations.disable_automatically(destination_id, reason, self._probe_us, is_still_overdue, stop)
         rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, BATCH_SIZE)))
@@ -83,7 +85,7 @@ class AutoDisabler:
             if stop.is_set():
                 return
             if not row.announced:
-                self._run_step(self._announce, row, "announced")
+                self._run_step(self._publish_disabled_event, row, "announced")
             if row.probe_at <= now:
                 self._run_step(self._probe, row, "probed")
 
@@ -92,9 +94,9 @@ class AutoDisabler:
 
         A destination without a recent attempt is excluded, because it may have recovered.
         """
-        if self._after_us is None:
+        if self._disable_after_us is None:
             return []
-        return tx.rows(sql("breakers_overdue"), (self._after_us, BATCH_SIZE, destination_id))
+        return tx.rows(sql("breakers_overdue"), (self._disable_after_us, BATCH_SIZE, destination_id))
 
     def _run_step(self, step: Callable[[_DisabledRow], None], row: _DisabledRow, verb: str) -> None:
         """Run a step and log any failure, so that the other steps still run. The next pass retries it."""
@@ -103,7 +105,7 @@ class AutoDisabler:
         except RedriveError as exc:
             _log.warning("destination %s is disabled and cannot be %s yet: %s", row.destination_id, verb, exc)
 
-    def _announce(self, row: _DisabledRow) -> None:
+    def _publish_disabled_event(self, row: _DisabledRow) -> None:
         payload = {
             "destination_id": row.destination_id,
             "destination": row.name,
@@ -117,7 +119,7 @@ class AutoDisabler:
         self._ledger.transact_sync(lambda tx, now: tx.run(sql("destination_announced"), params))
 
     def _probe(self, row: _DisabledRow) -> None:
-        """Release one held delivery as a probe."""
+        """Release one held delivery to test whether the disabled destination has recovered, with backoff."""
 
         def operation(tx: Tx, now: int) -> int | None:
             destination = destinations_table.find(tx, row.destination_id)

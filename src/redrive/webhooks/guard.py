@@ -86,16 +86,17 @@ class _Ranges:
 
     __slots__ = ("_reasons", "_starts")
 
-    def __init__(self, networks: Iterable[tuple[IPNetwork, str | None]], bits: int, outside: str | None):
+    def __init__(self, networks: Iterable[tuple[IPNetwork, str | None]], bits: int, default_reason: str | None):
+        """Flatten networks into sorted address ranges, each with the reason code of its most specific network."""
         ordered = sorted(networks, key=lambda item: item[0].prefixlen)
-        edges = {0}
+        boundaries = {0}
         for network, _ in ordered:
-            edges.update((int(network.network_address), int(network.broadcast_address) + 1))
-        edges.discard(1 << bits)
-        self._starts = sorted(edges)
+            boundaries.update((int(network.network_address), int(network.broadcast_address) + 1))
+        boundaries.discard(1 << bits)
+        self._starts = sorted(boundaries)
         self._reasons: list[str | None] = []
         for start in self._starts:
-            reason = outside
+            reason = default_reason
             for network, code in ordered:
                 if int(network.network_address) <= start <= int(network.broadcast_address):
                     reason = code

@@ -150,14 +150,14 @@ class WebhookHandler:
                 if verdict is not None:
                     return verdict
                 was_confirm_called = True
-            call = None if tracing.active is None else tracing.active.call(*destination.address)
-            request = self.request(lease, destination, body, guard, call)
+            request_span = None if tracing.active is None else tracing.active.call(*destination.address)
+            request = self.request(lease, destination, body, guard, request_span)
         except SecretUnavailable as exc:
             _log.error("destination %s: %s", lease.destination, exc)
             return mark_no_effect(OWN_FAULT) if was_confirm_called else OWN_FAULT
         outcome = await self._send(lease, destination, request, guard, is_probe=is_probe)
-        if call is not None:
-            call.end(outcome)
+        if request_span is not None:
+            request_span.end(outcome)
         # None means the lease has probably expired. Still try to record the confirm function's result.
         return mark_no_effect(outcome or OWN_FAULT) if was_confirm_called else outcome
 
@@ -258,7 +258,7 @@ class WebhookHandler:
             _log.error("destination %s: its confirm function is not registered in this worker", lease.destination)
             return OWN_FAULT
         guard.start()
-        sent = UnconfirmedDelivery(
+        unconfirmed = UnconfirmedDelivery(
             to_text("dlv", lease.delivery_id),
             lease.event_type or "",
             to_text("evt", lease.event_id or b""),
@@ -270,7 +270,7 @@ class WebhookHandler:
             body,
         )
         timeout_s = destination.settings.timeouts.total
-        return await confirm_effect(partial(confirm, sent), timeout_s, _log, f"destination {lease.destination}")
+        return await confirm_effect(partial(confirm, unconfirmed), timeout_s, _log, f"destination {lease.destination}")
 
 
 async def _ignore_probe(destination_id: str, seq: int, delivered: bool) -> None:
@@ -290,6 +290,7 @@ def _before_write(guard: LeaseGuard) -> None:
 
 
 def _head_point() -> None:
+    """Trigger the fault-injection point for the arrival of the response headers."""
     hit("receive.head")
 
 

@@ -57,12 +57,12 @@ def cancel_pending(
     ledger: Ledger, destination_id: str, actor: str, reason: str, stop: threading.Event | None = None
 ) -> tuple[int, int]:
     """Cancel a removed destination's deliveries in batches, then end its pause. Return (waiting, running) counts."""
-    after = waiting = running = 0
+    last_seq = waiting = running = 0
     cause = (None, str(actor), f"destination removed: {reason}")
 
-    def find(tx: Tx) -> list[int]:
+    def read_pending_batch(tx: Tx) -> list[int]:
         prefer_index_scans(tx, sort=False)
-        return [row[0] for row in tx.rows(sql("removal_pending"), (destination_id, after, _BATCH))]
+        return [row[0] for row in tx.rows(sql("removal_pending"), (destination_id, last_seq, _BATCH))]
 
     def cancel(tx: Tx, now: int) -> tuple[int, int]:
         cancelled = requested = 0
@@ -77,9 +77,9 @@ def cancel_pending(
                     requested += 1
         return cancelled, requested
 
-    while seqs := ledger.read_sync(find):
+    while seqs := ledger.read_sync(read_pending_batch):
         cancelled, requested = ledger.transact_sync(cancel, "operator")
-        after, waiting, running = seqs[-1], waiting + cancelled, running + requested
+        last_seq, waiting, running = seqs[-1], waiting + cancelled, running + requested
         if stop is not None and stop.is_set():
             return waiting, running
     gate = Gate(GateKind.DESTINATION, destination_id)

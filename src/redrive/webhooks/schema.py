@@ -38,7 +38,7 @@ _Validator = extend(Draft202012Validator, {"multipleOf": _multiple_of})  # type:
 class CompiledSchema:
     """A compiled JSON Schema. See :meth:`Schemas.check` for the format of its errors."""
 
-    __slots__ = ("_known", "_validator")
+    __slots__ = ("_declared_properties", "_validator")
 
     def __init__(self, given: Mapping[str, Any] | bool | str | bytes) -> None:
         schema = _load(given)
@@ -54,7 +54,7 @@ class CompiledSchema:
         resource: Resource[Any] = DRAFT202012.create_resource(schema)
         registry: Registry[Any] = Registry()
         try:
-            self._known = frozenset(_property_names(resource, registry))
+            self._declared_properties = frozenset(_property_names(resource, registry))
         except Unresolvable:
             _refuse(
                 "the schema has an external or unresolvable reference",
@@ -95,11 +95,11 @@ class CompiledSchema:
         if error.validator == "required" and isinstance(error.instance, dict):
             required_names: Any = error.validator_value
             missing = [name for name in required_names if name not in error.instance]
-            text += f" ({missing[0]})" if missing and missing[0] in self._known else ""
+            text += f" ({missing[0]})" if missing and missing[0] in self._declared_properties else ""
         return text[:MAX_LOCATION]
 
     def _format_key(self, key: str) -> str:
-        if key not in self._known:
+        if key not in self._declared_properties:
             return ".*"
         return f".{key}" if _SIMPLE_KEY.fullmatch(key) else f"[{json.dumps(key)}]"
 

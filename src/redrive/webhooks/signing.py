@@ -85,13 +85,13 @@ class Signer:
         InvalidInput: A secret is invalid. The error never includes the secret.
     """
 
-    __slots__ = ("_signs",)
+    __slots__ = ("_sign_functions",)
 
     def __init__(self, newest_first: Sequence[Secret | str], endpoint_id: str | None = None) -> None:
         if not 1 <= len(newest_first) <= MAX_SECRETS:
             raise InvalidInput(f"a signer requires 1 to {MAX_SECRETS} secrets", param="secret")
         endpoint = None if endpoint_id is None else _endpoint_prefix(endpoint_id)
-        self._signs = [_signature_maker(_secret_text(secret), endpoint) for secret in newest_first]
+        self._sign_functions = [_signature_maker(_secret_text(secret), endpoint) for secret in newest_first]
 
     def sign(self, webhook_id: str, timestamp: int, body: bytes) -> str:
         """Return the value of the ``webhook-signature`` header.
@@ -107,13 +107,13 @@ class Signer:
         if type(body) is not bytes:
             raise InvalidInput("the body must be bytes, exactly as they are sent", param="body")
         signed_content = b"%b.%d.%b" % (webhook_id.encode("ascii"), timestamp, body)
-        sign_functions = self._signs
+        sign_functions = self._sign_functions
         if len(sign_functions) == 1:
             return sign_functions[0](signed_content)
         return " ".join([sign(signed_content) for sign in sign_functions])
 
     def __repr__(self) -> str:
-        return f"Signer({len(self._signs)} secrets)"
+        return f"Signer({len(self._sign_functions)} secrets)"
 
 
 def verify(
@@ -315,6 +315,7 @@ def _decode_key(text: str) -> bytes:
 
 
 def _refuse_unprefixed(text: str) -> NoReturn:
+    """Raise :class:`InvalidInput` for a secret without a known prefix, with the most specific hint."""
     try:
         _decode_key(text)
     except InvalidInput as error:

@@ -98,8 +98,8 @@ def finish(ledger: Ledger, stop: threading.Event | None) -> int:
         # per disabled destination, but there are few of those.
         disabled = [row.destination_id for row in disabled_rows(tx) if not row.removed]
         records = read_records(tx, list(destinations.held_destinations(tx).difference(disabled)))
-        held = sorted(destination_id for destination_id, record in records.items() if record.row.enabled)
-        return [(destination_id, False) for destination_id in held] + [
+        to_release = sorted(destination_id for destination_id, record in records.items() if record.row.enabled)
+        return [(destination_id, False) for destination_id in to_release] + [
             (destination_id, True) for destination_id in disabled if destinations.has_waiting(tx, destination_id)
         ]
 
@@ -123,18 +123,18 @@ def set_holds(
 
     Each batch rechecks the destination's state and stops if a concurrent call has reversed it.
     """
-    total, after = 0, 0
+    total, last_seq = 0, 0
 
     def process_chunk(tx: Tx, now: int) -> tuple[int, int]:
         row = destinations.find(tx, destination_id)
         if row is None or bool(row.enabled) is hold:
-            return 0, after
+            return 0, last_seq
         return destinations.hold_waiting(
-            tx, now, destination_id, after, CHUNK_SIZE, hold=hold, actor=actor, reason=reason
+            tx, now, destination_id, last_seq, CHUNK_SIZE, hold=hold, actor=actor, reason=reason
         )
 
     while True:
-        changed, after = ledger.transact_sync(process_chunk, "operator")
+        changed, last_seq = ledger.transact_sync(process_chunk, "operator")
         total += changed
         if progress is not None:
             progress(total)

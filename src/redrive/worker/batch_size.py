@@ -26,29 +26,29 @@ class BatchSize:
         self._size = float(maximum)
         self._cpu_s = 0.0
         self._failures = 0
-        self._failure_share = 0.0
+        self._failure_ratio = 0.0
         self._tenants: set[str] = set()
-        self._shared_until = 0.0
+        self._multi_tenant_until = 0.0
 
     @property
     def limit(self) -> int:
-        """The maximum size of the next claim."""
-        yields = self._failure_share > 0.5 and time.monotonic() < self._shared_until
-        return MIN_SIZE if yields else int(self._size)
+        """Return the next claim's maximum size, which is minimal if tenants compete and most attempts fail."""
+        should_shrink = self._failure_ratio > 0.5 and time.monotonic() < self._multi_tenant_until
+        return MIN_SIZE if should_shrink else int(self._size)
 
     def observe(self, leases: Sequence[Lease], failures: int, *, is_backlog: bool) -> None:
-        """Record a claim's ``leases``, and the worker's total number of ``failures`` so far.
+        """Adapt the claim size to the CPU time per delivery, given a claim and the total ``failures`` so far.
 
         ``is_backlog`` means that this claim and the previous one were full, so that the worker did not wait in between.
         """
         cpu_s = time.thread_time()
         if tenants := {lease.tenant for lease in leases}:
             if len(tenants | self._tenants) > 1:
-                self._shared_until = time.monotonic() + _SHARED_S
+                self._multi_tenant_until = time.monotonic() + _SHARED_S
             self._tenants = tenants
-            self._failure_share += (min(1.0, (failures - self._failures) / len(leases)) - self._failure_share) / 4
+            self._failure_ratio += (min(1.0, (failures - self._failures) / len(leases)) - self._failure_ratio) / 4
             self._failures = failures
         if is_backlog and len(leases) >= MIN_SIZE and cpu_s > self._cpu_s:
-            fitting = len(leases) * _BATCH_S / (cpu_s - self._cpu_s)
-            self._size = max(MIN_SIZE, min(self._maximum, self._size + (fitting - self._size) / 4))
+            target_size = len(leases) * _BATCH_S / (cpu_s - self._cpu_s)
+            self._size = max(MIN_SIZE, min(self._maximum, self._size + (target_size - self._size) / 4))
         self._cpu_s = cpu_s

@@ -69,9 +69,9 @@ class ClaimPlanner:
         """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
         self._max_size = max(SMALL_CLAIM, settings.slots // 2)
         self._batch_size = BatchSize(self._max_size) if settings.has_default_slots else None
-        self._last = ClaimPlan(0, ())
+        self._last_plan = ClaimPlan(0, ())
         self._was_full = False
-        self._full_at = 0.0
+        self._last_full_claim_at = 0.0
         self._backlogged: frozenset[tuple[str, str]] = frozenset()
         """The omissions of the last full claim. A claim that omits more is looking past its backlog."""
         self._drained: frozenset[tuple[str, str]] = frozenset()
@@ -92,11 +92,13 @@ class ClaimPlanner:
         """Plan the next claim, given that ``starting_count`` deliveries are about to start. Return None to wait."""
         plan = self._plan(starting_count, bulk=False)
         self.is_pausing = (
-            plan is not None and not plan.omitted <= self._backlogged and time.monotonic() < self._full_at + PAUSE_S
+            plan is not None
+            and not plan.omitted <= self._backlogged
+            and time.monotonic() < self._last_full_claim_at + PAUSE_S
         )
         if plan is None or self.is_pausing:
             return None
-        if self._was_full and not self._last.partial and plan.size < self._settings.slots // 2:
+        if self._was_full and not self._last_plan.partial and plan.size < self._settings.slots // 2:
             bulk = self._plan(starting_count, bulk=True)
             if bulk is not None and bulk.size > plan.size and not self._is_drained(bulk):
                 return bulk
@@ -111,20 +113,20 @@ class ClaimPlanner:
 
     def sent(self, plan: ClaimPlan) -> None:
         """Record that a claim was sent."""
-        self._last = plan
+        self._last_plan = plan
         self.new_room.clear()
 
     def received(self, claimed: ClaimResult) -> bool:
         """Record the result of the last claim, and return whether more work may be due."""
-        is_more_due = len(claimed.leases) == self._last.size or claimed.more
+        is_more_due = len(claimed.leases) == self._last_plan.size or claimed.more
         self._skipped = self._skipped + _FLOWS_PER_SEARCH if claimed.more and not claimed.leases else 0
-        if self._skipped > len(self._last.excluded) >= _FLOWS_PER_SEARCH:
+        if self._skipped > len(self._last_plan.excluded) >= _FLOWS_PER_SEARCH:
             # So many excluded destinations cut every claim short. Stop after one pass over them.
             is_more_due, self._skipped = False, 0
         if is_more_due:
-            self._backlogged, self._full_at = self._last.omitted, time.monotonic()
-        elif self._last.partial:
-            self._drained, self._drained_until = self._last.omitted, time.monotonic() + _BULK_PAUSE_S
+            self._backlogged, self._last_full_claim_at = self._last_plan.omitted, time.monotonic()
+        elif self._last_plan.partial:
+            self._drained, self._drained_until = self._last_plan.omitted, time.monotonic() + _BULK_PAUSE_S
         if self._batch_size is not None:
             self._batch_size.observe(claimed.leases, self._slots.failures, is_backlog=self._was_full and is_more_due)
         self._was_full = is_more_due
@@ -132,47 +134,50 @@ class ClaimPlanner:
 
     def released(self, lease: Lease) -> None:
         """Record that an attempt ended, which may make room for work that the last claim omitted."""
-        if omitted := self._last.omitted:
+        if omitted := self._last_plan.omitted:
             webhook_scopes = (_WEBHOOKS, (WEBHOOK, lease.destination), (TENANT_WEBHOOKS, lease.tenant))
             if not omitted.isdisjoint(webhook_scopes if lease.handler == WEBHOOK else (_JOBS,)):
                 self.new_room.set()
 
     def jobs_reopened(self) -> bool:
         """Return whether the last claim omitted jobs and there is room for one now."""
-        return self._last.omits_jobs and self._job_room() > 0
+        return self._last_plan.omits_jobs and self._job_capacity() > 0
 
     def _is_drained(self, plan: ClaimPlan) -> bool:
+        """Return whether a recent bulk claim with at least the same scope emptied its backlog."""
         return time.monotonic() < self._drained_until and plan.omitted >= self._drained
 
     def _plan(self, starting_count: int, *, bulk: bool) -> ClaimPlan | None:
-        job_room = self._job_room() - starting_count
+        """Size a claim to the free job and webhook slots, omitting a kind that has none. None means wait."""
+        job_capacity = self._job_capacity() - starting_count
         if self._slots.webhooks is None:
-            webhook_room, excluded = self._slots.free - starting_count, list[tuple[str, str]]()
+            webhook_capacity, excluded = self._slots.free - starting_count, list[tuple[str, str]]()
         else:
-            webhook_room, excluded = self._slots.webhooks.room(bulk=bulk)
+            webhook_capacity, excluded = self._slots.webhooks.room(bulk=bulk)
         routes, omitted = self.routes(), set(excluded)
-        rooms = [self._max_size if self._batch_size is None else self._batch_size.limit]
-        if job_room > (webhook_room // 2 if bulk else 0):
-            rooms.append(job_room)
+        size_limits = [self._max_size if self._batch_size is None else self._batch_size.limit]
+        if job_capacity > (webhook_capacity // 2 if bulk else 0):
+            size_limits.append(job_capacity)
         else:
             routes = [route for route in routes if route[0] == WEBHOOK]
             omitted.add(_JOBS)
-        if webhook_room > 0:
-            rooms.append(webhook_room)
+        if webhook_capacity > 0:
+            size_limits.append(webhook_capacity)
         else:
             routes = [route for route in routes if route[0] != WEBHOOK]
             omitted.add(_WEBHOOKS)
         if not routes and (omitted or self._slots.stuck.entries):
             return None
-        size = min(rooms) if _JOBS in omitted else self._within_cleanup_limit(min(rooms))
+        size = min(size_limits) if _JOBS in omitted else self._within_cleanup_limit(min(size_limits))
         return ClaimPlan(size, routes, excluded, frozenset(omitted), partial=bulk)
 
-    def _job_room(self) -> int:
+    def _job_capacity(self) -> int:
         if self._siblings is None:
             return self._slots.free
         return min(self._slots.free, self._siblings.room(self._slots.jobs))
 
     def _within_limits(self, routes: Routes) -> Routes:
+        """Drop the handlers (``routes``) that are at their limit of cleanup slots or stuck attempts."""
         if self._limits_cleanup and not self._cleanup_capacity():
             routes = tuple(route for route in routes if route[0] != CLEANUP)
         return self._slots.stuck.claimable(routes)

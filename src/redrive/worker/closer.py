@@ -71,8 +71,8 @@ class OutcomeWriter:
         """Number of outcomes recorded, permanently rejected or postponed."""
         self._wake = asyncio.Event()
         self._shutting_down = asyncio.Event()
-        self._settled = asyncio.Event()
-        self._settled.set()
+        self._all_recorded = asyncio.Event()
+        self._all_recorded.set()
         self.healthy = True
         self.hint_always = False
         """Whether every outcome should trigger a claim, because it may free a concurrency permit."""
@@ -90,7 +90,7 @@ class OutcomeWriter:
         """Queue an outcome."""
         if not self._pending:
             self._wake.set()
-            self._settled.clear()
+            self._all_recorded.clear()
         self._pending.append(closing)
 
     def shorten_retries(self) -> None:
@@ -100,7 +100,7 @@ class OutcomeWriter:
 
     async def wait_until_empty(self) -> None:
         """Wait until all queued outcomes are recorded."""
-        await self._settled.wait()
+        await self._all_recorded.wait()
 
     def pending_leases(self) -> list[PendingOutcome]:
         """Return the leases of unrecorded outcomes, which must be extended so they are not reaped. Thread-safe."""
@@ -148,7 +148,7 @@ class OutcomeWriter:
             self._on_recorded()
             if postponed:
                 postponed_ids = set(map(id, postponed))
-                batch = [closing for closing in batch if id(closing) not in postponed_ids]
+                batch = [completion for completion in batch if id(completion) not in postponed_ids]
             if _attempt_log.isEnabledFor(logging.INFO):
                 self._count_and_log(batch)
             if self.hint_always or not set(map(_outcome_kind, batch)).issubset(SUCCESS):
@@ -156,7 +156,7 @@ class OutcomeWriter:
             if not self._pending:
                 self._wake.clear()
                 if not self._postponed:
-                    self._settled.set()
+                    self._all_recorded.set()
 
     async def _pause(self, seconds: float) -> None:
         if self._shutting_down.is_set():
@@ -184,20 +184,22 @@ class OutcomeWriter:
 
     def _count_and_log(self, batch: list[AttemptCompletion]) -> None:
         self._outcome_counts.update(map(_outcome_kind, batch))
-        notable = [closing for closing in batch if closing.attempt > 1 or closing.outcome.kind not in SUCCESS]
-        for closing in notable[:_MAX_LOG_LINES]:
+        notable = [
+            completion for completion in batch if completion.attempt > 1 or completion.outcome.kind not in SUCCESS
+        ]
+        for completion in notable[:_MAX_LOG_LINES]:
             detail = (
-                closing.outcome.category
-                if closing.outcome.status is None
-                else f"{closing.outcome.category}, {closing.outcome.status}"
+                completion.outcome.category
+                if completion.outcome.status is None
+                else f"{completion.outcome.category}, {completion.outcome.status}"
             )
-            generation_text = f" of generation {closing.generation}" if closing.generation else ""
+            generation_text = f" of generation {completion.generation}" if completion.generation else ""
             _attempt_log.info(
                 "%s: attempt %d%s ended %s: %s",
-                _delivery_name(closing),
-                closing.attempt,
+                _delivery_name(completion),
+                completion.attempt,
                 generation_text,
-                closing.outcome.kind,
+                completion.outcome.kind,
                 detail,
             )
         if len(notable) > _MAX_LOG_LINES:
@@ -214,9 +216,9 @@ class OutcomeWriter:
             # One bad row must not prevent the others from being recorded.
             _log.error("recording a batch of %d outcomes failed; recording them one by one", len(batch), exc_info=exc)
             postponed = []
-            for closing in batch:
+            for completion in batch:
                 try:
-                    postponed += await self._record([closing])
+                    postponed += await self._record([completion])
                 except Exception as row_error:
                     if _affects_whole_ledger(row_error):
                         raise
@@ -227,20 +229,22 @@ class OutcomeWriter:
         results = await self._ledger.close_attempts(self.worker, batch)
         if results.count(CompletionStatus.APPLIED) == len(batch):
             return []
-        for closing, closed in zip(batch, results, strict=True):
-            if closed in (CompletionStatus.UNKNOWN_LEASE, CompletionStatus.MISSING):
+        for completion, status in zip(batch, results, strict=True):
+            if status in (CompletionStatus.UNKNOWN_LEASE, CompletionStatus.MISSING):
                 _log.warning(
                     "%s: attempt %d ended %s, but the outcome is not recorded because the ledger has no such lease; "
                     "the database may have failed over or been restored",
-                    _delivery_name(closing),
-                    closing.attempt,
-                    closing.outcome.kind,
+                    _delivery_name(completion),
+                    completion.attempt,
+                    completion.outcome.kind,
                 )
-        return [closing for closing, closed in zip(batch, results, strict=True) if closed is CompletionStatus.LATER]
+        return [
+            completion for completion, status in zip(batch, results, strict=True) if status is CompletionStatus.LATER
+        ]
 
 
-def _delivery_name(closing: AttemptCompletion) -> str:
-    return to_text("dlv", closing.delivery_id) if closing.delivery_id else f"delivery {closing.seq}"
+def _delivery_name(completion: AttemptCompletion) -> str:
+    return to_text("dlv", completion.delivery_id) if completion.delivery_id else f"delivery {completion.seq}"
 
 
 def _summary(outcome_counts: Counter[OutcomeKind]) -> str:

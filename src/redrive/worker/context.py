@@ -226,8 +226,9 @@ class Context:
             return Outcome(OutcomeKind.NO_OP, Category.NOTHING_TO_DO, flags=Flag.CLOSED_IN_HANDLER)
         return Outcome(OutcomeKind.DELIVERED, Category.OK, flags=Flag.CLOSED_IN_HANDLER)
 
-    def _closed(self, closed: CompletionStatus, outcome: Outcome) -> None:
-        if closed is not CompletionStatus.APPLIED:
+    def _closed(self, status: CompletionStatus, outcome: Outcome) -> None:
+        """Keep the outcome that the handler's transaction recorded, or raise if the lease was lost."""
+        if status is not CompletionStatus.APPLIED:
             raise LeaseLost(
                 f"delivery {self.delivery_id} is no longer leased to this attempt",
                 hint="roll back the transaction",

@@ -113,7 +113,7 @@ class AttemptCounters:
     def drain(self) -> tuple[list[EndTally], list[AgesLeft]]:
         """Return the aggregated counts and reset them."""
         tallies = []
-        ages_left: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
+        time_to_deadline: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
         for (handler, destination, version, kind, category, *_), (outcome, times) in self._groups.items():
             durations_us = sorted(map(itemgetter(0), times))
             duplicates = len(durations_us) if outcome.flags & Flag.RECEIVER_DUPLICATE else 0
@@ -130,7 +130,7 @@ class AttemptCounters:
                 )
             )
             if outcome.kind in SUCCESS:
-                ages_left[handler, version] += [
+                time_to_deadline[handler, version] += [
                     deadline_at - started_at - duration for duration, started_at, deadline_at in times
                 ]
         tallies += [
@@ -138,4 +138,4 @@ class AttemptCounters:
             for handler_destination, count in self._lost.items()
         ]
         self._clear()
-        return tallies, [AgesLeft(handler, version, ages) for (handler, version), ages in ages_left.items()]
+        return tallies, [AgesLeft(handler, version, ages) for (handler, version), ages in time_to_deadline.items()]

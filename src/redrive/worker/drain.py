@@ -52,12 +52,12 @@ async def drain(
                 await slots.freed.wait()
     if slots.running:
         _log.warning("%d attempts exceeded the drain timeout; their leases will expire", len(slots.running))
-    settled = asyncio.create_task(closer.wait_until_empty())
+    flush_task = asyncio.create_task(closer.wait_until_empty())
     try:
         await asyncio.wait(
-            {settled, closer_task}, timeout=final_deadline - loop.time(), return_when=asyncio.FIRST_COMPLETED
+            {flush_task, closer_task}, timeout=final_deadline - loop.time(), return_when=asyncio.FIRST_COMPLETED
         )
     finally:
-        settled.cancel()
+        flush_task.cancel()
     if closer.backlog:
         _log.error("%d outcomes could not be stored before shutdown; those deliveries may run again", closer.backlog)

@@ -107,8 +107,8 @@ class Worker:
         self._random = random
         self._sync_extend = sync_extend
         self._sync_check = sync_check
-        self._is_solo_child = solo
-        self._solo_turns = ExclusiveAttempts(on_solo, settings.lease_s)
+        self._is_isolated_child = solo
+        self._exclusive_attempts = ExclusiveAttempts(on_solo, settings.lease_s)
         self._max_handler_s = held_s
         self._dormant = dormant
         self._siblings = siblings
@@ -145,7 +145,7 @@ class Worker:
             random,
             prepare,
         )
-        self._closer: OutcomeWriter
+        self._outcome_writer: OutcomeWriter
         self._heartbeat: Heartbeat
         """Both are created after registration, before the first claim."""
         self._fatal_error: BaseException | None = None
@@ -179,7 +179,7 @@ class Worker:
         if not await self._registration.start():
             return
         # A backlog of outcomes pauses claiming, so recording them has the same effect as freeing a slot.
-        self._closer = OutcomeWriter(
+        self._outcome_writer = OutcomeWriter(
             self._ledger, self.number, self._mechanism.hint, self._random, self._slots.freed.set
         )
         loop = asyncio.get_running_loop()
@@ -192,19 +192,19 @@ class Worker:
         self._heartbeat = Heartbeat(
             partial(self._registration.extend, self._sync_extend, self._lease_us),
             # Order matters: a lease is added to the closer before it leaves its slot.
-            lambda: [*self._slots.held_leases(), *self._closer.pending_leases()],
+            lambda: [*self._slots.held_leases(), *self._outcome_writer.pending_leases()],
             self._settings.lease_s,
             self._sync_check,
             on_version_error,
             self._random,
             ledger_time=self._ledger.estimate,
             lives=LoopWatchdog(
-                self._max_handler_s + 2 * self._settings.lease_s, alone=self._is_solo_child
+                self._max_handler_s + 2 * self._settings.lease_s, alone=self._is_isolated_child
             ).is_responsive,
             dormant=self._dormant,
         )
         self._heartbeat.start()
-        closer_task = self._record_outcomes()
+        writer_task = self._record_outcomes()
         maintenance_task = asyncio.create_task(maintenance.run())
         exit_condition = ExitCondition(
             self._ledger,
@@ -212,14 +212,14 @@ class Worker:
             self._settings,
             slots=self._slots,
             planner=self._planner,
-            closer=self._closer,
+            closer=self._outcome_writer,
             burst=self.burst,
             until_idle=until_idle,
-            solo=self._is_solo_child,
+            solo=self._is_isolated_child,
             more=self._has_more_work,
         )
         self._claim_task = asyncio.create_task(self._claim(exit_condition))
-        load_task = asyncio.create_task(self._share_load())
+        load_task = asyncio.create_task(self._publish_load_loop())
         drain_deadline = 0.0
         try:
             try:
@@ -229,34 +229,36 @@ class Worker:
                 load_task.cancel()
                 drain_deadline = loop.time() + self._settings.drain_s
                 # If all tasks in the loop were cancelled, restart the closer for the drain.
-                if closer_task.cancelled() or closer_task.cancelling():
-                    closer_task = self._record_outcomes()
+                if writer_task.cancelled() or writer_task.cancelling():
+                    writer_task = self._record_outcomes()
                 request, self._pending_claim = self._pending_claim, None
                 await drain(
                     self._slots,
-                    self._closer,
-                    closer_task,
+                    self._outcome_writer,
+                    writer_task,
                     claim=None if request is None else request.claim,
                     leftover=lambda: self._ledger.leftover(self.number),
                     drain_s=self._settings.drain_s,
                     drain_deadline=drain_deadline,
                 )
         finally:
-            closer_task.cancel()
+            writer_task.cancel()
             maintenance_task.cancel()
-            await self._shut_down({closer_task, maintenance_task}, drain_deadline, recorded=not self._closer.backlog)
+            await self._shut_down(
+                {writer_task, maintenance_task}, drain_deadline, recorded=not self._outcome_writer.backlog
+            )
         if self._fatal_error is not None:
             raise self._fatal_error
 
     def _record_outcomes(self) -> asyncio.Task[None]:
-        def on_closer_done(task: asyncio.Task[None]) -> None:
+        def on_writer_done(task: asyncio.Task[None]) -> None:
             if not task.cancelled() and (exc := task.exception()) is not None:
                 _log.critical("stopping the worker because it can no longer record outcomes", exc_info=exc)
                 self._fatal_error = exc
                 self.stop()
 
-        task = asyncio.create_task(self._closer.run())
-        task.add_done_callback(on_closer_done)
+        task = asyncio.create_task(self._outcome_writer.run())
+        task.add_done_callback(on_writer_done)
         return task
 
     def _on_schema_mismatch(self, exc: LedgerVersion) -> None:
@@ -309,7 +311,7 @@ class Worker:
         """
         if plan := self._plan_claim():
             return self._send_claim(plan)
-        if await self._is_stuck() and (plan := self._planner.plan_spare()):
+        if await self._stays_full() and (plan := self._planner.plan_spare()):
             return self._send_claim(plan)
         return None
 
@@ -325,7 +327,7 @@ class Worker:
             # A hint is not enough, because the mechanism may postpone it.
             await run_unless_stopped(self._planner.new_room, self._mechanism.wait(plan.routes, timeout_s))
 
-    async def _share_load(self) -> None:
+    async def _publish_load_loop(self) -> None:
         """Keep this process's load visible to its siblings, and claim jobs again when they have caught up."""
         if self._siblings is None:
             return
@@ -343,8 +345,8 @@ class Worker:
         if self._siblings is not None:
             can_claim = (
                 self._heartbeat.healthy
-                and self._closer.healthy
-                and not self._solo_turns.is_active
+                and self._outcome_writer.healthy
+                and not self._exclusive_attempts.is_active
                 and len(self._planner.routes()) == len(self._routes)
             )
             self._siblings.publish(self._slots.jobs if can_claim else None)
@@ -354,7 +356,7 @@ class Worker:
 
         ``starting_count`` is the number of claimed deliveries that are about to start.
         """
-        if self._solo_turns.is_next or self._stopping.is_set():
+        if self._exclusive_attempts.is_next or self._stopping.is_set():
             return
         if self._slots.webhooks is not None:
             return  # a destination's room is known only once its deliveries have started
@@ -368,9 +370,10 @@ class Worker:
         return self._pending_claim
 
     def _process_claim_result(self, claimed: ClaimResult) -> None:
+        """Update statistics and isolation state from a claim, and remember it if all due work was blocked."""
         self.tally.record_claim(claimed)
-        self._closer.hint_always = claimed.full
-        is_blocked = self._solo_turns.observe_claim(claimed) and not claimed.leases
+        self._outcome_writer.hint_always = claimed.full
+        is_blocked = self._exclusive_attempts.observe_claim(claimed) and not claimed.leases
         self._blocked_claim = claimed if is_blocked else None
 
     def _start_leases(self, leases: Sequence[Lease]) -> None:
@@ -381,10 +384,11 @@ class Worker:
             self._slots.start_all(leases)
             self._publish_load()
 
-    def _close(self, closing: AttemptCompletion) -> None:
-        self._closer.add(closing)
+    def _close(self, completion: AttemptCompletion) -> None:
+        self._outcome_writer.add(completion)
 
     def _on_attempt_ended(self, lease: Lease, duration_s: float) -> None:
+        """Report a finished attempt to the load tracking and claim planner. After a cleanup job, claim again."""
         if self._siblings is not None and lease.handler != WEBHOOK:
             self._siblings.job_ended(duration_s)
         self._planner.released(lease)
@@ -406,31 +410,33 @@ class Worker:
         """
         if not self._heartbeat.healthy:
             return None  # extend leases first, or the claim could revoke their concurrency permits
-        closer, slots = self._closer, self._settings.slots
-        if self._solo_turns.is_active:
+        outcome_writer, slots = self._outcome_writer, self._settings.slots
+        if self._exclusive_attempts.is_active:
             # An attempt that is stuck or has lost its lease may run for ever.
             stuck = self._slots.stuck.entries
-            busy = starting_count + sum(not (entry.lost or entry in stuck) for entry in self._slots.running.values())
-            if self._solo_turns.stays_reserved(busy):
+            active_count = starting_count + sum(
+                not (entry.lost or entry in stuck) for entry in self._slots.running.values()
+            )
+            if self._exclusive_attempts.stays_reserved(active_count):
                 routes = self._planner.routes()
-                can_claim = busy == 0 and self._slots.free > 0 and not closer.backlog and routes
+                can_claim = active_count == 0 and self._slots.free > 0 and not outcome_writer.backlog and routes
                 return ClaimPlan(1, routes) if can_claim else None
-        if self._is_solo_child and closer.backlog:
+        if self._is_isolated_child and outcome_writer.backlog:
             return None  # a crash in the next attempt must not lose the previous outcome
-        if closer.backlog > 2 * slots or not closer.healthy:
+        if outcome_writer.backlog > 2 * slots or not outcome_writer.healthy:
             return None
         return self._planner.plan(starting_count)
 
-    async def _is_stuck(self) -> bool:
+    async def _stays_full(self) -> bool:
         """Wait briefly for a free slot. Return True if none was freed and nothing else prevents claiming."""
         is_full = self._slots.free <= 0 and self._slots.webhooks is None
-        timeout_s = _STUCK_S if is_full else EXIT_POLL_INTERVAL_S if self._is_solo_child else 0.1
+        timeout_s = _STUCK_S if is_full else EXIT_POLL_INTERVAL_S if self._is_isolated_child else 0.1
         if self._planner.is_pausing:
             is_full, timeout_s = False, PAUSE_S
         if await self._wait_for_slot(timeout_s):
             return False
-        can_claim = self._closer.healthy and not self._closer.backlog and self._heartbeat.healthy
-        return is_full and can_claim and not (self._is_solo_child or self._solo_turns.is_active)
+        can_claim = self._outcome_writer.healthy and not self._outcome_writer.backlog and self._heartbeat.healthy
+        return is_full and can_claim and not (self._is_isolated_child or self._exclusive_attempts.is_active)
 
     async def _wait_for_slot(self, timeout_s: float) -> bool:
         """Wait up to ``timeout_s`` seconds for a slot to be freed, and return whether one was."""
@@ -440,14 +446,21 @@ class Worker:
         return self._slots.freed.is_set()
 
     async def _receive(self, plan: ClaimPlan) -> ClaimResult:
-        solo = self._is_solo_child or self._solo_turns.is_next
-        wants = LaneDemand(1) if solo else self._lanes.wants(plan.size)
+        """Claim the planned deliveries. If the ledger has lost this worker, register again and return none."""
+        is_isolated = self._is_isolated_child or self._exclusive_attempts.is_next
+        lane_demand = LaneDemand(1) if is_isolated else self._lanes.wants(plan.size)
         # Hand leases to the heartbeat as soon as they are granted, because the event loop may be blocked.
         on_granted = partial(self._slots.grant, lease_clock() + self._settings.lease_s)
-        worker = self._closer.worker = self.number
+        worker = self._outcome_writer.worker = self.number
         try:
             return await self._mechanism.receive(
-                worker, plan.routes, wants, self._lease_us, solo=solo, without=plan.excluded, granted=on_granted
+                worker,
+                plan.routes,
+                lane_demand,
+                self._lease_us,
+                solo=is_isolated,
+                without=plan.excluded,
+                granted=on_granted,
             )
         except Unregistered:
             await self._registration.renew(worker)
@@ -467,7 +480,12 @@ class Worker:
                 self._mechanism.hint()
 
         await reap(
-            self._ledger, self._routes, self._closer, self._heartbeat.loss_cutoff, self._random, reaped=on_reaped
+            self._ledger,
+            self._routes,
+            self._outcome_writer,
+            self._heartbeat.loss_cutoff,
+            self._random,
+            reaped=on_reaped,
         )
 
     async def report(self) -> None:

@@ -58,6 +58,7 @@ class IdleBarrier:
         return False
 
     def _pause(self) -> None:
+        """Back off before the next wait for an idle worker, by a growing multiple of the time just waited."""
         now = self._clock()
         self._not_before = now + max(MIN_BACKOFF_S, self._backoff_factor * (now - self._wait_started_at))
         self._backoff_factor = min(2 * self._backoff_factor, MAX_BACKOFF_RATIO)
@@ -72,9 +73,9 @@ class ExclusiveAttempts:
     """
 
     def __init__(self, on_solo: Callable[[], bool | None] | None, within_s: float) -> None:
-        self._on_solo = on_solo
+        self._request_isolated_child = on_solo
         self._within_s = within_s
-        self._quiet = IdleBarrier()
+        self._idle_barrier = IdleBarrier()
         self.is_next = False
         """Whether the next claim is for an exclusive attempt."""
         self._is_running = False
@@ -88,13 +89,13 @@ class ExclusiveAttempts:
     def observe_claim(self, claimed: ClaimResult) -> bool:
         """Decide from a claim result whether the next delivery must run alone. Return whether due work was blocked."""
         is_blocked = claimed.closed and not self.is_next
-        self._is_running = self.is_next and self._quiet.record_claim(bool(claimed.leases))
+        self._is_running = self.is_next and self._idle_barrier.record_claim(bool(claimed.leases))
         if not claimed.solo:
             self.is_next = False
             return is_blocked
-        has_children = False if self._on_solo is None else self._on_solo()
-        self.is_next = has_children is False and self._quiet.begin(self._within_s)
-        is_futile = has_children is None or (not has_children and self._quiet.was_unsuccessful)
+        has_children = False if self._request_isolated_child is None else self._request_isolated_child()
+        self.is_next = has_children is False and self._idle_barrier.begin(self._within_s)
+        is_futile = has_children is None or (not has_children and self._idle_barrier.was_unsuccessful)
         return is_blocked or (is_futile and not self.is_next)
 
     def stays_reserved(self, busy: int) -> bool:
@@ -103,5 +104,5 @@ class ExclusiveAttempts:
         It ends when the exclusive attempt finishes or the wait times out.
         """
         self._is_running = self._is_running and busy > 0
-        self.is_next = self.is_next and (busy == 0 or self._quiet.has_time_left())
+        self.is_next = self.is_next and (busy == 0 or self._idle_barrier.has_time_left())
         return self.is_active

@@ -36,10 +36,10 @@ class ExitCondition:
         self._poll_s = settings.poll_s
         self._slots = slots
         self._planner = planner
-        self._closer = closer
+        self._outcome_writer = closer
         self._burst = burst
         self._until_idle = until_idle
-        self._is_solo_child = solo
+        self._is_isolated_child = solo
         self._has_more_work = more
 
     async def is_met(self, claimed: ClaimResult, blocked_claim: ClaimResult | None) -> bool:
@@ -54,16 +54,17 @@ class ExitCondition:
             return EXIT_POLL_INTERVAL_S
         if self._slots.busy:
             return self._poll_s
-        return self._burst.idle_timeout(self._poll_s, closing=self._closer.backlog > 0)
+        return self._burst.idle_timeout(self._poll_s, closing=self._outcome_writer.backlog > 0)
 
     def _is_busy(self) -> bool:
         """Return whether the worker has running attempts or unrecorded outcomes to wait for.
 
         An attempt that is stuck past its timeout counts only for ``drain_s`` seconds after it was detected.
         """
-        return not self._slots.all_stuck_since(lease_clock() - self._drain_s) or self._closer.backlog > 0
+        return not self._slots.all_stuck_since(lease_clock() - self._drain_s) or self._outcome_writer.backlog > 0
 
     async def _is_idle(self, claimed: ClaimResult) -> bool:
+        """Return whether the worker is idle and no deliveries or other work remain that it could run."""
         if self._is_busy():
             return False
         stuck = self._slots.stuck.counts()
@@ -74,13 +75,14 @@ class ExitCondition:
         return not await self._ledger.outstanding(routes) and not await self._check_for_more_work()
 
     async def _is_burst_finished(self, claimed: ClaimResult, blocked_claim: ClaimResult | None) -> bool:
+        """Return whether a burst run (which exits once nothing is due) is over, after a last check for work."""
         if self._is_busy():
             self._burst.reset_idle_timer()
             return False
         self._burst.routes = self._planner.routes()
         # Waiting does not free a concurrency limit that a stuck attempt fills.
         blocked_claim = claimed._replace(look_at=None) if claimed.full and self._slots.stuck.entries else blocked_claim
-        if not await self._burst.should_exit(blocked_claim, solo=self._is_solo_child):
+        if not await self._burst.should_exit(blocked_claim, solo=self._is_isolated_child):
             return False
         if await self._check_for_more_work():
             self._burst.resume()

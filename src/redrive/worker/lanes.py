@@ -14,6 +14,7 @@ class Lanes:
     """
 
     def __init__(self, share: float) -> None:
+        """Start with no credit. ``share`` is the fraction of claims that prefer retries or replays."""
         self._share = share
         self._retry_credit = 0.0
         self._replay_credit = 0.0

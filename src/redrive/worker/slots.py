@@ -80,8 +80,8 @@ class Slots:
         self.running: dict[LeaseKey, RunningAttempt] = {}
         self.stuck = StuckAttempts(handlers, count)
         self.freed = asyncio.Event()
-        self._settled = asyncio.Event()
-        self._settled_count = 0
+        self._low_water_reached = asyncio.Event()
+        self._low_water_mark = 0
         self.statistics = WorkerStatistics()
         self.failures = 0
         """The number of attempts that have ended without success."""
@@ -126,11 +126,11 @@ class Slots:
     async def wait_until_at_most(self, count: int, within_s: float) -> None:
         """Wait up to ``within_s`` seconds until at most ``count`` attempts are running."""
         if len(self.running) > count:
-            self._settled.clear()
-            self._settled_count = count
-            timer = asyncio.get_running_loop().call_later(within_s, self._settled.set)
+            self._low_water_reached.clear()
+            self._low_water_mark = count
+            timer = asyncio.get_running_loop().call_later(within_s, self._low_water_reached.set)
             try:
-                await self._settled.wait()
+                await self._low_water_reached.wait()
             finally:
                 timer.cancel()
 
@@ -224,8 +224,8 @@ class Slots:
         self.stuck.entries.pop(entry, None)
         self.freed.set()
         self._on_attempt_ended(entry.lease, duration_s)
-        if len(self.running) <= self._settled_count:
-            self._settled.set()
+        if len(self.running) <= self._low_water_mark:
+            self._low_water_reached.set()
         if not self.running:
             self._on_empty()
 
@@ -254,6 +254,7 @@ class Slots:
             self._release(entry, time.monotonic() - started_at)
 
     async def _outcome(self, entry: RunningAttempt) -> Outcome | None:
+        """Run the handler and return its outcome, renewing a lease that appears to expire before the start."""
         lease = entry.lease
         if lease.ambiguous:
             entry.on_unknown = (await self._ledger.policy(lease.policy_version)).on_unknown
@@ -287,6 +288,7 @@ class Slots:
         self._renewal = None
 
     def _finish(self, entry: RunningAttempt, outcome: Outcome, duration_us: int) -> None:
+        """Count an attempt and queue its outcome for recording. Back off if its destination asked for that."""
         lease = entry.lease
         self.statistics.record_attempt(lease, outcome, duration_us)
         if outcome.flags._value_ & _CLOSED_IN_HANDLER:  # the raw value avoids slow Flag operations

@@ -87,16 +87,18 @@ class WorkerStatistics:
             self._claims = self._empty_claims = 0
             return None
         tenants = [TenantTally(name, *counts) for name, counts in self._tenants.items()]
-        ends, succeeded = self.counts.drain()
+        outcome_tallies, succeeded = self.counts.drain()
         report = WorkerReport(
             tenants,
             destinations,
             self._claims,
             self._empty_claims,
             self._lock_wait_us,
-            sum(end.attempts for end in ends if end.by_duration),  # excludes attempts reaped from dead workers
-            sum(end.duration_us for end in ends),
-            ends,
+            sum(
+                outcome_tally.attempts for outcome_tally in outcome_tallies if outcome_tally.by_duration
+            ),  # excludes attempts reaped from dead workers
+            sum(outcome_tally.duration_us for outcome_tally in outcome_tallies),
+            outcome_tallies,
             succeeded,
         )
         self._clear()

@@ -30,17 +30,17 @@ class WebhookSlots:
 
     def add(self, lease: Lease) -> None:
         """Count a webhook that is starting."""
-        self._change(lease, 1)
+        self._adjust_usage(lease, 1)
 
     def remove(self, lease: Lease) -> None:
         """Free the slots of a webhook that has finished."""
-        self._change(lease, -1)
+        self._adjust_usage(lease, -1)
         if not self._requests[lease.destination]:
             del self._requests[lease.destination]
         if not self._tenant_slots[lease.tenant]:
             del self._tenant_slots[lease.tenant]
 
-    def _change(self, lease: Lease, step: int) -> None:
+    def _adjust_usage(self, lease: Lease, step: int) -> None:
         slots = step * (1 + len(lease.payload or b"") // SLOT_BYTES)
         self.free -= slots
         self._requests[lease.destination] += step
@@ -57,14 +57,16 @@ class WebhookSlots:
         limit = min(self._per_destination, self.free)
         if self.free < self._count // 2:
             limit = min(limit, max(1, self.free // 32))
-        most = 0 if self.free < self._count // 4 else limit // 2 if bulk else limit - 1
-        busiest = max(self._requests.values(), default=0)
+        exclude_above = 0 if self.free < self._count // 4 else limit // 2 if bulk else limit - 1
+        max_in_flight = max(self._requests.values(), default=0)
         excluded = []
-        if busiest > most:
-            excluded = [(WEBHOOK, destination) for destination, count in self._requests.items() if count > most]
-            busiest = max((count for count in self._requests.values() if count <= most), default=0)
+        if max_in_flight > exclude_above:
+            excluded = [
+                (WEBHOOK, destination) for destination, count in self._requests.items() if count > exclude_above
+            ]
+            max_in_flight = max((count for count in self._requests.values() if count <= exclude_above), default=0)
         if self.free <= self._count // 3:
             excluded += [
                 (TENANT_WEBHOOKS, tenant) for tenant, slots in self._tenant_slots.items() if slots >= 2 * self.free
             ]
-        return limit - busiest, excluded
+        return limit - max_in_flight, excluded

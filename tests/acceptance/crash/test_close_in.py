@@ -9,7 +9,7 @@ from tests.acceptance.crash.rig import KILLED
 
 @pytest.mark.promise("close-in-transaction", "postgres-close-in")
 @pytest.mark.full_except("sqlite")
-def test_kill_before_commit_rolls_back_both_effect_and_outcome(make_rig: MakeRig) -> None:
+def test_kill_before_commit_rolls_back_both_handler_writes_and_job_completion(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 1})
     rig.produce()
     assert rig.run("work", "close_in.before_commit:1") == KILLED
@@ -30,7 +30,7 @@ def test_kill_before_commit_rolls_back_both_effect_and_outcome(make_rig: MakeRig
 
 @pytest.mark.promise("close-in-transaction", "contract-on-postgresql")
 @pytest.mark.full
-def test_kill_after_commit_keeps_effect_and_outcome_without_a_retry(make_rig: MakeRig) -> None:
+def test_kill_after_commit_keeps_handler_writes_and_job_completion_without_a_retry(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 1}, die_after_commit=True)
     rig.produce()
     assert rig.run("work") == KILLED
@@ -48,7 +48,7 @@ def test_kill_after_commit_keeps_effect_and_outcome_without_a_retry(make_rig: Ma
 @pytest.mark.promise("close-in-transaction", "verify-after-kill")
 @pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
-def test_effect_commits_once_despite_repeated_kills(make_rig: MakeRig) -> None:
+def test_handler_writes_commit_once_despite_repeated_worker_kills(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 5}, slots=5, threads=5)
     rig.produce()
     for hit_number in (1, 2, 3):

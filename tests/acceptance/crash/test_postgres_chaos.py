@@ -210,7 +210,9 @@ def test_another_worker_takes_over_when_a_network_partition_outlasts_the_lease(
 
 @pytest.mark.promise("postgres-ambiguous-commit", "postgres-chaos")
 @pytest.mark.full
-def test_lost_replies_cause_no_expired_leases_or_duplicates(server: PostgresServer, make_rig: MakeRig) -> None:
+def test_lost_database_responses_cause_no_expired_leases_or_duplicates(
+    server: PostgresServer, make_rig: MakeRig
+) -> None:
     """With leases that nothing outlasts: what was reserved is found again, not left to expire."""
     rig = make_load_rig(make_rig, lease=60.0)
     statements = ("reserve_3", "close_2", "accept_2", "publish_2", "COMMIT")

@@ -113,7 +113,7 @@ def cut(tmp_path: Path, shared_receiver: Receiver, postgres: PostgresServer) -> 
 
 
 @pytest.mark.promise("postgres-reconnects")
-def test_psycopg_error_about_two_commit_results_is_treated_as_a_lost_connection(postgres: PostgresServer) -> None:
+def test_psycopg_received_2_results_error_on_commit_is_treated_as_a_lost_connection(postgres: PostgresServer) -> None:
     """What psycopg says of a pooler's last words followed by the end, in the middle of a COMMIT."""
     error = psycopg.InternalError("received 2 results from command 'COMMIT'")
     assert is_connection_lost(error)
@@ -125,7 +125,7 @@ def test_psycopg_error_about_two_commit_results_is_treated_as_a_lost_connection(
 
 @pytest.mark.promise("postgres-chaos")
 @pytest.mark.full
-def test_consistency_check_reports_false_successes_and_unfinished_work_on_postgres(cut: CutRig) -> None:
+def test_postgres_consistency_check_reports_unrun_jobs_marked_delivered_and_overdue_jobs(cut: CutRig) -> None:
     """Closed as delivered with no effect in any log; and what nobody has worked on is not at its end."""
     worker = cut.register()
     cut.close(worker, cut.reserve(worker), DELIVERED)
@@ -312,7 +312,7 @@ def test_enqueue_that_loses_its_reply_is_retryable_only_with_an_idempotency_key(
 
 @pytest.mark.promise("api-errors", "client-as-library")
 @pytest.mark.full
-def test_sweep_request_that_loses_its_connection_is_retryable_only_with_an_explicit_time(
+def test_sweep_request_that_loses_its_connection_is_retryable_only_if_it_sets_the_run_time(
     cut: CutRig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.ledger.postgres.transact.RETRY_TIMEOUT_S", 0.0)

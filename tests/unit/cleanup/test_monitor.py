@@ -8,7 +8,9 @@ from redrive.cleanup import monitor
 from redrive.domain.metrics import SweepBacklog
 
 
-def test_scrapes_reuse_the_previous_count_while_one_slow_count_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_metrics_scrapes_return_the_cached_sweep_backlog_while_a_slow_recount_runs(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     calls, stuck, release = list[str](), threading.Event(), threading.Event()
 
     def count(policy: str) -> SweepBacklog:

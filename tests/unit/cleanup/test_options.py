@@ -113,7 +113,7 @@ def test_policy_version_ignores_period_units_and_the_deletion_ratio_limit() -> N
         {"tenants": {"table": "org", "column": "id", "keep": "days", "unit": "d"}},
     ],
 )
-def test_a_sweep_cannot_continue_without_an_option_that_it_began_with(option: dict[str, Any]) -> None:
+def test_sweep_cannot_continue_under_a_policy_that_lost_an_option_since_the_sweep_began(option: dict[str, Any]) -> None:
     original, current = (parse_policies({"notes": {**NOTES, **change}})["notes"] for change in (option, {}))
     assert (
         original.may_do(original.subject),

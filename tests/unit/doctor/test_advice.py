@@ -81,7 +81,7 @@ def test_each_finding_suggests_a_valid_command_to_run(
         assert unknown_commands(expected) == []
 
 
-def test_plan_selection_is_rendered_as_an_equivalent_command() -> None:
+def test_replay_plan_filter_is_rendered_as_an_equivalent_cli_command() -> None:
     selection = {"destination": "ac me", "event_type": "order.*", "since": 1_766_491_200_000_000, "generations": 3}
     command, since = chosen_again(selection), "2025-12-23T12:00:00.000000Z"
     assert command == f"redrive plan create --destination 'ac me' --event-type 'order.*' --since {since}"

@@ -32,7 +32,9 @@ LOOPS = {"shop.charge": ["no_limit"], "shop.sync": ["replay_of_replay"]}
     ("sample", "expected"),
     [("worker.log", LOOPS), ("events.txt", LOOPS), ("dumpdata.json", {"shop.sync": ["several_ids"]})],
 )
-def test_only_the_loops_of_a_real_celery_run_are_reported(sample: str, expected: dict[str, list[str]]) -> None:
+def test_doctor_reports_only_the_looping_tasks_in_logs_of_a_real_celery_run(
+    sample: str, expected: dict[str, list[str]]
+) -> None:
     entries = LogReader().entries((SAMPLES / sample).read_bytes())
     suspects = examine(entries).suspects
     assert {
@@ -69,7 +71,7 @@ def test_sqs_message_with_an_excessive_receive_count_is_reported(receives: int, 
     assert rules(examine(LogReader().entries(response.encode()))) == expected
 
 
-def test_many_attempts_within_a_stated_limit_are_not_reported() -> None:
+def test_many_attempts_are_not_reported_if_within_the_logged_max_attempts() -> None:
     assert rules(examine(job("a", 0, "f" * 60, max_attempts=100))) == []
 
 
@@ -87,7 +89,7 @@ def test_a_task_that_enqueues_itself_is_reported_even_if_it_recovers() -> None:
 
 @pytest.mark.promise("doctor-reads-what-people-save")
 @pytest.mark.parametrize("shape", ["array", "wrapped", "nested", "keyed", "strings"])
-def test_a_large_document_is_decoded_entry_by_entry(shape: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_json_log_is_parsed_incrementally_in_bounded_memory(shape: str, monkeypatch: pytest.MonkeyPatch) -> None:
     jobs = [{"id": f"j{n}", "time": START, "unused": [{}] * 500} for n in range(100)]
     shapes = {
         "array": jobs,
@@ -114,7 +116,9 @@ def test_a_large_document_is_decoded_entry_by_entry(shape: str, monkeypatch: pyt
     [(json.dumps({"id": 1, "data": "x" * 200}), "larger than"), ('{"jobs": [' + '{"id": 1},' * 20, "cut off")],
     ids=["oversized entry", "truncated"],
 )
-def test_an_unreadable_large_document_is_refused(text: str, problem: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_malformed_large_json_log_is_rejected_with_its_line_number(
+    text: str, problem: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(large_json, "WINDOWS", (100,))
     with pytest.raises(InvalidInput, match=f"line 2: .*{problem}"):
         LogReader().entries(f"\n{text}".encode())

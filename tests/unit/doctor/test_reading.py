@@ -129,7 +129,9 @@ def failures(separator: str, errors: dict[int, str]) -> str:
         "with a blank line between",
     ],
 )
-def test_stray_quote_does_not_swallow_rows(separator: str, errors: dict[int, str], read_as: dict[int, str]) -> None:
+def test_stray_quote_in_a_csv_log_does_not_swallow_later_rows(
+    separator: str, errors: dict[int, str], read_as: dict[int, str]
+) -> None:
     reader = LogReader()
     entries = reader.entries(failures(separator, errors).encode())
     assert [entry.job for entry in entries] == [f"job-{number}" for number in range(100)]
@@ -139,7 +141,7 @@ def test_stray_quote_does_not_swallow_rows(separator: str, errors: dict[int, str
 
 @pytest.mark.promise("doctor-reads-what-people-save")
 @pytest.mark.parametrize("kept_chars", [3, 10, 13, 17, 24])
-def test_truncated_table_is_reported(kept_chars: int) -> None:
+def test_truncated_last_row_of_a_csv_log_is_reported(kept_chars: int) -> None:
     log, reader = failures(",", {}), LogReader()
     begin = log.rindex(str(AT + 60 * 99))
     assert len(reader.entries(log[: begin + kept_chars].encode())) == 99
@@ -207,7 +209,7 @@ def test_timestamps_are_parsed_in_any_unit(time: Any) -> None:
         *[253402300799, 253402300799999],  # 9999-12-31 as Unix time
     ],
 )
-def test_placeholders_for_no_time_are_read_as_none(never: Any) -> None:
+def test_placeholder_expiry_and_retry_timestamps_are_parsed_as_none(never: Any) -> None:
     (entry,) = read(lines({"id": 7, "time": AT, "expires_at": never, "retry_at": never}))
     assert (entry.expires_at, entry.retry_at) == (None, None)
     task = {"type": "task-received", "uuid": "a", "timestamp": AT, "expires": never, "eta": never}
@@ -244,7 +246,7 @@ def test_attempt_numbers_in_spreadsheet_formats_are_read(text: str, count: int |
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
-def test_the_first_column_may_have_any_name() -> None:
+def test_csv_log_starting_with_pk_is_not_mistaken_for_a_zip_file() -> None:
     assert [entry.job for entry in read(f"PK,time,id\n1,{AT},a\n")] == ["a"]
 
 

@@ -230,7 +230,7 @@ def test_duplicate_log_lines_and_clock_skew_are_not_reported_as_loops() -> None:
 
 
 @pytest.mark.promise("doctor-shows-the-path")
-def test_timeline_shows_why_each_retry_budget_started() -> None:
+def test_timeline_shows_why_a_jobs_attempt_count_restarted_each_time() -> None:
     entries = job("x-1", 0, "fff", error="Timeout", producer="cron", **ORDER)
     entries += job("x-1", 600, "ff", release="2", **ORDER)[1:]
     for number in range(2, 8):

@@ -314,7 +314,7 @@ def test_exhausted_attempts_and_permanent_failure_outrank_expiry_as_dead_letter_
 
 
 @pytest.mark.promise("decide-deferred-never-charges")
-def test_interruption_never_counts_as_an_attempt() -> None:
+def test_shutdown_interruption_never_counts_as_an_attempt() -> None:
     for deferrals in (0, 18, 19, 20, 10**9):
         decision = judge(leased(attempt=6, own_faults=deferrals, ambiguous=True), outcomes.INTERRUPTED)
         assert decision == Decision(
@@ -336,7 +336,7 @@ def test_twentieth_consecutive_internal_fault_counts_as_an_attempt(prior_faults:
 
 @pytest.mark.promise("decide-deferred-never-charges")
 @pytest.mark.parametrize("category", [c for c in Category if c is not Category.OWN_FAULT])
-def test_requeues_for_other_reasons_never_count_as_an_attempt(category: Category) -> None:
+def test_requeues_not_caused_by_an_internal_fault_never_count_as_an_attempt(category: Category) -> None:
     decision = judge(leased(attempt=6, own_faults=10**6), Outcome(OutcomeKind.DEFERRED, category))
     assert (decision.disposition, decision.entry) == (Disposition.WAITING, EntryKind.DEFERRAL)
 
@@ -397,7 +397,7 @@ def test_requested_cancellation_applies_unless_the_attempt_succeeded(
 
 @pytest.mark.parametrize("state", [d for d in Disposition if d is not Disposition.LEASED])
 @pytest.mark.parametrize("kind", OutcomeKind)
-def test_late_outcome_changes_state_only_if_it_is_a_success_for_a_waiting_delivery(
+def test_outcome_after_lease_expiry_changes_state_only_if_it_is_a_success_for_a_waiting_delivery(
     state: Disposition, kind: OutcomeKind
 ) -> None:
     row = DeliverySnapshot(state, 1, 6, FAR_DEADLINE, ambiguous=True)
@@ -419,6 +419,6 @@ def test_late_success_is_accepted_even_past_max_attempts_and_max_age() -> None:
     assert (decision.disposition, decision.ambiguous) == (Disposition.DELIVERED, False)
 
 
-def test_decisions_cannot_be_changed_afterwards() -> None:
+def test_retry_decision_objects_are_immutable() -> None:
     with pytest.raises(AttributeError):
         judge(leased(), RETRYABLE).delay_us = 0  # type: ignore[misc]

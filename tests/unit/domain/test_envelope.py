@@ -41,12 +41,12 @@ def read(decoders: Decoders, version: int, body: bytes, content_type: str = JSON
 
 
 @pytest.mark.promise("envelope-versioned", "envelope-side-by-side")
-def test_old_and_new_decoders_both_read_version_1_payloads() -> None:
+def test_decoders_with_and_without_version_2_support_both_read_version_1_payloads() -> None:
     assert read(OLD, 1, V1) == read(NEW, 1, V1) == {"order": 7}
 
 
 @pytest.mark.promise("envelope-side-by-side")
-def test_only_the_new_decoder_set_reads_version_2_payloads() -> None:
+def test_version_2_payload_is_undecodable_without_a_version_2_decoder() -> None:
     assert read(NEW, 2, V2) == {"v2": {"order": 7}}
     with pytest.raises(Undecodable, match="version 2 is not known"):
         read(OLD, 2, V2)
@@ -171,7 +171,7 @@ def test_memory_error_is_not_reported_as_corruption() -> None:
         read(Decoders({1: starved}), 1, V1)
 
 
-def test_an_interrupted_decoder_is_not_corruption() -> None:
+def test_keyboard_interrupt_in_a_decoder_is_not_reported_as_payload_corruption() -> None:
     def interrupted(body: bytes) -> Any:
         raise KeyboardInterrupt
 

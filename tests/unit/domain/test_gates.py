@@ -81,7 +81,9 @@ steps = st.lists(st.tuples(st.integers(0, 5_000_000), st.integers(0, 50)), min_s
 
 @pytest.mark.promise("rate-within-its-burst")
 @given(sound_rates, st.integers(1, 100), steps)
-def test_starts_in_any_window_stay_within_burst_and_rate(rate: Rate, burst: int, asked: list[tuple[int, int]]) -> None:
+def test_token_bucket_never_grants_more_than_burst_plus_rate_in_any_time_window(
+    rate: Rate, burst: int, asked: list[tuple[int, int]]
+) -> None:
     """By brute force over every window, however greedily tokens are taken."""
     interval, tat, now = rate.interval_ns, 0, NOW
     starts: list[int] = []
@@ -127,7 +129,7 @@ def test_idle_bucket_refills_only_up_to_the_burst() -> None:
 
 
 @given(sound_rates, st.integers(1, 1000))
-def test_refill_chunk_is_between_one_token_and_the_burst(rate: Rate, burst: int) -> None:
+def test_token_bucket_refill_batch_is_between_one_token_and_the_burst(rate: Rate, burst: int) -> None:
     chunk_size = gates.token_batch_size(rate.interval_ns, burst)
     assert 1 <= chunk_size <= burst
     assert chunk_size == 1 or chunk_size * rate.interval_ns <= gates.CHUNK_S * 1e9

@@ -44,7 +44,7 @@ CONTRACT_CATEGORIES = {
 }
 
 
-def test_outcome_kinds_match_the_contract() -> None:
+def test_outcome_kinds_have_the_expected_string_values() -> None:
     assert tuple(kind.value for kind in OutcomeKind) == KINDS
 
 
@@ -108,7 +108,7 @@ def test_stored_string_enum_values_are_stable() -> None:
     ]
 
 
-def test_delivery_state_names_and_terminal_states_match_the_contract() -> None:
+def test_delivery_states_have_the_expected_names_and_only_waiting_and_leased_are_not_terminal() -> None:
     assert [d.label for d in Disposition] == ["waiting", "leased", "delivered", "no_op", "dead", "cancelled"]
     assert [d for d in Disposition if not d.terminal] == [Disposition.WAITING, Disposition.LEASED]
 
@@ -142,13 +142,13 @@ def test_outcome_has_empty_defaults_and_is_frozen() -> None:
 
 @pytest.mark.promise("unknown-confirm")
 @pytest.mark.parametrize(("returned", "expected"), [(True, CONFIRMED), (1, CONFIRMED), (False, None), (0, None)])
-def test_confirm_callback_may_return_booleans_zero_or_one(returned: object, expected: Outcome | None) -> None:
+def test_side_effect_check_callback_may_return_booleans_zero_or_one(returned: object, expected: Outcome | None) -> None:
     assert outcome_from_confirmation(returned) is expected
 
 
 @pytest.mark.promise("unknown-confirm")
 @pytest.mark.parametrize("returned", [-1, 2, 200, 1.0, "", "no", (), [1]], ids=repr)
-def test_confirm_callback_may_not_return_other_truthy_or_falsy_values(returned: object) -> None:
+def test_side_effect_check_callback_may_not_return_other_truthy_or_falsy_values(returned: object) -> None:
     with pytest.raises(TypeError, match="True, False or None"):
         outcome_from_confirmation(returned)
 
@@ -163,12 +163,19 @@ def test_outcome_constants_have_the_expected_kind_and_category() -> None:
     ]
 
 
-def test_producer_records_have_no_attempt_or_state_fields() -> None:
+def test_enqueue_and_publish_inputs_have_no_attempt_or_state_fields() -> None:
     for record in (NewDelivery, EventToInsert):
-        assert not set(record._fields) & {"attempt", "attempts", "generation", "fence", "disposition", "deadline_at"}
+        assert not set(record._fields) & {
+            "attempt",
+            "attempts",
+            "generation",
+            "fence",
+            "disposition",
+            "deadline_at",
+        }
 
 
-def test_records_are_frozen_and_have_neutral_defaults() -> None:
+def test_enqueue_and_publish_inputs_and_results_are_immutable_and_have_empty_defaults() -> None:
     new = NewDelivery(b"d" * 16, "invoice", "acme", "", Policy(), b"h" * 32, b"{}")
     assert (new.envelope_version, new.delay_us, new.available_at, new.hold) == (1, 0, None, HoldReason.NONE)
     for record, name in (

@@ -321,11 +321,11 @@ def test_plausible_number_of_microseconds_does_not_warn(us: int) -> None:
 
 
 @pytest.mark.promise("earlier-names")
-def test_units_can_be_imported_from_where_0_3_0_had_them() -> None:
+def test_time_unit_constants_keep_their_0_3_0_import_path() -> None:
     assert (policies.SECOND, policies.MINUTE, policies.HOUR, policies.DAY) == (SECOND, MINUTE, HOUR, DAY)
 
 
-def test_policy_durations_can_be_reused_without_a_warning() -> None:
+def test_copying_tiny_durations_from_another_policy_does_not_warn_about_units() -> None:
     """Nobody means these as seconds, though they are numbers that people write for seconds."""
     tiny = Policy(max_age="90ms", base="5us", cap=timedelta(microseconds=1800))
     assert replace(tiny, max_attempts=tiny.max_attempts) == Policy.from_spec(tiny.spec()) == tiny
@@ -412,6 +412,6 @@ def test_changing_any_policy_field_changes_its_version_hash() -> None:
         "",
     ],
 )
-def test_a_stored_policy_that_cannot_be_honoured_is_refused(text: str) -> None:
+def test_malformed_or_invalid_stored_retry_policy_raises_config_error(text: str) -> None:
     with pytest.raises(ConfigError):
         Policy.from_spec(text)

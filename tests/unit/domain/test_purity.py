@@ -87,13 +87,13 @@ def impure_calls(tree: ast.AST) -> list[str]:
     return calls
 
 
-def test_domain_modules_are_found() -> None:
+def test_purity_lint_covers_the_core_domain_modules() -> None:
     assert {"identity.py", "policy.py", "decide.py", "envelope.py", "delivery.py", "outcome.py"} <= NAMES
 
 
 @pytest.mark.promise("imports-point-down")
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
-def test_imports_and_calls_are_pure(path: Path) -> None:
+def test_domain_modules_have_no_imports_or_calls_with_side_effects(path: Path) -> None:
     tree = ast.parse(path.read_text(encoding="utf-8"), path.name)
     assert [entry for entry in imports(tree) if not allowed(*entry)] == []
     assert impure_calls(tree) == []

@@ -41,7 +41,7 @@ def test_overlap_policy_decides_runs_due_while_the_previous_run_is_active() -> N
     assert decisions(DUE[-1:], overlap="allow", busy=True) == ["run"]
 
 
-def test_jitter_shifts_the_start_time_but_not_the_run_name() -> None:
+def test_schedule_jitter_is_deterministic_and_less_than_the_interval() -> None:
     spread = {}
     for jitter in (0, 10 * MINUTE, DAY):
         schedule = Schedule("s", Every(HOUR), "job", jitter_us=jitter)

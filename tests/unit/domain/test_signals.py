@@ -115,7 +115,7 @@ def test_permanent_error_with_a_reserved_category_is_recorded_as_rejected(catego
     ],
     ids=repr,
 )
-def test_permanent_derives_category_and_reason_from_any_arguments(
+def test_permanent_exception_derives_its_category_and_reason_from_any_arguments(
     arguments: tuple[Any, ...], category: str, reason: str
 ) -> None:
     signal = Permanent(*arguments)
@@ -129,7 +129,7 @@ def test_retry_and_permanent_exception_messages_are_unchanged_since_0_3_0() -> N
     assert str(Permanent("no such address")) == "no such address"
 
 
-def test_control_exceptions_share_a_base_class_and_are_not_redrive_errors() -> None:
+def test_retry_permanent_unknown_and_no_op_exceptions_share_a_base_and_are_not_redrive_errors() -> None:
     for signal in (Retry(), Permanent(), Unknown(), NoOp()):
         assert isinstance(signal, Signal)
         assert not isinstance(signal, RedriveError)

@@ -45,6 +45,8 @@ def test_data_without_a_valid_bom_is_unchanged(data: bytes) -> None:
         (("7", "8"), [("7", 8), (7, "8"), (7, 8)]),
     ],
 )
-def test_number_and_its_text_are_similar_keys_with_different_ids(key: object, similar_keys: list[object]) -> None:
+def test_numeric_key_and_its_string_form_are_flagged_as_lookalikes_and_get_different_ids(
+    key: object, similar_keys: list[object]
+) -> None:
     assert look_alikes(key) == similar_keys
     assert len({delivery_id("h", "t", candidate) for candidate in (key, *similar_keys)}) == 1 + len(similar_keys)

@@ -39,7 +39,7 @@ def test_timestamp_in_seconds_or_milliseconds_instead_of_microseconds_warns(
         assert getattr(record(**required, **{field: value}), field) == value
 
 
-def test_stored_secret_loads_without_a_warning() -> None:
+def test_loading_a_stored_signing_secret_does_not_repeat_the_timestamp_unit_warning() -> None:
     with pytest.warns(UserWarning, match="until"):
         settings = DestinationSettings("https://example.com/", secrets=(SigningSecret("env:A", NOW_S),))
     assert DestinationSettings.from_json(settings.to_json(), url=settings.url, scope=None, event_types=()) == settings

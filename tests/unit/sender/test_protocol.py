@@ -220,7 +220,7 @@ def test_valid_response_is_parsed_under_any_segmentation(data, status, body, tru
 @pytest.mark.parametrize(
     "message", [OK, HEAD + b"Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n", b"HTTP/1.1 204 N\r\n\r\n"]
 )
-def test_surplus_bytes_keep_the_response_but_prevent_reuse(message, surplus):
+def test_response_followed_by_extra_bytes_is_accepted_but_its_connection_is_not_reused(message, surplus):
     for pieces in ([message + surplus], [message[:20], message[20:] + surplus]):
         observation, reused = observe(pieces)
         assert isinstance(observation, Response)
@@ -426,7 +426,7 @@ def run_rig(test) -> None:  # type: ignore[no-untyped-def]
 
 
 @pytest.mark.promise("http-parser")
-def test_interim_response_in_its_own_segment_allows_reuse():
+def test_100_continue_in_a_separate_packet_allows_connection_reuse():
     observation, reused = observe([b"HTTP/1.1 100 Continue\r\n\r\n", OK])
     assert isinstance(observation, Response)
     assert observation.headers == ((b"content-length", b"2"),)

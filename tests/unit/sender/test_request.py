@@ -47,7 +47,7 @@ def test_caller_can_override_the_user_agent():
     assert b"User-agent: mine\r\n" in wire
 
 
-def test_fresh_request_sends_connection_close():
+def test_request_that_opts_out_of_connection_reuse_sends_connection_close():
     assert b"\r\nConnection: close\r\n" in Request(HTTP, b"/", [], b"", fresh=True).wire()
     assert b"connection:" not in Request(HTTP, b"/", [], b"").wire().lower()
 
@@ -140,6 +140,6 @@ def test_request_repr_contains_no_credentials_or_body():
     assert not any(word in repr(request) for word in ("s3cret", "c2VjcmV0", "pa55"))
 
 
-def test_a_proxy_authorization_has_no_line_end():
+def test_proxy_authorization_containing_a_line_break_is_rejected():
     with pytest.raises(InvalidInput):
         Proxy("p", 3128, b"Basic x\r\nX: y")

@@ -95,7 +95,7 @@ def test_hanging_lookup_uses_two_threads_and_does_not_block_other_hosts():
     asyncio.run(main())
 
 
-def test_pending_lookup_is_not_repeated_until_it_is_stale():
+def test_second_caller_joins_a_recent_pending_dns_lookup():
     async def main() -> None:
         names = Names("slow")
         resolver = SystemResolver(patience_s=60.0, getaddrinfo=names)

@@ -186,7 +186,7 @@ def test_reserved_addresses_that_older_python_versions_called_global_are_blocked
 
 
 @pytest.mark.parametrize("row", ALLOWED_IPV6)
-def test_public_exceptions_inside_denied_ranges_are_allowed(row: str) -> None:
+def test_globally_routable_subnets_inside_denied_ip_ranges_are_allowed(row: str) -> None:
     _, first, last = edges(row)
     assert PUBLIC.judge(first) is None
     assert PUBLIC.judge(last) is None

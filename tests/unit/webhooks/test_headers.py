@@ -132,7 +132,7 @@ def test_every_header_that_the_sender_writes_is_reserved() -> None:
 
 
 @pytest.mark.parametrize("name", ["webhook-token", "Redrive-Shop", "proxy-x"])
-def test_reserved_prefixes_are_refused_only_with_hyphens(name: str) -> None:
+def test_reserved_header_prefixes_are_rejected_with_hyphens_but_allowed_with_underscores(name: str) -> None:
     with pytest.raises(InvalidInput, match="reserved"):
         check_headers({name: "env:X"})
     assert check_headers({name.replace("-", "_"): "env:X"})
@@ -241,7 +241,7 @@ def test_secret_that_is_not_a_valid_header_value_is_unavailable(raw: bytes) -> N
     assert "Injected" not in str(caught.value)
 
 
-def test_redact_masks_response_headers_that_look_like_references() -> None:
+def test_sensitive_response_header_is_masked_even_if_it_looks_like_a_secret_reference() -> None:
     assert redact([(b"Set-Cookie", b"env:LOOKS_LIKE_A_REFERENCE"), (b"server", b"nginx")]) == [
         ("Set-Cookie", MASK),
         ("server", "nginx"),

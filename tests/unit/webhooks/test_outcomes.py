@@ -324,7 +324,7 @@ def test_transport_failure_has_an_unknown_outcome_only_if_the_request_was_sent(
 
 
 @pytest.mark.promise("bodies-not-stored")
-def test_no_excerpt_unless_it_was_asked_for() -> None:
+def test_response_body_excerpt_is_kept_only_for_failures_and_only_when_enabled() -> None:
     assert TABLE.classify(response(500, body=b"out of cheese"), NOW_US).excerpt is None
     assert TABLE.classify(response(500, body=b"out of cheese"), NOW_US, 100).excerpt == "out of cheese"
     assert TABLE.classify(response(500, body=b"out of cheese"), NOW_US, 6).excerpt == "out of"

@@ -169,7 +169,7 @@ def test_non_regular_files_are_unavailable(tmp_path: Path) -> None:
         resolve(SecretRef("file", str(tmp_path / "missing")))
 
 
-def test_the_cache_reads_again_after_its_ttl_and_keeps_the_object_while_nothing_changes(
+def test_secret_cache_rereads_after_its_ttl_and_reuses_the_object_if_unchanged(
     tmp_path: Path,
 ) -> None:
     now = [0.0]
@@ -195,7 +195,7 @@ def test_the_cache_reads_again_after_its_ttl_and_keeps_the_object_while_nothing_
     assert cache.resolve(ref).reveal() == b"three"
 
 
-def test_the_cache_is_bounded() -> None:
+def test_secret_cache_size_is_bounded() -> None:
     cache = SecretCache(clock=lambda: 0.0, environ={f"V{i}": "x" for i in range(5000)})
     for i in range(5000):
         cache.resolve(SecretRef("env", f"V{i}"))

@@ -54,7 +54,7 @@ NEVER_NAMES: list[Any] = [
 @pytest.mark.promise("bad-names")
 @pytest.mark.parametrize("value", NEVER_NAMES)
 @pytest.mark.parametrize("check", [check_label, check_slug, check_event_type, EventFilter.parse])
-def test_invalid_names_are_refused_by_every_check(check: Any, value: object) -> None:
+def test_every_name_validator_rejects_invalid_values_and_names_the_parameter(check: Any, value: object) -> None:
     with pytest.raises(InvalidInput) as caught:
         check(value, "thing")
     assert caught.value.param == "thing"
@@ -254,7 +254,7 @@ CYCLE.append(CYCLE)
         (iter([1]), "$:"),
     ],
 )
-def test_refused_payloads_name_the_path(value: object, path: str) -> None:
+def test_invalid_payload_error_names_the_json_path_of_the_bad_value(value: object, path: str) -> None:
     with pytest.raises(PayloadInvalid) as caught:
         canonical_json(value)
     assert path in str(caught.value)
@@ -389,7 +389,7 @@ def test_duplicate_json_keys_are_rejected_only_when_requested() -> None:
 
 
 @pytest.mark.parametrize("body", [b'"\\"' * 200_000, b'"' * 400_000, b'"\\' * 200_000, b"{[" * 100 + b'"\\"' * 100_000])
-def test_hostile_bodies_take_linear_time(body: bytes) -> None:
+def test_pathological_json_bodies_are_rejected_within_five_seconds(body: bytes) -> None:
     started = datetime.now(UTC)
     with pytest.raises(PayloadInvalid):
         check_json_bytes(b"[" * 70 + body)

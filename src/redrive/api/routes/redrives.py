@@ -162,10 +162,10 @@ class ApprovalRule:
 
 def show_approval_rule(caller: Caller, given: EmptyRequest) -> TaggedResponse[ApprovalRule]:
     """Get the approval thresholds and limits for replays. The ETag header identifies the value of `approve_over`."""
-    return _tagged(caller.app.plans.rules(actor=caller.actor))
+    return _rule_with_etag(caller.app.plans.rules(actor=caller.actor))
 
 
-def _tagged(rules: RecoveryRules) -> TaggedResponse[ApprovalRule]:
+def _rule_with_etag(rules: RecoveryRules) -> TaggedResponse[ApprovalRule]:
     threshold = rules.approve_over
     other_fields = (
         rules.approve_discard_over,
@@ -199,7 +199,7 @@ def set_approval_rule(caller: Caller, given: NewApprovalRule) -> TaggedResponse[
     threshold, current_rules = given.approve_over, None
     if caller.if_match is not None:
         current_rules = caller.app.plans.rules(actor=caller.actor)
-        check_match(caller, _tagged(current_rules).etag, "the approval threshold")
+        check_match(caller, _rule_with_etag(current_rules).etag, "the approval threshold")
     rules = RecoveryRules.parse({"approve_over": int(threshold) if threshold.isdecimal() else threshold})
     caller.app.plans.set_approval_threshold(
         rules.approve_over, reason=given.reason, actor=caller.actor, seen=current_rules

@@ -45,6 +45,7 @@ class _ImportTask:
         self._register_at = 0.0
 
     async def run(self) -> None:
+        """Import the queue's dead letters while auto-import or a replay needs them, unless another worker does."""
         if not self._queues[self._name].auto_import and not await self._is_registered():
             return
         source = DeadLetterSource.of(self._queues, self._name)
@@ -53,7 +54,7 @@ class _ImportTask:
         auto_import = any(queue.auto_import for queue in source.origins)
         async with aclosing(Importer(self._ledger, source, SYSTEM_ACTOR)) as importer:
             while True:
-                if await self._check_in(source):
+                if await self._renew_and_check_replay(source):
                     if (drained_at := await importer.read_batch()) is not None:
                         await importer.mark_drained(drained_at)
                         await asyncio.sleep(POLL_INTERVAL_S)
@@ -65,8 +66,8 @@ class _ImportTask:
     async def _is_registered(self) -> bool:
         return self._name in await self._ledger.read(foreign_letters.queues)
 
-    async def _check_in(self, source: DeadLetterSource) -> bool:
-        """Keep the role and the recorded settings current, and return whether a replay is watching the source."""
+    async def _renew_and_check_replay(self, source: DeadLetterSource) -> bool:
+        """Renew the importer role and the recorded settings, and return whether a replay is watching the source."""
         await self._acquire_importer_role(
             source, _RENEW_S
         )  # after a long stall there may be two importers, which is safe

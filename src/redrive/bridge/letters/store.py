@@ -48,7 +48,7 @@ class _PendingImport(NamedTuple):
 def store(
     tx: Tx, now: int, ledger: Ledger, source: DeadLetterSource, letters: Sequence[BrokerDeadLetter], actor: str
 ) -> Counter[str]:
-    """Create a dead delivery for each new letter, and return the :data:`COUNTS`."""
+    """Store each new broker dead letter as a dead-lettered delivery, and return the import's :data:`COUNTS`."""
     prefer_index_scans(tx)
     for queue in source.origins:
         tx.rows(sql("foreign_queue_lock"), (queue.name,))

@@ -85,10 +85,10 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
         for dead_letter in items:
             destination = names.get(dead_letter.destination, dead_letter.destination)
             task = dead_letter.scope if dead_letter.cause == DeadLetterCause.IMPORTED else None
-            route = f"{task or dead_letter.event_type or dead_letter.handler}" + (
+            summary = f"{task or dead_letter.event_type or dead_letter.handler}" + (
                 f" → {destination}" if destination else ""
             )
-            delivery_cell = Text(dead_letter.delivery).append(f"\n{escape_controls(route)}", style="dim")
+            delivery_cell = Text(dead_letter.delivery).append(f"\n{escape_controls(summary)}", style="dim")
             cause_cell = Text(dead_letter.cause, style="red").append(
                 f"\n{escape_controls(last_result(dead_letter))}", style="dim"
             )

@@ -70,41 +70,45 @@ def list_(
     """
     operations = session.operations
     filters = delivery_filter(session, options)
-    names, board = operations.destination_names(), operations.pausing.active_pauses()
+    names, active_pauses = operations.destination_names(), operations.pausing.active_pauses()
     result_pages = iter_pages(
         lambda cursor, count: operations.search(filters, after=cursor, limit=count), after, limit, every=every
     )
     if not session.out.is_table:
         pagination: dict[str, Any] = {"next": None}
-        session.out.records(_with_paused(iter_json_items(result_pages, names, pagination), board), pagination)
+        session.out.records(_with_paused(iter_json_items(result_pages, names, pagination), active_pauses), pagination)
         return 0
     print_pages(
         session,
         result_pages,
-        lambda items: _print_table(session, items, names, board),
+        lambda items: _print_table(session, items, names, active_pauses),
         lambda: empty_result_message(session, "delivery", filters),
     )
     return 0
 
 
-def _with_paused(items: Iterable[dict[str, Any]], board: ActivePauses) -> Iterator[dict[str, Any]]:
+def _with_paused(items: Iterable[dict[str, Any]], active_pauses: ActivePauses) -> Iterator[dict[str, Any]]:
     """Add ``paused`` to each delivery's JSON: true if it is waiting and a pause applies to it."""
     for item in items:
-        pauses = board.for_delivery(item["handler"], item["destination"], item["tenant"])
+        pauses = active_pauses.for_delivery(item["handler"], item["destination"], item["tenant"])
         yield {**item, "paused": item["disposition"] == "waiting" and bool(pauses)}
 
 
-def _print_table(session: CliSession, items: list[DeliveryView], names: Mapping[str, str], board: ActivePauses) -> None:
+def _print_table(
+    session: CliSession, items: list[DeliveryView], names: Mapping[str, str], active_pauses: ActivePauses
+) -> None:
     output, now = session.out, session.now()
     if output.out.is_terminal:
         rows = []
         for view in items:
-            label = _state_label(view, paused=_is_paused(view, board))
+            label = _state_label(view, paused=_is_paused(view, active_pauses))
             state = output.format_state(label).append(f"\n{escape_controls(_last_outcome_text(view))}", style="dim")
-            delivery_cell = Text(view.id).append(f"\n{escape_controls(_route_text(view, names))}", style="dim")
-            key_time = _key_time(view)
-            time_cell = Text(f"{key_time[0]} {format_ago(key_time[1], now)}").append(
-                f"\n{format_utc(key_time[1])}", style="dim"
+            delivery_cell = Text(view.id).append(
+                f"\n{escape_controls(_subject_and_destination(view, names))}", style="dim"
+            )
+            labeled_time = _labeled_time(view)
+            time_cell = Text(f"{labeled_time[0]} {format_ago(labeled_time[1], now)}").append(
+                f"\n{format_utc(labeled_time[1])}", style="dim"
             )
             rows.append((delivery_cell, state, f"{view.attempt}/{view.max_attempts}{request_count(view)}", time_cell))
         output.table(("DELIVERY", "STATE", "TRIES", "WHEN"), rows)
@@ -116,15 +120,15 @@ def _print_table(session: CliSession, items: list[DeliveryView], names: Mapping[
         [
             (
                 view.id,
-                _state_label(view, paused=_is_paused(view, board)),
+                _state_label(view, paused=_is_paused(view, active_pauses)),
                 f"{view.attempt}/{view.max_attempts}",
                 view.last_category or "-",
                 _subject_text(view),
                 _destination_text(view, names),
                 view.tenant,
                 view.scope or "-",
-                f"{_key_time(view)[0]} {format_ago(_key_time(view)[1], now)}",
-                format_utc(_key_time(view)[1]),
+                f"{_labeled_time(view)[0]} {format_ago(_labeled_time(view)[1], now)}",
+                format_utc(_labeled_time(view)[1]),
                 view.effect if view.disposition == "dead" else "-",
                 view.last_error or "-",
             )
@@ -146,8 +150,8 @@ def _state_label(view: DeliveryView, *, paused: bool) -> str:
     return "held" if view.hold else "paused" if paused else view.disposition
 
 
-def _is_paused(view: DeliveryView, board: ActivePauses) -> bool:
-    return bool(board.for_delivery(view.handler, view.destination, view.tenant))
+def _is_paused(view: DeliveryView, active_pauses: ActivePauses) -> bool:
+    return bool(active_pauses.for_delivery(view.handler, view.destination, view.tenant))
 
 
 def _subject_text(view: DeliveryView) -> str:
@@ -160,11 +164,11 @@ def _destination_text(view: DeliveryView, names: Mapping[str, str]) -> str:
     return names.get(view.destination, view.destination) or "-"
 
 
-def _route_text(view: DeliveryView, names: Mapping[str, str]) -> str:
+def _subject_and_destination(view: DeliveryView, names: Mapping[str, str]) -> str:
     return f"{_subject_text(view)} → {_destination_text(view, names)}" if view.destination else _subject_text(view)
 
 
-def _key_time(view: DeliveryView) -> tuple[str, int]:
+def _labeled_time(view: DeliveryView) -> tuple[str, int]:
     """Return the label and time to list for a delivery: due, started or accepted, depending on its state."""
     if view.disposition == "waiting":
         return "due", view.available_at
@@ -269,7 +273,7 @@ def timeline(session: CliSession, delivery: Id) -> int | None:
             output.document({**document, "entries": entries})
         return 0
     output.line(explanation, style="bold")
-    output.line(f"{view.id}  {_route_text(view, names)}  tenant {view.tenant}", style="dim")
+    output.line(f"{view.id}  {_subject_and_destination(view, names)}  tenant {view.tenant}", style="dim")
     output.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, now) for entry in history])
     return 0
 

@@ -112,11 +112,11 @@ def list_(
     """List the tenant's destinations, or those of all tenants with --all-tenants."""
     all_tenants = session.all_tenants
     destinations = session.backend().destinations.list(tenant=None if all_tenants else session.tenant, removed=removed)
-    board = session.operations.pausing.active_pauses()
+    active_pauses = session.operations.pausing.active_pauses()
     paused_ids = {
         destination.destination_id
         for destination in destinations
-        if board.for_delivery(WEBHOOK, destination.destination_id, destination.tenant)
+        if active_pauses.for_delivery(WEBHOOK, destination.destination_id, destination.tenant)
     }
     if not session.out.is_table:
         session.out.records(

@@ -140,6 +140,7 @@ def _print_diagnosis(session: CliSession, diagnosis: Diagnosis, *, from_ledger: 
 
 
 def _title(suspect: ProblemGroup) -> str:
+    """Format the heading of a group of deliveries with the same problem. ``alike`` is the group's size."""
     delivery = suspect.delivery
     if suspect.of_destination:
         return f"{delivery.destination or 'everything'}: {plural(suspect.alike, 'delivery')}"

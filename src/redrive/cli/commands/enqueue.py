@@ -188,9 +188,9 @@ def _exceeded_limits(session: CliSession, deliveries: Sequence[str]) -> list[str
         return None
 
 
-def _over_limit_suffix(gates: list[str] | None) -> str:
+def _over_limit_suffix(limit_scopes: list[str] | None) -> str:
     """Format a suffix that names the exceeded queue depth limits, if any."""
-    return f" over the queue depth limit of {' and '.join(gates)}" if gates else ""
+    return f" over the queue depth limit of {' and '.join(limit_scopes)}" if limit_scopes else ""
 
 
 def _handler_hint(session: CliSession, handlers: list[str]) -> str:
@@ -211,10 +211,10 @@ def _parse_json_key(text: str, param: str) -> Any:
         raise InvalidInput(message, param=param) from None
 
 
-def _refuse_look_alike(session: CliSession, key: Any, param: str, identities: Callable[[Any], bytes]) -> None:
+def _refuse_look_alike(session: CliSession, key: Any, param: str, key_to_id: Callable[[Any], bytes]) -> None:
     """Reject a string key that looks like a stored key of another type, since it would not be deduplicated."""
     try:
-        similar_key = session.operations.find_similar_key(key, identities, event=param == "event_id")
+        similar_key = session.operations.find_similar_key(key, key_to_id, event=param == "event_id")
     except RedriveError:
         return  # The ledger is unreadable or the role is producer-only. Submitting reports any real problem.
     if similar_key is None:

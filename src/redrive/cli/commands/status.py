@@ -98,6 +98,7 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
 
 
 def _print_due(session: CliSession, view: DueView) -> None:
+    """Print how many deliveries are due, throttled and running, and when the next one is due."""
     if not session.out.is_table:
         session.out.raw(json.dumps(view.as_dict()))
         return
@@ -130,6 +131,7 @@ def _retention_rows(session: CliSession, view: StatusView, retention: RetentionV
 
 
 def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -> list[tuple[str, Any]]:
+    """Return the (label, text) rows of ``redrive status``: delivery counts, then any problems."""
     counts = "  ".join(f"{state} {view.dispositions[state]}" for state in _STATE_ORDER if state in view.dispositions)
     facts: list[tuple[str, Any]] = [
         ("ledger", f"{opening.redact_url(session.settings.ledger)} ({view.environment}), at {format_utc(view.now_at)}"),

@@ -123,6 +123,7 @@ def run(session: CliSession, policy: Policy, at: At = None, no_counts: NoCounts 
 
 
 def _refuse_other_tenants(session: CliSession, policy: str, at: datetime | None = None) -> None:
+    """Raise :class:`Conflict` if a tenant is selected and the sweep would delete other tenants' rows."""
     session.refuse_other_tenants(
         f"a sweep of {policy}", lambda: (due.tenant for due in _sweeps(session).plan(policy, at) if due.removable)
     )

@@ -130,6 +130,7 @@ def tune(
 
 
 def _without_rehearsals(session: CliSession, histories: list[RetryHistory]) -> list[RetryHistory]:
+    """Leave out the retry histories of the test destinations that ``redrive rehearse`` creates."""
     destinations = session.app().destinations
     rehearsal_ids = {
         destination.destination_id for tenant in REHEARSAL_TENANTS for destination in destinations.list(tenant=tenant)
@@ -138,6 +139,7 @@ def _without_rehearsals(session: CliSession, histories: list[RetryHistory]) -> l
 
 
 def _analyse(session: CliSession, history: RetryHistory, target: float, touch_cost: int) -> TuningFinding:
+    """Recommend a retry policy from one retry history, with instructions for applying it."""
     destination = None
     if has_registered_destinations(history.handler):
         destination = session.app().destinations.get(next(iter(history.timelines)))
@@ -147,12 +149,12 @@ def _analyse(session: CliSession, history: RetryHistory, target: float, touch_co
         return TuningFinding(destination, recovery, advice, None)
     policy = advice.recommendation.applied_to(recovery.policy)
     if policy == recovery.policy:
-        step = change.UNCHANGED
+        suggested_change = change.UNCHANGED
     elif destination is None:
-        step = change.for_handler(history.handler, history.timelines, policy)
+        suggested_change = change.for_handler(history.handler, history.timelines, policy)
     else:
-        step = change.for_destination(destination, policy, _connection_options(session))
-    return TuningFinding(destination, recovery, advice, step)
+        suggested_change = change.for_destination(destination, policy, _connection_options(session))
+    return TuningFinding(destination, recovery, advice, suggested_change)
 
 
 def _connection_options(session: CliSession) -> list[str]:

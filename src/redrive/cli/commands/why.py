@@ -108,6 +108,7 @@ def why(
 
 
 def _to_document(explanation: StatusExplanation) -> dict[str, Any]:
+    """Convert an explanation to JSON, with a drain time only if the backlog drains as predicted (``goes_on``)."""
     document = explanation.as_dict()
     remedies = document.pop("remedies")
     if explanation.load is not None:
@@ -132,22 +133,22 @@ def figures(session: CliSession, window: Window = "5m") -> int | None:
     if stats.tenants:
         rows = [
             (
-                figure.tenant,
-                str(figure.weight),
-                f"{figure.served:,}",
-                capacity.rate_text(figure.per_second),
-                format_span(figure.dwell_us),
-                format_span(figure.dwell_max_us),
+                tenant_stats.tenant,
+                str(tenant_stats.weight),
+                f"{tenant_stats.served:,}",
+                capacity.rate_text(tenant_stats.per_second),
+                format_span(tenant_stats.dwell_us),
+                format_span(tenant_stats.dwell_max_us),
             )
-            for figure in stats.tenants[:_MAX_SHOWN]
+            for tenant_stats in stats.tenants[:_MAX_SHOWN]
         ]
         output.table(("TENANT", "WEIGHT", "SERVED", "RATE", "DWELL", "LONGEST"), rows)
         if len(stats.tenants) > _MAX_SHOWN:
             output.note(f"and {len(stats.tenants) - _MAX_SHOWN:,} tenants that waited less: -o json has them all")
     if stats.gates:
         names = session.operations.destination_names()
-        gate_rows = [_gate_row(figure, names) for figure in stats.gates]
-        output.table(("GATE", "RATE", "USED IN WINDOW", "TOKENS USED NOW", "PLACES USED NOW"), gate_rows)
+        limit_rows = [_limit_usage_row(limit_stats, names) for limit_stats in stats.gates]
+        output.table(("GATE", "RATE", "USED IN WINDOW", "TOKENS USED NOW", "PLACES USED NOW"), limit_rows)
     return 0
 
 
@@ -186,16 +187,16 @@ def _stats_rows(stats: FleetStatistics) -> list[tuple[str, str]]:
     ]
 
 
-def _gate_row(figure: LimitStatistics, names: Mapping[str, str]) -> tuple[str, ...]:
-    used = "-" if figure.rate_used is None else f"{figure.rate_used:.0%}"
+def _limit_usage_row(limit_stats: LimitStatistics, names: Mapping[str, str]) -> tuple[str, ...]:
+    used = "-" if limit_stats.rate_used is None else f"{limit_stats.rate_used:.0%}"
     tokens = "-"
-    if figure.tokens is not None and figure.burst is not None:
-        tokens = f"{figure.burst - figure.tokens} of {figure.burst}"
-    concurrency = "-" if figure.concurrency is None else f"{figure.in_use} of {figure.concurrency}"
+    if limit_stats.tokens is not None and limit_stats.burst is not None:
+        tokens = f"{limit_stats.burst - limit_stats.tokens} of {limit_stats.burst}"
+    concurrency = "-" if limit_stats.concurrency is None else f"{limit_stats.in_use} of {limit_stats.concurrency}"
     return (
-        gate_text(figure.kind, figure.name, names),
-        figure.rate or "-",
-        used if figure.rate else "-",
+        gate_text(limit_stats.kind, limit_stats.name, names),
+        limit_stats.rate or "-",
+        used if limit_stats.rate else "-",
         tokens,
         concurrency,
     )

@@ -90,7 +90,7 @@ def up(
 
     session.out.set_log_format(session.settings.log_format)
     if reload:
-        return _reload(session, "up", exits=until_idle)
+        return _reload(session, "up", exits_when_idle=until_idle)
     _drain_on_parent_exit(session, reloader_pipe)
     with session.out.log_failed_attempts():
         return _run_worker(
@@ -125,14 +125,16 @@ def worker(
     session.out.set_log_format(session.settings.log_format)
     linger_s = None if not burst else duration_us("0" if linger is None else linger, "linger") / 1e6
     if reload:
-        return _reload(session, "worker", exits=until_idle or burst)
+        return _reload(session, "worker", exits_when_idle=until_idle or burst)
     _drain_on_parent_exit(session, reloader_pipe if parent_pipe is None else parent_pipe)
     if parent_pipe is not None:
         if solo:
             from redrive.runtime.isolation import mark_as_child
 
             mark_as_child()
-        return _run_worker(session, "worker", until_idle, linger_s, announce=False, solo=parent_pipe if solo else None)
+        return _run_worker(
+            session, "worker", until_idle, linger_s, announce=False, isolation_pipe=parent_pipe if solo else None
+        )
     if session.settings.processes == 1:
         return _run_worker(session, "worker", until_idle, linger_s)
     return _supervise(session, until_idle, linger_s)
@@ -165,10 +167,10 @@ def _drain_on_parent_exit(session: CliSession, pipe: int | None) -> None:
         stop_with_parent(pipe, lambda: session.drain_s)
 
 
-def _reload(session: CliSession, name: str, *, exits: bool) -> int:
+def _reload(session: CliSession, name: str, *, exits_when_idle: bool) -> int:
     from redrive.runtime.reloader import run_with_reload
 
-    if exits:
+    if exits_when_idle:
         raise InvalidInput("--reload cannot be combined with --until-idle or --burst", param="reload")
     arguments = _command_line(session, name)
     config = session.config or os.environ.get("REDRIVE_CONFIG")
@@ -192,9 +194,10 @@ def _run_worker(
     linger_s: float | None = None,
     *,
     announce: bool = True,
-    solo: int | None = None,
+    isolation_pipe: int | None = None,
     server_context: contextlib.AbstractContextManager[None] | None = None,
 ) -> int:
+    """Run a worker in this process until it exits. ``isolation_pipe`` is set only in an isolated child."""
     app = session.app(handlers=True)
     app.ledger  # noqa: B018 - open it now, to fail before the startup message
     if announce:
@@ -202,7 +205,7 @@ def _run_worker(
     from redrive.runtime.runner import run
 
     command = None
-    if solo is None:
+    if isolation_pipe is None:
         from redrive.runtime.isolation import BURST_IDLE_S
 
         command = [*child_arguments(session, False, None if linger_s is None else BURST_IDLE_S), "--solo"]
@@ -212,7 +215,7 @@ def _run_worker(
             until_idle=until_idle,
             burst=linger_s is not None,
             linger=linger_s or 0.0,
-            solo=solo,
+            solo=isolation_pipe,
             solo_command=command,
             owned=True,
             supervised=not announce,
@@ -264,7 +267,7 @@ def _exit_reason(session: CliSession, app: Redrive, burst_result: BurstResult | 
         )
     idle_text = "nothing is left to do" if until_idle else "nothing is due"
     live_replays = app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
-    running_replay = next((redrive for redrive, state in live_replays if state == "releasing"), None)
+    running_replay = next((replay_id for replay_id, state in live_replays if state == "releasing"), None)
     return (
         idle_text
         if running_replay is None
@@ -302,6 +305,7 @@ def _startup_summary(session: CliSession, app: Redrive) -> str:
 
 
 def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) -> int:
+    """Run and supervise the configured number of worker processes, and return the exit code."""
     from redrive.queues.broker import TicketBroker
     from redrive.runtime.supervisor import Supervisor
 

@@ -43,7 +43,7 @@ _REPLAY_VERBS: Final = {
 
 
 def describe_action(one: AuditChange) -> str:
-    """Describe an audited action without its target ID, which is displayed separately."""
+    """Describe an audit entry's action (``did``) without its target ID, which is displayed separately."""
     noun, _, verb = one.entry.action.partition(".")
     if noun == "redrive" and verb in _REPLAY_VERBS:
         return f"{_REPLAY_VERBS[verb]} a replay"

@@ -175,6 +175,7 @@ def search(visit: UserContext) -> Response:
 
 
 def _result_messages(visit: UserContext) -> list[str]:
+    """Return the messages that report a bulk action's result, from the counts in the query string."""
     counts = {name: visit.param(name) or "" for name in _RESULT_MESSAGES}
     return [
         _RESULT_MESSAGES[name].format(int(text)) for name, text in counts.items() if text.isdecimal() and len(text) < 19
@@ -343,6 +344,7 @@ def _delivery_filter(visit: UserContext, state: str) -> DeliveryFilter:
 
 
 def _dead_letter_row(visit: UserContext, dead_letter: DeadLetterView) -> DeliveryListRow:
+    """Convert a dead letter to a row of the delivery list."""
     return DeliveryListRow(
         id=dead_letter.delivery,
         sign=DISPOSITIONS["dead"],
@@ -361,6 +363,7 @@ def _dead_letter_row(visit: UserContext, dead_letter: DeadLetterView) -> Deliver
 
 
 def _delivery_row(visit: UserContext, delivery: DeliveryView) -> DeliveryListRow:
+    """Convert a delivery to a row of the delivery list, with the time most relevant to its state."""
     is_held = delivery.disposition == "waiting" and delivery.hold is not None
     time_label, at = "accepted", delivery.first_queued_at
     if delivery.disposition == "waiting":

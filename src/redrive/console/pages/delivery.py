@@ -139,7 +139,9 @@ def download(visit: UserContext) -> Response:
 
 
 def replay_safety(view: DeliveryView, policy: Policy, repeats: int) -> str:
-    """Return whether a replay is safe from duplicate effects: ``yes``, ``no`` or ``ask`` (check with the receiver).
+    """Return whether a replay is safe from duplicate effects: ``yes``, ``no`` or ``ask`` (check with receiver).
+
+    ``repeats`` is the number of duplicates that the receiver has reported.
 
     A policy that retries unknown outcomes does not prove that the receiver deduplicates. Only reported duplicates do.
     """

@@ -68,7 +68,7 @@ class RecoveryPanel(NamedTuple):
 
 
 def list_destinations(visit: UserContext) -> Response:
-    """List destinations, least healthy first."""
+    """List destinations, worst health level (``does``) first, under a count of failing and blocked ones."""
     destinations = [
         health for health in Overview(visit.app.ledger).destinations(tenant=visit.tenant) if health.destination
     ]
@@ -234,6 +234,7 @@ def _history_row(visit: UserContext, health: DestinationSummary, entry: Timeline
 
 
 def _headline(visit: UserContext, health: DestinationSummary, test_result: LastTestResult) -> Headline:
+    """Build the destination page's headline from its health level (``does``) and recent responses."""
     now = visit.now
     since = "" if health.since_at is None else f" since {format_minute(health.since_at, now)}"
     backlog_text = f"{format_backlog(health)}." if health.waits else "No deliveries are waiting."

@@ -75,33 +75,33 @@ def show(visit: UserContext) -> Response:
     """Render the overview page."""
     since = visit.param("since") or "3h"
     overview = Overview(visit.app.ledger)
-    situation = overview.system_summary(duration_us(since, "since"), tenant=visit.tenant)
-    worst, chart, explained_pauses = situation.worst, None, set()
+    summary = overview.system_summary(duration_us(since, "since"), tenant=visit.tenant)
+    worst, chart, explained_pauses = summary.worst, None, set()
     responses = worst.answers if worst is not None else None
-    if situation.cause is OverallStatus.FAILING and worst is not None and responses is not None:
+    if summary.cause is OverallStatus.FAILING and worst is not None and responses is not None:
         responses, slices = overview.history(
             worst.destination, duration_us(since, "since"), failing_since_at=worst.since_at
         )
-        chart = build_bar_chart(slices, situation.now_at, worst.since_at)
-    if situation.cause is OverallStatus.PAUSED and situation.pause is not None:
-        explained_pauses.add(str(situation.pause.number))
-    if situation.cause is OverallStatus.KEPT_BACK and worst is not None:
+        chart = build_bar_chart(slices, summary.now_at, worst.since_at)
+    if summary.cause is OverallStatus.PAUSED and summary.pause is not None:
+        explained_pauses.add(str(summary.pause.number))
+    if summary.cause is OverallStatus.KEPT_BACK and worst is not None:
         explained_pauses |= visit.pause_ids(worst.destination)
-    blocking_pause = _blocking_pause(situation)
-    if situation.cause is OverallStatus.WAITS and blocking_pause is not None:
+    blocking_pause = _blocking_pause(summary)
+    if summary.cause is OverallStatus.WAITS and blocking_pause is not None:
         explained_pauses.add(str(blocking_pause.number))
     return visit.page(
         "home.html",
         "home",
         "Overview",
         told=explained_pauses,
-        state=f"{situation.cause} {situation.stuck is not None}",
-        found=situation,
-        headline=headline(visit, situation),
+        state=f"{summary.cause} {summary.stuck is not None}",
+        found=summary,
+        headline=headline(visit, summary),
         worst=worst,
         answers=responses,
         chart=chart,
-        groups=category_columns(situation.standings),
+        groups=category_columns(summary.standings),
         since=since,
         windows=WINDOWS,
         sign=status_badge,
@@ -109,8 +109,8 @@ def show(visit: UserContext) -> Response:
         failure=describe_last_failure(worst) if worst is not None else "",
         why=suggest_pause_reason(worst) if worst is not None else "",
         matter=suggest_cause(worst) if worst is not None else "",
-        last=_newest_dead_letter(visit, situation),
-        others=[health for health in situation.standings[1:] if health.does >= HealthLevel.BREAKER],
+        last=_newest_dead_letter(visit, summary),
+        others=[health for health in summary.standings[1:] if health.does >= HealthLevel.BREAKER],
         paused=blocking_pause,
         over="" if blocking_pause is None else pause_options(visit, blocking_pause),
         whose=[] if worst is None else visit.tenant_option(worst.destination),
@@ -119,18 +119,18 @@ def show(visit: UserContext) -> Response:
     )
 
 
-def _blocking_pause(situation: SystemSummary) -> PauseView | None:
+def _blocking_pause(summary: SystemSummary) -> PauseView | None:
     """Return the pause that explains why due deliveries are not running, or None if no pause does.
 
     If no delivery is stuck, return the first active pause.
     """
-    if situation.stuck is None:
-        return next(iter(situation.pauses), None)
-    block_reason = situation.stuck.reason
+    if summary.stuck is None:
+        return next(iter(summary.pauses), None)
+    block_reason = summary.stuck.reason
     return next(
         (
             pause
-            for pause in situation.pauses
+            for pause in summary.pauses
             if block_reason.code == "paused" and block_reason.over == str(gate_of(pause))
         ),
         None,
@@ -143,12 +143,12 @@ def pause_options(visit: UserContext, pause: PauseView) -> str:
     return f"--{pause.kind} {shell_quote(name)}" + (f" --tenant {shell_quote(tenant)}" if tenant else "")
 
 
-def _newest_dead_letter(visit: UserContext, situation: SystemSummary) -> DeadLetterView | None:
+def _newest_dead_letter(visit: UserContext, summary: SystemSummary) -> DeadLetterView | None:
     """Return the newest dead letter without a destination, if such jobs are the overview page's main problem.
 
     The overview links to this dead letter because there is no destination page to link to.
     """
-    if situation.cause is not OverallStatus.FAILING or situation.worst is None or situation.worst.destination:
+    if summary.cause is not OverallStatus.FAILING or summary.worst is None or summary.worst.destination:
         return None
     dead_filter = DeadLetterFilter(tenant=visit.tenant, destination="")
     return next(iter(visit.app.operations.dead_letters(dead_filter, limit=1).items), None)
@@ -160,7 +160,7 @@ def destination_param(standing: DestinationSummary) -> str:
 
 
 def status_badge(standing: DestinationSummary) -> Badge:
-    """Return a destination's status badge."""
+    """Return the badge for a destination's health level (``does``), or a special one if it rejects requests."""
     if (
         standing.does is HealthLevel.FAILS
         and standing.answers is not None
@@ -281,21 +281,21 @@ def format_backlog(one: DestinationSummary) -> str:
     return f"{plural(one.waits, 'delivery')} {_verb_for_count(one.waits)} waiting"
 
 
-def _waiting_headline(visit: UserContext, situation: SystemSummary, due_text: str) -> Headline:
+def _waiting_headline(visit: UserContext, summary: SystemSummary, due_text: str) -> Headline:
     """Build the overview page's headline about overdue deliveries or, if there are none, about active pauses."""
-    now = situation.now_at
-    if situation.stuck is not None:
+    now = summary.now_at
+    if summary.stuck is not None:
         title = (
-            f"{due_text} {_verb_for_count(situation.due.count)} due, "
-            f"the oldest for {format_duration(now - situation.stuck.since_at)}"
+            f"{due_text} {_verb_for_count(summary.due.count)} due, "
+            f"the oldest for {format_duration(now - summary.stuck.since_at)}"
         )
         return Headline(
             "wait",
             "warn",
             title,
-            f"{capitalize_first(shorten_timestamps(_explain_stuck(visit, situation.stuck), now))}.",
+            f"{capitalize_first(shorten_timestamps(_explain_stuck(visit, summary.stuck), now))}.",
         )
-    pause, other_count = situation.pauses[0], len(situation.pauses) - 1
+    pause, other_count = summary.pauses[0], len(summary.pauses) - 1
     title = f"{_pause_scope_name(visit, pause)} has been paused since {format_minute(pause.paused_at, now)}"
     title += f" ({plural(other_count, 'other pause')} active)" if other_count else ""
     until = "resumed" if pause.until_at is None else format_minute(pause.until_at, now)
@@ -327,17 +327,21 @@ def _explain_stuck(visit: UserContext, stuck: StuckDelivery) -> str:
     )
 
 
-def _others_unaffected(visit: UserContext, situation: SystemSummary) -> bool:
-    """Return whether the least healthy destination is the only one blocked."""
-    if len(situation.pauses) > 1 or any(health.does and health.waits for health in situation.standings[1:]):
+def _others_unaffected(visit: UserContext, summary: SystemSummary) -> bool:
+    """Return whether the least healthy destination is the only one blocked.
+
+    ``standings`` lists destinations worst first, and ``does`` is zero for a healthy one.
+    """
+    if len(summary.pauses) > 1 or any(health.does and health.waits for health in summary.standings[1:]):
         return False
-    if visit.tenant is not None and situation.stuck is not None:
-        return situation.stuck.reason.code in _BLOCKING_CODES
-    return (situation.oldest_due_us or 0) < STUCK_AFTER_US
+    if visit.tenant is not None and summary.stuck is not None:
+        return summary.stuck.reason.code in _BLOCKING_CODES
+    return (summary.oldest_due_us or 0) < STUCK_AFTER_US
 
 
-def _blocked_headline(visit: UserContext, worst: DestinationSummary, situation: SystemSummary) -> Headline:
-    now = situation.now_at
+def _blocked_headline(visit: UserContext, worst: DestinationSummary, summary: SystemSummary) -> Headline:
+    """Build the overview page's headline about a destination that is paused, disabled or rate limiting us."""
+    now = summary.now_at
     since = "" if worst.since_at is None else f" since {format_minute(worst.since_at, now)}"
     status_text = f"{visit.destination_label(worst.destination)} {_BLOCKED_TEXT[worst.does]}{since}"
     dead_text = plural(worst.total, "dead letter")
@@ -345,11 +349,12 @@ def _blocked_headline(visit: UserContext, worst: DestinationSummary, situation: 
     until = "" if worst.until_at is None else f", until {format_minute(worst.until_at, now)}"
     prefix = "Paused by " if worst.does is HealthLevel.PAUSED else ""
     reason_text = f"{prefix}{worst.why}{until}. " if worst.why else ""
-    others_note = "Other destinations are not affected." if _others_unaffected(visit, situation) else ""
+    others_note = "Other destinations are not affected." if _others_unaffected(visit, summary) else ""
     return Headline(HEALTH_BADGES[worst.does].icon, "warn", title, f"{reason_text}{others_note}".strip())
 
 
 def _failing_headline(visit: UserContext, worst: DestinationSummary, now: int) -> Headline:
+    """Build the overview page's headline about a destination that is failing or has an open circuit breaker."""
     name = visit.destination_label(worst.destination)
     since = "" if worst.since_at is None else f" since {format_minute(worst.since_at, now)}"
     responses = worst.answers

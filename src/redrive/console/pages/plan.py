@@ -94,7 +94,7 @@ class SelectionPreview(NamedTuple):
 
     def without_items(self) -> SelectionPreview:
         """Return a copy of the replay preview without its individual dead letters, small enough to cache."""
-        return self._replace(now=_summarize(self.now), found=_summarize(self.found))
+        return self._replace(now=_counts_only(self.now), found=_counts_only(self.found))
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,15 +127,17 @@ def _preview_with_consent(visit: UserContext, selected: Selection) -> SelectionP
 
 
 def _preview(visit: UserContext, selected: Selection) -> SelectionPreview:
-    current_survey = unpaused_survey = visit.app.plans.preview(selected, actor=visit.actor)
-    if not current_survey.selected and ExclusionReason.PAUSED in current_survey.left_out:
-        unpaused_survey = visit.app.plans.preview(selected, actor=visit.actor, unpaused=True)
-    return SelectionPreview(current_survey, unpaused_survey)
+    """Preview a replay. If nothing can be replayed and pauses apply, also preview it without the pauses."""
+    current_preview = unpaused_preview = visit.app.plans.preview(selected, actor=visit.actor)
+    if not current_preview.selected and ExclusionReason.PAUSED in current_preview.left_out:
+        unpaused_preview = visit.app.plans.preview(selected, actor=visit.actor, unpaused=True)
+    return SelectionPreview(current_preview, unpaused_preview)
 
 
-def _summarize(survey: PlanPreview) -> PlanPreview:
-    values = {field.name: getattr(survey, field.name) for field in fields(PlanPreview)}
-    return _PreviewSummary(**{**values, "letters": ()}, many=survey.selected)
+def _counts_only(preview: PlanPreview) -> PlanPreview:
+    """Return a copy of a replay preview that keeps the counts but not the individual dead letters."""
+    values = {field.name: getattr(preview, field.name) for field in fields(PlanPreview)}
+    return _PreviewSummary(**{**values, "letters": ()}, many=preview.selected)
 
 
 def _count_dead_letters(visit: UserContext, selected: Selection) -> Sequence[DeadLetterCount]:
@@ -232,33 +234,33 @@ def _render_preview(
     previewed_at: int | None = None,
 ) -> Response:
     """Render the preview. ``previewed_at`` is the start time of a background preview."""
-    current_survey, survey = preview.now, preview.found
+    current_preview, shown_preview = preview.now, preview.found
     query = filters.filter_params(visit)
     blockers = [
         cause
         for cause in (ExclusionReason.PAUSED, ExclusionReason.DESTINATION_DISABLED)
-        if cause in current_survey.left_out
+        if cause in current_preview.left_out
     ]
     rules = visit.app.plans.rules()
-    needs_approval = rules.needs_second(survey.selected)
+    needs_approval = rules.needs_second(shown_preview.selected)
     return visit.page(
         "redrive-new.html",
         "redrives",
         "New replay",
-        found=survey,
+        found=shown_preview,
         looked_at=previewed_at,
-        to=visit.name_or_count(group.destination for group in survey.groups if group.again),
-        to_one=next((group.destination for group in survey.groups if group.again), None),
+        to=visit.name_or_count(group.destination for group in shown_preview.groups if group.again),
+        to_one=next((group.destination for group in shown_preview.groups if group.again), None),
         options=options(visit, query),
         second=needs_approval,
-        shown=_fingerprint(survey, needs_approval=needs_approval),
+        shown=_fingerprint(shown_preview, needs_approval=needs_approval),
         over=rules.approve_over,
         good_for=rules.good_for,
         delivery=visit.param("delivery"),
-        waiting=_has_waiting_matches(visit, survey),
-        bound=_violated_rule(visit, survey),
+        waiting=_has_waiting_matches(visit, shown_preview),
+        bound=_violated_rule(visit, shown_preview),
         reason=visit.param("reason") or "",
-        mended=_suggested_reason(visit, survey),
+        mended=_suggested_reason(visit, shown_preview),
         settled=preview.consent if preview.settled else None,
         consent=preview.consent,
         consent_lapsed=selected.doubts_settled and not preview.settled,
@@ -270,42 +272,44 @@ def _render_preview(
             "halt": f"{HALT_PERCENT}%",
             "attempts": DEFAULT_REPLAY_ATTEMPTS,
         },
-        left_out=[(count, *EXCLUSION_LABELS.get(cause, (cause, ""))) for cause, count in survey.left_out.items()],
+        left_out=[
+            (count, *EXCLUSION_LABELS.get(cause, (cause, ""))) for cause, count in shown_preview.left_out.items()
+        ],
         checks=[
-            check_duplicate_risk(visit, survey.groups, previewed_at or visit.now, survey.ambiguities),
-            *preflight_checks(visit, survey, needs_approval),
+            check_duplicate_risk(visit, shown_preview.groups, previewed_at or visit.now, shown_preview.ambiguities),
+            *preflight_checks(visit, shown_preview, needs_approval),
         ],
         windows=WINDOWS,
         doubts=AMBIGUITY_CHOICES,
         more_fields=filters.more_fields(),
-        later=bool(survey.selected and not current_survey.selected),
-        kept=blockers[0] if blockers and not current_survey.selected else None,
-        **_blocked_destination(visit, current_survey),
+        later=bool(shown_preview.selected and not current_preview.selected),
+        kept=blockers[0] if blockers and not current_preview.selected else None,
+        **_blocked_destination(visit, current_preview),
         categories=CATEGORIES,
         tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
-        takes=round(survey.selected * 1e6 / DEFAULT_RATE.per_second),
+        takes=round(shown_preview.selected * 1e6 / DEFAULT_RATE.per_second),
     )
 
 
-def _has_waiting_matches(visit: UserContext, survey: PlanPreview) -> bool:
+def _has_waiting_matches(visit: UserContext, preview: PlanPreview) -> bool:
     """Return whether the selection matches waiting deliveries, which need a retry instead of a replay."""
     if visit.param("delivery") is not None:
-        return ExclusionReason.UNDER_WAY in survey.left_out
+        return ExclusionReason.UNDER_WAY in preview.left_out
     waiting_filter = to_waiting_filter(filters.dead_filter(visit))
     return bool(BoundedQueries(visit.app.ledger, visit.actor).deliveries(waiting_filter, after=None, limit=1).items)
 
 
-def _fingerprint(survey: PlanPreview, *, needs_approval: bool) -> str:
+def _fingerprint(preview: PlanPreview, *, needs_approval: bool) -> str:
     """Return a fingerprint of the previewed action, which is checked when the form is submitted."""
-    return f"{'approve' if needs_approval else 'send'} {survey.digest}"
+    return f"{'approve' if needs_approval else 'send'} {preview.digest}"
 
 
-def _blocked_destination(visit: UserContext, survey: PlanPreview) -> dict[str, Any]:
+def _blocked_destination(visit: UserContext, preview: PlanPreview) -> dict[str, Any]:
     """Return template variables that describe the destination whose dead letters were left out of a replay preview.
 
     ``shut`` is the destination, or None unless there is exactly one. ``trial`` is its last test result if it is paused.
     """
-    destination_ids = {group.destination for group in survey.groups if group.left_out}
+    destination_ids = {group.destination for group in preview.groups if group.left_out}
     blocked_id = next(iter(destination_ids)) if len(destination_ids) == 1 else None
     pause = next(
         (candidate for candidate in visit.pauses if (candidate.kind, candidate.name) == ("destination", blocked_id)),
@@ -317,7 +321,7 @@ def _blocked_destination(visit: UserContext, survey: PlanPreview) -> dict[str, A
     return {"shut": blocked_id, "trial": last_test_result(history, pause.paused_at)}
 
 
-def _violated_rule(visit: UserContext, survey: PlanPreview) -> str | None:
+def _violated_rule(visit: UserContext, preview: PlanPreview) -> str | None:
     """Return why this replay plan would be rejected, or None, so that the preview page can suggest a remedy.
 
     ``tenants`` and ``many`` mean too many tenants or deliveries for the user's role. ``proof`` means that a fix is
@@ -325,19 +329,19 @@ def _violated_rule(visit: UserContext, survey: PlanPreview) -> str | None:
     """
     rules = visit.app.plans.rules()
     role_limit = rules.ceiling(visit.actor.role)
-    if len(survey.tenants) > 1 and visit.actor.role < Role.APPROVER:
+    if len(preview.tenants) > 1 and visit.actor.role < Role.APPROVER:
         return "tenants"
-    if role_limit is not None and survey.selected > role_limit.deliveries:
+    if role_limit is not None and preview.selected > role_limit.deliveries:
         return "many"
-    return "proof" if rules.proof_for & set(survey.causes) and survey.without_change(restart_counts=True) else None
+    return "proof" if rules.proof_for & set(preview.causes) and preview.without_change(restart_counts=True) else None
 
 
-def _suggested_reason(visit: UserContext, survey: PlanPreview) -> str:
+def _suggested_reason(visit: UserContext, preview: PlanPreview) -> str:
     """Suggest a replay reason from the fixes recorded in the ledger."""
     fixes = [
-        shorten_timestamps(evidence.text, visit.now) for evidence in survey.evidence if evidence.name != ORIGIN_DEPTH
+        shorten_timestamps(evidence.text, visit.now) for evidence in preview.evidence if evidence.name != ORIGIN_DEPTH
     ]
-    return "; ".join(fixes[:3]) if all(evidence.ok for evidence in survey.evidence) else ""
+    return "; ".join(fixes[:3]) if all(evidence.ok for evidence in preview.evidence) else ""
 
 
 def options(visit: UserContext, query: Mapping[str, str]) -> list[str]:

@@ -168,6 +168,7 @@ def download(visit: UserContext) -> Response:
 
 
 def _get_replay(visit: UserContext) -> RedriveView:
+    """Load the replay named in the URL, and switch to its tenant if it has only one."""
     view = visit.app.plans.show(visit.request.path_params["id"], actor=visit.actor)
     if len(tenants := view.shown.get("tenants", ())) == 1:
         visit.select_tenant(tenants[0])
@@ -175,7 +176,10 @@ def _get_replay(visit: UserContext) -> RedriveView:
 
 
 def required_confirmation(visit: UserContext, view: RedriveView) -> str:
-    """Return the confirmation text that prevents accidental approval: the destination name or the delivery count."""
+    """Return the confirmation text that prevents accidental approval: destination name or delivery count.
+
+    The name is used if the stored preview (``shown``) replays deliveries to exactly one destination.
+    """
     destination_ids = {group["destination"] for group in view.shown.get("groups", ()) if group["again"]}
     return visit.destination_label(destination_ids.pop()) if len(destination_ids) == 1 else str(view.selected)
 

@@ -44,18 +44,18 @@ def _selection(visit: UserContext) -> Resend | None:
 def new(visit: UserContext) -> Response:
     """Render the filters and, once they are set, the preview."""
     query = {name: visit.param(name) for name in _PARAMETERS}
-    preview: dict[str, Any] = {"found": None}
+    preview_variables: dict[str, Any] = {"found": None}
     try:
         if selection := _selection(visit):
-            survey = visit.app.plans.preview(selection, actor=visit.actor)
+            plan_preview = visit.app.plans.preview(selection, actor=visit.actor)
             times = {"since": selection.since, "until": selection.until}
-            preview = {
-                "found": survey,
-                "to": visit.name_or_count(group.destination for group in survey.groups),
+            preview_variables = {
+                "found": plan_preview,
+                "to": visit.name_or_count(group.destination for group in plan_preview.groups),
                 "frozen": query | {name: format_iso(at) for name, at in times.items() if at is not None},
-                "second": visit.app.plans.rules().needs_second(survey.selected),
-                "left_out": [(count, *EXCLUSION_LABELS[cause]) for cause, count in survey.left_out.items()],
-                "takes": round(survey.selected * 1e6 / DEFAULT_RATE.per_second),
+                "second": visit.app.plans.rules().needs_second(plan_preview.selected),
+                "left_out": [(count, *EXCLUSION_LABELS[cause]) for cause, count in plan_preview.left_out.items()],
+                "takes": round(plan_preview.selected * 1e6 / DEFAULT_RATE.per_second),
             }
     except InvalidInput as exc:
         visit.error = visit.error or exc
@@ -65,7 +65,7 @@ def new(visit: UserContext) -> Response:
         "halt": f"{HALT_PERCENT}%",
         "attempts": DEFAULT_REPLAY_ATTEMPTS,
     }
-    return visit.page("resend.html", "redrives", "Resend events", query=query, defaults=defaults, **preview)
+    return visit.page("resend.html", "redrives", "Resend events", query=query, defaults=defaults, **preview_variables)
 
 
 def create(visit: UserContext) -> Response:
@@ -77,12 +77,12 @@ def create(visit: UserContext) -> Response:
     replay_pacing, reason = parse_pacing(visit), visit.form.get("reason", "")
 
     def create_plan() -> str:
-        survey = plans.preview(selection, actor=visit.actor)
-        if visit.displayed_values.get("digest") != survey.digest:
+        preview = plans.preview(selection, actor=visit.actor)
+        if visit.displayed_values.get("digest") != preview.digest:
             raise Conflict("the selection has changed since the preview", hint="review it and submit again")
         should_start = visit.displayed_values.get("action") == "send"
         return plans.create(
-            selection, reason=reason, actor=visit.actor, pacing=replay_pacing, seen=survey, start=should_start
+            selection, reason=reason, actor=visit.actor, pacing=replay_pacing, seen=preview, start=should_start
         ).id
 
     submission = (str(visit.actor), visit.requested_path, frozenset(visit.form.items()))

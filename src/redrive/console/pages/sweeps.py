@@ -170,6 +170,7 @@ def _unfinished_sweeps(visit: UserContext, rules: Schedule | None) -> dict[int, 
 def _schedule_row(
     visit: UserContext, schedule: ScheduleView, history: Sequence[OccurrenceView], rules: Schedule | None
 ) -> ScheduleRow:
+    """Build a schedule's table row: its recent runs, last complete run and policy for missed runs."""
     unfinished = _unfinished_sweeps(visit, rules)
     success_times = (run.due_at for run in history[:_RECENT_RUNS] if run.disposition in ("delivered", "no_op"))
     complete_at = next((due_at for due_at in success_times if due_at not in unfinished), None)
@@ -221,6 +222,7 @@ def _merge_runs(
 
 
 def _headline(rows: Sequence[ScheduleRow], failed_run: RunSummary | None, sweeps: Sequence[SweepView]) -> Headline:
+    """Build the sweeps page's headline from the most serious problem among the sweeps and schedules."""
     failed_names = [row.schedule.name for row in rows if row.runs and run_badge(row.runs[-1]).tone == "bad"]
     unserved_names = [row.schedule.name for row in rows if not row.schedule.live and row.schedule.paused_at is None]
     if failed_run is not None:

@@ -43,9 +43,10 @@ class DjangoRedrive(Redrive):
         self._worker = replace(self._worker, solo_app=self._worker.solo_app or WORKER_APP)
         self.hooks.on_worker_start(self._prepare_connections)
 
-    def _begin_anew(self) -> None:
+    def _reset_after_fork(self) -> None:
+        """Reset state in a forked child."""
         self._database_lock = threading.RLock()
-        super()._begin_anew()
+        super()._reset_after_fork()
 
     @property
     def connection(self) -> Any:
@@ -62,6 +63,7 @@ class DjangoRedrive(Redrive):
         self._worker = settings
 
     def _prepare_connections(self) -> None:
+        """Configure Django's database connections for the number of job threads that this worker will use."""
         if not is_testing():
             settings = self.worker_settings
             jobs = [job for job in self.job_handlers.values() if settings.runs(job.name)]
@@ -130,6 +132,7 @@ class DjangoRedrive(Redrive):
         return connection if is_shared and connection.in_atomic_block else None
 
     def _submit(self, order: WriteRequest[T], connection: Any) -> T:
+        """Write jobs or events, in Django's current transaction unless the caller passed a connection."""
         if connection is None and (connection := self.current_transaction()) is not None and order.path == self.path:
             order = replace(order, path=self._path_of(connection))
         return super()._submit(order, connection)

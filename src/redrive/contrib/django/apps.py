@@ -39,6 +39,7 @@ def _migrate_ledger(using: str, verbosity: int, stdout: Any = None, **_: object)
 
 
 def _leave_checkpoints_to_redrive(connection: Any, **_: object) -> None:
+    """Turn off automatic WAL checkpoints on Django's ledger connection if SQLite has the known WAL defect."""
     if connection.alias == app.config.database and connection.vendor == "sqlite" and wal_defect():
         connection.connection.execute("PRAGMA wal_autocheckpoint = 0")
 

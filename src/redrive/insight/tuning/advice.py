@@ -188,6 +188,7 @@ def _total_backoff_us(policy: Policy, attempts: int, jitter_sample: float) -> in
 
 
 def _risk_caveats(recovery: RecoveryEstimate, budget: RecommendedBudget, target: float) -> Iterator[Caveat]:
+    """Yield warnings about the risks of adopting the recommended retry budget."""
     arrivals = recovery.history.arrivals
     current_us, proposed_us = (
         min(_total_backoff_us(policy, policy.max_attempts, 0.5), policy.max_age)
@@ -229,6 +230,7 @@ def _risk_caveats(recovery: RecoveryEstimate, budget: RecommendedBudget, target:
 
 
 def _evidence_caveats(recovery: RecoveryEstimate) -> Iterator[Caveat]:
+    """Yield warnings about gaps and biases in the history on which the retry advice is based."""
     history, totals = recovery.history, recovery.history.totals
     if history.retained_since is not None:
         yield Caveat(

@@ -71,6 +71,7 @@ class RecoveryEstimate:
     """
 
     def __init__(self, history: RetryHistory, policy: Policy | None = None) -> None:
+        """Estimate how often failed deliveries succeed on retry, grouping failures into incidents (outages)."""
         self.history = history
         self.policy = policy or history.policies[history.newest[1]]
         self.policies = {
@@ -105,6 +106,7 @@ class RecoveryEstimate:
             yield failure, 1 / (self._incident_sizes[incident] * self.incidents)
 
     def _tabulate(self) -> None:
+        """Build the survival tables and curves of retry success by attempt number, failure category and age."""
         block_count = min(self.incidents, _MAX_BLOCKS) or 1
         self._blocks = [LifeTable.empty(self.last_attempt) for _ in range(block_count)]
         block_of = {

@@ -39,17 +39,17 @@ _DEFERRALS: Final = ("deferred", "interrupted")
 
 
 @lru_cache(maxsize=4096)
-def _route(handler: str, envelope_version: int) -> int:
+def _cached_route_id(handler: str, envelope_version: int) -> int:
     return identity.compute_route_id(handler, envelope_version)
 
 
 @lru_cache(maxsize=16384)
-def _flow(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
+def _cached_flow_id(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
     return identity.compute_flow_id(handler, envelope_version, destination, tenant)
 
 
 @lru_cache(maxsize=16384)
-def _share(tenant: str) -> int:
+def _cached_share_id(tenant: str) -> int:
     return identity.compute_share_id(tenant)
 
 
@@ -57,6 +57,7 @@ class ConsistencyRules:
     """The consistency rules for one delivery. Each rule is a method that yields its violations."""
 
     def __init__(self, entries: DeliveryHistory, policies: Mapping[int, Policy], times: ClockHistory) -> None:
+        """Index one delivery's history for checking, by generation (0 is the original run, then one per replay)."""
         self.history = entries
         self.facts, self.state = entries.facts, entries.state
         self.policies = policies
@@ -104,14 +105,15 @@ class ConsistencyRules:
             yield from rule()
 
     def grant(self) -> Iterator[RuleViolation]:
+        """Check the retry budget (attempt limit and deadline) of the original run and each replay (generation)."""
         facts, state = self.facts, self.state
-        for number, grant in enumerate(self.grants):
-            if grant.generation != number or (number and grant.parent != number - 1):
-                yield RuleViolation("grant", f"generation {grant.generation} does not follow {number - 1}")
-            elif number and grant.replay_id != identity.replay_id(facts.delivery_id, number):
+        for number, budget in enumerate(self.grants):
+            if budget.generation != number or (number and budget.parent != number - 1):
+                yield RuleViolation("grant", f"generation {budget.generation} does not follow {number - 1}")
+            elif number and budget.replay_id != identity.replay_id(facts.delivery_id, number):
                 yield RuleViolation("grant", f"generation {number} has the wrong replay ID")
-            if grant.policy_version not in self.policies:
-                yield RuleViolation("policy", f"policy {grant.policy_version} is missing from the ledger")
+            if budget.policy_version not in self.policies:
+                yield RuleViolation("policy", f"policy {budget.policy_version} is missing from the ledger")
         policy = self.policies.get(facts.policy_version)
         if policy is not None:
             deadline = max(facts.first_due_at, facts.first_queued_at) + policy.max_age
@@ -136,6 +138,7 @@ class ConsistencyRules:
             yield RuleViolation("grant", f"the state does not match generation {self.latest}: {', '.join(mismatches)}")
 
     def numbering(self) -> Iterator[RuleViolation]:
+        """Check that attempts are numbered in order and within the limit, in the original run and each replay."""
         max_generation = 0
         for attempt in self.history.attempts:
             if not max_generation <= attempt.generation <= self.latest:
@@ -147,16 +150,17 @@ class ConsistencyRules:
             numbers = [record.number for record in attempts]
             if numbers != [1 + count_charged_attempts(attempts[:index]) for index in range(len(numbers))]:
                 yield RuleViolation("numbering", f"attempts of generation {generation} are numbered {numbers}")
-        for grant in self.grants:
-            count = count_charged_attempts(self.by_generation.get(grant.generation, ()))
-            if count > grant.max_attempts:
-                text = f"{count} attempts in generation {grant.generation}, but the maximum is {grant.max_attempts}"
+        for budget in self.grants:
+            count = count_charged_attempts(self.by_generation.get(budget.generation, ()))
+            if count > budget.max_attempts:
+                text = f"{count} attempts in generation {budget.generation}, but the maximum is {budget.max_attempts}"
                 yield RuleViolation("budget", text)
         expected = count_charged_attempts(self.current) + self.leased
         if self.state.attempt != expected:
             yield RuleViolation("attempt", f"attempt is {self.state.attempt}, but the history implies {expected}")
 
     def fence(self) -> Iterator[RuleViolation]:
+        """Check that the fencing token (``fence``) rose by one with every lease, attempted or deferred."""
         previous_fence = 0
         previous_start = None
         for attempt in self.history.attempts:
@@ -176,15 +180,16 @@ class ConsistencyRules:
             yield RuleViolation("fence", f"a transition has fence {max_fence}, which was never issued")
 
     def age(self) -> Iterator[RuleViolation]:
-        grants = {generation.generation: generation for generation in self.grants}
+        """Check that no attempt started, and no retry was scheduled, at or after the delivery's deadline."""
+        budgets = {generation.generation: generation for generation in self.grants}
         for attempt in self.history.attempts:
-            grant = grants.get(attempt.generation)
-            if grant is None:
+            budget = budgets.get(attempt.generation)
+            if budget is None:
                 continue
-            if attempt.started_at >= self.history.deadline(grant, attempt.fence):
+            if attempt.started_at >= self.history.deadline(budget, attempt.fence):
                 yield RuleViolation("age", f"attempt {attempt.number} started at or after its deadline")
             if attempt.next_at is not None and attempt.next_at >= self.history.deadline(
-                grant, attempt.fence, attempt.ended_at
+                budget, attempt.fence, attempt.ended_at
             ):
                 yield RuleViolation("age", f"attempt {attempt.number} scheduled a retry at or after the deadline")
         started_at = self.state.started_at
@@ -192,7 +197,8 @@ class ConsistencyRules:
             yield RuleViolation("age", "the running attempt started at or after its deadline")
 
     def early(self) -> Iterator[RuleViolation]:
-        opened_at = {grant.generation: grant.opened_at for grant in self.grants}
+        """Check that no attempt, finished or running, started before it was due."""
+        opened_at = {budget.generation: budget.opened_at for budget in self.grants}
         opened_at[0] = self.facts.first_due_at
         previous: StoredAttempt | None = None
         for attempt in self.history.attempts:
@@ -216,6 +222,7 @@ class ConsistencyRules:
         previous: StoredAttempt | None,
         opened_at: Mapping[int, int],
     ) -> Iterator[RuleViolation]:
+        """Report an attempt that started before the due time set by an enqueue, reschedule, retry or deferral."""
         min_fence, first_due = self.history.rescheduled(generation, fence) or (0, opened_at.get(generation, 0))
         due_times = [first_due]
         if previous is not None and previous.fence > min_fence:
@@ -231,6 +238,7 @@ class ConsistencyRules:
                 return
 
     def terminal(self) -> Iterator[RuleViolation]:
+        """Check that nothing was attempted or wrongly replayed after a delivery reached a final state."""
         for generation, attempts in self.by_generation.items():
             for attempt in attempts:
                 is_final = attempt.outcome in AFTER_SUCCESS or attempt.outcome == OutcomeKind.PERMANENT
@@ -275,6 +283,7 @@ class ConsistencyRules:
         return None
 
     def disposition(self) -> Iterator[RuleViolation]:
+        """Check that the delivery's stored state (``disposition``) is the one that its history implies."""
         if attempted := [generation for generation in sorted(self.withdrawn) if generation in self.by_generation]:
             yield RuleViolation("terminal", f"generation {attempted[0]} was withdrawn as unstarted, but has attempts")
         final_state = self._final_state(self.latest)
@@ -286,9 +295,10 @@ class ConsistencyRules:
             yield RuleViolation("disposition", f"disposition is {label}, but the history implies {expected.label}")
 
     def dead_letter(self) -> Iterator[RuleViolation]:
+        """Check that each failed run of a delivery (``generation``), and no other, has a matching dead letter."""
         dead_letters = {record.generation: record for record in self.history.dead}
-        for grant in self.grants:
-            generation = grant.generation
+        for budget in self.grants:
+            generation = budget.generation
             has_failed = generation not in self.withdrawn and (
                 generation < self.latest or self._final_state(generation) is Disposition.DEAD
             )
@@ -306,7 +316,7 @@ class ConsistencyRules:
                     }
                 was_replayed = any(later not in self.withdrawn for later in range(generation + 1, self.latest + 1))
                 attempts = self.by_generation.get(generation, [])
-                yield from find_mismatches(record, grant, self.facts, attempts, expected, brought_back=was_replayed)
+                yield from find_mismatches(record, budget, self.facts, attempts, expected, brought_back=was_replayed)
         for generation in dead_letters:
             yield RuleViolation("dead_letter", f"a dead letter refers to generation {generation}, which does not exist")
 
@@ -318,15 +328,15 @@ class ConsistencyRules:
         actual = self.state.available_at
         expected: int | None = self.facts.first_due_at if self.latest == 0 else None
         earliest = self.grants[-1].opened_at if self.latest else 0
-        moved_after, expected = self.history.rescheduled(self.latest, self.state.fence + 1) or (-1, expected)
+        rescheduled_at_fence, expected = self.history.rescheduled(self.latest, self.state.fence + 1) or (-1, expected)
         for attempt in self.current:
-            if attempt.fence <= moved_after:
+            if attempt.fence <= rescheduled_at_fence:
                 continue
             if attempt.deferrals:
                 expected = None
             if attempt.next_at is not None:
                 expected = attempt.next_at
-        if self.state.deferrals and moved_after < self.state.fence - self.leased:
+        if self.state.deferrals and rescheduled_at_fence < self.state.fence - self.leased:
             expected = None
             last_fence = self.last.fence if self.last else 0
             if self.state.disposition <= Disposition.LEASED:
@@ -342,6 +352,7 @@ class ConsistencyRules:
             )
 
     def _expected_category(self) -> str | None:
+        """Return the outcome category of the delivery's latest attempt or event, ordered by fencing token."""
         candidates = [(attempt.fence, 0, attempt.category) for attempt in self.history.attempts]
         for transition in self.history.transitions:
             if (
@@ -378,6 +389,7 @@ class ConsistencyRules:
         return stored if stored in (ambiguous, had_unknown, is_left_open) else ambiguous
 
     def _expected_hold(self) -> int:
+        """Recompute from a delivery's history whether it should be on hold, as a ``HoldReason`` value."""
         if self._final_state(self.latest) is not None or self.leased:
             return int(HoldReason.NONE)
         hold = self.facts.first_hold if self.latest == 0 and not self.current else int(HoldReason.NONE)
@@ -395,13 +407,14 @@ class ConsistencyRules:
         return hold
 
     def columns(self) -> Iterator[RuleViolation]:
+        """Check that the derived columns of a delivery's state row match values recomputed from its history."""
         facts = self.facts
         lane = Lane.REDRIVE if self.latest else Lane.FRESH
         if any(attempt.next_at is not None for attempt in self.current):
             lane = Lane.RETRY
         cancel_requested = any(entry.kind == "cancel_requested" for entry in self.history.transitions)
-        route = _route(facts.handler, facts.envelope_version)
-        flow = _flow(facts.handler, facts.envelope_version, facts.destination, facts.tenant)
+        route = _cached_route_id(facts.handler, facts.envelope_version)
+        flow = _cached_flow_id(facts.handler, facts.envelope_version, facts.destination, facts.tenant)
         for rule, name, expected in (
             ("category", "last_category", self._expected_category()),
             ("ambiguous", "ambiguous", self._expected_ambiguous(self.state.ambiguous)),
@@ -411,7 +424,7 @@ class ConsistencyRules:
             ("route", "route", route),
             ("route", "flow", flow),
             # Releases before 0.3.0 stored 0 here.
-            ("route", "share", self.state.share and _share(facts.tenant)),
+            ("route", "share", self.state.share and _cached_share_id(facts.tenant)),
         ):
             actual = getattr(self.state, name)
             if actual != expected:
@@ -439,6 +452,7 @@ class ConsistencyRules:
             )
 
     def _check_deferral_series(self, after_fence: int, until_fence: int) -> Iterator[RuleViolation]:
+        """Check that the leases between two attempts' fencing tokens are recorded as deferrals (postponements)."""
         fences = [entry.fence for entry in self.deferred if after_fence < entry.fence < until_fence]
         if until_fence > after_fence + 1 and (not fences or fences[0] != after_fence + 1):
             yield RuleViolation("deferrals", f"the lease with fence {after_fence + 1} ended without a history entry")
@@ -476,6 +490,7 @@ class ConsistencyRules:
             )
 
     def repeats(self) -> Iterator[RuleViolation]:
+        """Check that the logged duplicate and conflicting enqueues of a delivery match its stored totals."""
         rows = self.history.repeats
         duplicates, conflicts = self.history.totals
         numbers = [number for number, _, _ in rows]

@@ -174,7 +174,7 @@ def verify(
     (max_seq, max_event), duplicates_before = ledger.read_sync(
         lambda tx: (tx.rows(sql("verify_top"))[0], _duplicate_counts(tx))
     )
-    flagged: dict[str, int] = {}
+    flagged_duplicates: dict[str, int] = {}
     if quick_check:
         for line in ledger.check_structure():
             problems.add(None, "file", line)
@@ -183,7 +183,7 @@ def verify(
     while after < max_seq:
         batch = ledger.read_sync(lambda tx, after=after: _read_chunk(tx, after, chunk, max_seq))  # type: ignore[misc]
         checked += _check_chunk(batch, problems)
-        _count_flagged(batch, flagged)
+        _count_flagged(batch, flagged_duplicates)
         tombstones += len(batch.tombstones)
         after = batch.last
         if progress is not None:
@@ -195,7 +195,7 @@ def verify(
     # The counters include attempts of purged deliveries, whose tombstones may have been deleted too.
     tombstones += ledger.read_sync(lambda tx: tx.rows(sql("retention_state"))[0][2])
     _check_duplicate_counters(
-        {} if tombstones else duplicates_before, flagged, ledger.read_sync(_duplicate_counts), problems
+        {} if tombstones else duplicates_before, flagged_duplicates, ledger.read_sync(_duplicate_counts), problems
     )
     after = 0
     while after < max_event:
@@ -206,7 +206,7 @@ def verify(
     return IntegrityReport(checked, tuple(problems.problems), problems.total)
 
 
-def _read_times(tx: Tx) -> ClockHistory:
+def _read_clock_history(tx: Tx) -> ClockHistory:
     repairs = tx.rows(sql("audit_repairs"), (CLOCK_REPAIRED,))
     return ClockHistory(tx.rows(sql("clock_read"))[0][0], [(old_time, new_time) for old_time, new_time in repairs])
 
@@ -233,13 +233,14 @@ def _group_by_seq(rows: Sequence[Row], make_record: Callable[[Row], Any]) -> dic
 
 
 def _read_chunk(tx: Tx, after: int, chunk: int, max_seq: int) -> _Chunk:
+    """Read all rows of the next ``chunk`` deliveries after sequence number ``after``, and check their payloads."""
     prefer_index_scans(tx)
     last_seq = min(tx.rows(sql("verify_window"), (after, chunk, max_seq))[0][0], max_seq)
     seq_range = (after, last_seq)
     identities = tx.rows(sql("verify_identity"), seq_range)
     batch = _Chunk(
         last_seq,
-        _read_times(tx),
+        _read_clock_history(tx),
         _read_policies(tx),
         {row[0]: (row[1], row[2]) for row in identities},
         {row[0]: row[3] for row in identities if len(row) > 3 and row[3] is not None},
@@ -258,7 +259,7 @@ def _read_chunk(tx: Tx, after: int, chunk: int, max_seq: int) -> _Chunk:
     return batch
 
 
-def _batches(lengths: Sequence[tuple[int, int]]) -> Iterator[tuple[int, int]]:
+def _payload_key_ranges(lengths: Sequence[tuple[int, int]]) -> Iterator[tuple[int, int]]:
     """Yield key ranges whose payloads fit in one read. An oversized payload gets a range of its own."""
     first: int | None = None
     last = batch_bytes = 0
@@ -273,6 +274,7 @@ def _batches(lengths: Sequence[tuple[int, int]]) -> Iterator[tuple[int, int]]:
 
 
 def _check_payloads(tx: Tx, batch: _Chunk) -> None:
+    """Check each payload in a chunk against its stored hash, and record mismatches in ``batch.broken``."""
     lengths = []
     for seq, facts in sorted(batch.facts.items()):
         identity_row = batch.identities.get(seq)
@@ -285,7 +287,7 @@ def _check_payloads(tx: Tx, batch: _Chunk) -> None:
                 batch.broken[seq] = "the event's payload hash differs from the delivery's payload hash"
         elif not is_shared or facts.event_hash is not None:
             lengths.append((seq, facts.payload_length))
-    for seq_range in _batches(lengths):
+    for seq_range in _payload_key_ranges(lengths):
         for seq, content_type, payload in tx.rows(sql("verify_payload"), seq_range):
             if seq in batch.identities and payload_hash(content_type, payload) != batch.identities[seq][1]:
                 batch.broken[seq] = "the payload does not match its hash"
@@ -376,7 +378,7 @@ def _check_orphans(tx: Tx, after: bytes, chunk: int, problems: _ProblemCollector
 def _check_events(tx: Tx, after: int, chunk: int, problems: _ProblemCollector) -> int:
     """Check the next chunk of events. Return the last event's number, or 0 if there are no more."""
     prefer_index_scans(tx)
-    times = _read_times(tx)
+    times = _read_clock_history(tx)
     rows = tx.rows(sql("verify_event"), (after, chunk))
     hashes = {}
     for number, raw_id, digest, length, accepted_at, fan_out, deliveries, *retention in rows:
@@ -396,7 +398,7 @@ def _check_events(tx: Tx, after: int, chunk: int, problems: _ProblemCollector) -
             problems.add(
                 None, "clock", f"{name} is dated {format_iso(accepted_at)}, but ledger time is {format_iso(times.now)}"
             )
-    for key_range in _batches([(row[0], row[3]) for row in rows]):
+    for key_range in _payload_key_ranges([(row[0], row[3]) for row in rows]):
         for number, content_type, payload in tx.rows(sql("verify_event_payload"), key_range):
             digest, name = hashes.get(number, (None, ""))
             if digest is not None and payload_hash(content_type, payload) != digest:
@@ -435,7 +437,7 @@ def _check_duplicate_counters(
 def _check_audit_log(ledger: Ledger, problems: _ProblemCollector) -> None:
     for problem in audit_chain.verify_chain(ledger).wrong:
         problems.add(None, "audit", problem.message)
-    times, latest = ledger.read_sync(lambda tx: (_read_times(tx), tx.rows(sql("verify_latest"))[0][0]))
+    times, latest = ledger.read_sync(lambda tx: (_read_clock_history(tx), tx.rows(sql("verify_latest"))[0][0]))
     if times.is_in_future(latest):
         problems.add(
             None,

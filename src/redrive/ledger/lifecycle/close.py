@@ -74,23 +74,25 @@ def lock_state(tx: Tx, seq: int) -> StateRow | None:
     return StateRow._make(rows[0]) if rows else None
 
 
-def _attempt_row(closing: AttemptCompletion, now: int, worker: int | None, next_at: int | None, flags: int) -> Params:
-    outcome = closing.outcome
+def _attempt_row(
+    completion: AttemptCompletion, now: int, worker: int | None, next_at: int | None, flags: int
+) -> Params:
+    outcome = completion.outcome
     return (
-        closing.seq,
-        closing.fence,
-        closing.generation,
-        closing.attempt,
+        completion.seq,
+        completion.fence,
+        completion.generation,
+        completion.attempt,
         worker,
-        closing.started_at,
-        max(now, closing.started_at),
-        closing.duration_us,
+        completion.started_at,
+        max(now, completion.started_at),
+        completion.duration_us,
         outcome.kind,
         outcome.category,
         outcome.status,
         None if outcome.retry_after_us is None else min(max(outcome.retry_after_us, 0), _MAX_BIGINT),
         next_at,
-        closing.deferrals,
+        completion.deferrals,
         int(flags),
         outcome.excerpt if outcome.error is None else outcome.error,  # an attempt that raised has no response
         outcome.location,
@@ -101,7 +103,9 @@ def _attempt_row(closing: AttemptCompletion, now: int, worker: int | None, next_
 def store_results(tx: Tx, closings: Iterable[AttemptCompletion]) -> None:
     """Store the return values of successes that this transaction has recorded."""
     if rows := [
-        (closing.seq, result.json, result.omitted) for closing in closings if (result := closing.outcome.result)
+        (completion.seq, result.json, result.omitted)
+        for completion in closings
+        if (result := completion.outcome.result)
     ]:
         tx.many(sql("result_insert"), rows)
 
@@ -173,10 +177,10 @@ def completion_operation(
     lease: Lease, outcome: Outcome, u: float, duration_us: int
 ) -> Callable[[Tx, int], CompletionStatus]:
     """Return an operation that runs :func:`close_held` as the last step of a handler's own transaction."""
-    closing = AttemptCompletion.of(lease, outcome, u, duration_us)
+    completion = AttemptCompletion.of(lease, outcome, u, duration_us)
 
     def operation(tx: Tx, now: int) -> CompletionStatus:
-        result = close_held(tx, now, closing)
+        result = close_held(tx, now, completion)
         hit("close_in.before_commit")
         return result
 
@@ -199,35 +203,39 @@ def lock_blocked_gates(tx: Tx, closings: Sequence[AttemptCompletion], states: Ma
     """Lock all limit scopes that these outcomes will block, up front, to avoid deadlocks."""
     throttled_targets = {
         (row.handler, row.destination)
-        for closing in closings
-        if blocks_destination(closing.outcome)
-        and (row := states.get(closing.seq)) is not None
+        for completion in closings
+        if blocks_destination(completion.outcome)
+        and (row := states.get(completion.seq)) is not None
         and row.destination
-        and is_current_lease(closing, row)
+        and is_current_lease(completion, row)
     }
     gates.lock_rows(tx, made={gates.throttling_scope(tx, *target) for target in throttled_targets})
 
 
-def _block_destination(tx: Tx, now: int, closing: AttemptCompletion, row: StateRow, policy: Policy) -> None:
+def _block_destination(tx: Tx, now: int, completion: AttemptCompletion, row: StateRow, policy: Policy) -> None:
     """Block the destination, or its whole credential scope, until the Retry-After time."""
-    wait_us = min(closing.outcome.retry_after_us or DEFAULT_BLOCK_US, policy.retry_after_cap)
-    gate = gates.throttling_scope(tx, row.handler, row.destination)
-    if not closing.outcome.retry_after_us and adaptive_rate.is_adaptive(tx, gate):
+    wait_us = min(completion.outcome.retry_after_us or DEFAULT_BLOCK_US, policy.retry_after_cap)
+    scope = gates.throttling_scope(tx, row.handler, row.destination)
+    if not completion.outcome.retry_after_us and adaptive_rate.is_adaptive(tx, scope):
         return
-    gates.block(tx, now, gate, blocked_until(now, wait_us, closing.u), closing.outcome.category)
+    gates.block(tx, now, scope, blocked_until(now, wait_us, completion.u), completion.outcome.category)
 
 
 def _apply_decision(
     tx: Tx,
     now: int,
     worker: int | None,
-    closing: AttemptCompletion,
+    completion: AttemptCompletion,
     row: StateRow,
     decision: Decision,
     policy: Policy,
     *,
     create_dead_letter: bool = True,
 ) -> None:
+    """Write a finished attempt to the history and move its delivery to the state that the retry rule chose.
+
+    A deferred attempt is recorded as a transition instead. A delivery that has finally failed gets a dead letter.
+    """
     counts_as_attempt = decision.entry is EntryKind.ATTEMPT
     is_waiting = decision.disposition is Disposition.WAITING
     # A delivery withdrawn to its replay keeps its delay, so it is not released again any earlier.
@@ -236,30 +244,32 @@ def _apply_decision(
         late_flag = (
             Flag.LATE if row.leased_until is not None and now >= row.leased_until and worker == row.leased_by else 0
         )
-        if closing.outcome is WORKER_LOST:
+        if completion.outcome is WORKER_LOST:
             late_flag = 0
         assert row.started_at is not None  # always set while leased
-        stored_closing = closing._replace(
+        stored_completion = completion._replace(
             deferrals=row.deferrals,
             attempt=row.attempt,
             generation=row.generation,
             started_at=row.started_at,
         )
-        tx.post(sql("attempt_insert"), _attempt_row(stored_closing, now, worker, next_at, decision.flags | late_flag))
-        store_results(tx, [closing])
-        if row.destination and blocks_destination(closing.outcome):
-            _block_destination(tx, now, closing, row, policy)
+        tx.post(
+            sql("attempt_insert"), _attempt_row(stored_completion, now, worker, next_at, decision.flags | late_flag)
+        )
+        store_results(tx, [completion])
+        if row.destination and blocks_destination(completion.outcome):
+            _block_destination(tx, now, completion, row, policy)
         if decision.flags & Flag.RECEIVER_DUPLICATE:
-            tx.post(sql("receiver_duplicate_add"), (json.dumps({closing.seq: 1}),))
+            tx.post(sql("receiver_duplicate_add"), (json.dumps({completion.seq: 1}),))
     elif row.deferrals == 0 or row.last_category != decision.category or decision.hold:
         # Repeated deferrals are coalesced: the count is on the state row, then on the attempt that follows.
-        kind = "interrupted" if closing.outcome.kind is OutcomeKind.INTERRUPTED else "deferred"
-        record_transition(tx, now, closing.seq, kind, row.generation, closing.fence, decision.category)
+        kind = "interrupted" if completion.outcome.kind is OutcomeKind.INTERRUPTED else "deferred"
+        record_transition(tx, now, completion.seq, kind, row.generation, completion.fence, decision.category)
     tx.post(
         sql("state_close"),
         (
-            closing.seq,
-            closing.fence,
+            completion.seq,
+            completion.fence,
             int(decision.disposition),
             decision.attempt,
             next_at if next_at is not None else row.available_at,
@@ -268,18 +278,25 @@ def _apply_decision(
             0 if counts_as_attempt else row.deferrals + 1,
             int(decision.ambiguous),
             decision.category,
-            0 if counts_as_attempt else row.own_faults + (closing.outcome.category is Category.OWN_FAULT),
+            0 if counts_as_attempt else row.own_faults + (completion.outcome.category is Category.OWN_FAULT),
         ),
     )
     if decision.hold is HoldReason.DESTINATION_DISABLED and is_waiting:
-        _release_if_enabled(tx, now, closing.seq, row.destination)
+        _release_if_enabled(tx, now, completion.seq, row.destination)
     if decision.disposition is Disposition.DEAD and create_dead_letter:
         assert decision.cause is not None
         insert_dead_letter(
-            tx, now, closing.seq, row, decision.cause, decision.category, decision.ambiguous, closing.outcome.error
+            tx,
+            now,
+            completion.seq,
+            row,
+            decision.cause,
+            decision.category,
+            decision.ambiguous,
+            completion.outcome.error,
         )
     elif decision.disposition is Disposition.CANCELLED:
-        record_transition(tx, now, closing.seq, "cancelled", row.generation, closing.fence, decision.category)
+        record_transition(tx, now, completion.seq, "cancelled", row.generation, completion.fence, decision.category)
 
 
 def _release_if_enabled(tx: Tx, now: int, seq: int, destination: str) -> None:
@@ -360,6 +377,7 @@ def record_transition(
     actor: str | None = None,
     reason: str | None = None,
 ) -> None:
+    """Append a state change to a delivery's history, with its replay number and fencing token."""
     tx.post(sql("transition_insert"), (seq, now, kind, generation, fence, category, actor, reason))
 
 
@@ -369,44 +387,46 @@ def recorded_outcome(tx: Tx, lease: LeaseKey) -> str | None:
     return next((kind for kind, start in tx.rows(sql("attempt_find"), (seq, fence)) if start == started_at), None)
 
 
-def _was_deferred(tx: Tx, closing: AttemptCompletion, row: StateRow) -> bool:
+def _was_deferred(tx: Tx, completion: AttemptCompletion, row: StateRow) -> bool:
     """Return whether an outcome repeats a deferral or interruption, which ends a lease without an attempt row."""
-    has_ended = 0 < closing.fence < row.fence or (
-        closing.fence == row.fence > 0 and row.disposition != Disposition.LEASED
+    has_ended = 0 < completion.fence < row.fence or (
+        completion.fence == row.fence > 0 and row.disposition != Disposition.LEASED
     )
     return (
-        closing.outcome.kind in UNCHARGED
+        completion.outcome.kind in UNCHARGED
         and has_ended
-        and not tx.rows(sql("attempt_find"), (closing.seq, closing.fence))
+        and not tx.rows(sql("attempt_find"), (completion.seq, completion.fence))
     )
 
 
-def _handle_late_outcome(tx: Tx, now: int, closing: AttemptCompletion, row: StateRow) -> CompletionStatus:
+def _handle_late_outcome(tx: Tx, now: int, completion: AttemptCompletion, row: StateRow) -> CompletionStatus:
     """Handle an outcome whose lease has already ended or whose fencing token is stale."""
-    recorded_kind = recorded_outcome(tx, lease_key(closing))
+    recorded_kind = recorded_outcome(tx, lease_key(completion))
     if recorded_kind is None:
-        return CompletionStatus.ALREADY if _was_deferred(tx, closing, row) else CompletionStatus.UNKNOWN_LEASE
-    if recorded_kind == closing.outcome.kind:
+        return CompletionStatus.ALREADY if _was_deferred(tx, completion, row) else CompletionStatus.UNKNOWN_LEASE
+    if recorded_kind == completion.outcome.kind:
         return CompletionStatus.ALREADY
-    is_current = closing.fence == row.fence and row.disposition != Disposition.LEASED
+    is_current = completion.fence == row.fence and row.disposition != Disposition.LEASED
     policy = load_policy(tx, row.policy_version)
-    decision = decide(_retry_state(row), closing.outcome, policy, now, closing.u) if is_current else None
+    decision = decide(_retry_state(row), completion.outcome, policy, now, completion.u) if is_current else None
     if decision is not None and decision.disposition != row.disposition:
-        finish_waiting(tx, closing.seq, row, decision.disposition, closing.outcome.category, ambiguous=False)
+        finish_waiting(tx, completion.seq, row, decision.disposition, completion.outcome.category, ambiguous=False)
         record_transition(
             tx,
             now,
-            closing.seq,
-            f"late_{closing.outcome.kind}",
+            completion.seq,
+            f"late_{completion.outcome.kind}",
             row.generation,
-            closing.fence,
-            closing.outcome.category,
+            completion.fence,
+            completion.outcome.category,
         )
-        store_results(tx, [closing])
+        store_results(tx, [completion])
         return CompletionStatus.LATE_ACCEPTED
-    kind = f"evidence_{closing.outcome.kind}"
-    for transition_kind in (kind, f"late_{closing.outcome.kind}"):
-        if tx.rows(sql("transition_known"), (closing.seq, transition_kind, closing.fence, closing.outcome.category)):
+    kind = f"evidence_{completion.outcome.kind}"
+    for transition_kind in (kind, f"late_{completion.outcome.kind}"):
+        if tx.rows(
+            sql("transition_known"), (completion.seq, transition_kind, completion.fence, completion.outcome.category)
+        ):
             return CompletionStatus.ALREADY
-    record_transition(tx, now, closing.seq, kind, row.generation, closing.fence, closing.outcome.category)
+    record_transition(tx, now, completion.seq, kind, row.generation, completion.fence, completion.outcome.category)
     return CompletionStatus.EVIDENCE

@@ -50,8 +50,8 @@ def group_failures(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKe
     if not failures or len({c.seq for c in closings}) < len(closings):  # outcomes of one delivery must stay in order
         return {}
     groups: defaultdict[tuple[object, ...], list[Failure]] = defaultdict(list)
-    for closing in failures:
-        lease, outcome = closing.lease, closing.outcome
+    for completion in failures:
+        lease, outcome = completion.lease, completion.outcome
         if lease is None or blocks_destination(outcome) or not 0 <= (outcome.retry_after_us or 0) <= _MAX_BIGINT:
             continue
         if (policy := policies.get_cached(lease.policy_version)) is None:
@@ -59,12 +59,12 @@ def group_failures(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKe
         state = DeliverySnapshot(
             Disposition.LEASED, lease.attempt, lease.max_attempts, lease.deadline_at, 0, lease.ambiguous
         )
-        decision = decide(state, outcome, policy, lease.started_at, closing.u)
+        decision = decide(state, outcome, policy, lease.started_at, completion.u)
         cause, flags = decision.cause, decision.flags._value_
         if cause is DeadLetterCause.AGE_EXHAUSTED or flags & _SPECIAL:  # a pause may have extended the deadline
             continue
         # Raw values and a plain tuple, because this runs for every failure.
-        verdict = (
+        batch_key = (
             outcome.kind._value_,
             outcome.category._value_,
             outcome.status,
@@ -75,17 +75,17 @@ def group_failures(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKe
             None if cause is None else cause._value_,
             lease.policy_version,
         )
-        groups[verdict].append((closing, decision.delay_us))
-    return {FailureBatchKey._make(verdict): members for verdict, members in groups.items()}
+        groups[batch_key].append((completion, decision.delay_us))
+    return {FailureBatchKey._make(batch_key): members for batch_key, members in groups.items()}
 
 
 def report_dead_letters(closings: Sequence[AttemptCompletion], cause: str, now: int) -> None:
     """Log and announce the dead letters of a committed batch."""
-    for closing in closings:
+    for completion in closings:
         if DEAD_LETTER_LOGGER.is_silent:
             break
-        assert closing.lease is not None
-        category, error = closing.outcome.category, closing.outcome.error
+        assert completion.lease is not None
+        category, error = completion.outcome.category, completion.outcome.error
         last_result = category if error is None else f"{category} ({error})"
-        DEAD_LETTER_LOGGER.log(closing.delivery_id, closing.lease.handler, cause, last_result)
-    announce_all(DeadLetterRef(closing.delivery_id, closing.generation, now) for closing in closings)
+        DEAD_LETTER_LOGGER.log(completion.delivery_id, completion.lease.handler, cause, last_result)
+    announce_all(DeadLetterRef(completion.delivery_id, completion.generation, now) for completion in closings)

@@ -76,9 +76,9 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     prefer_index_scans(tx, sort=False)
     unstarted = redrives.unstarted_deliveries(tx, redrive.number, resend=redrive.is_resend)
     withdrawn = [item for item in unstarted if item.seq in locked_seqs and item.disposition == Disposition.WAITING]
-    busy_seqs = {item.seq for item in unstarted if item.seq not in locked_seqs}
+    contended_seqs = {item.seq for item in unstarted if item.seq not in locked_seqs}
     if not withdrawn:
-        return busy_seqs
+        return contended_seqs
     if redrive.is_resend:
         tx.many(sql("cancel_waiting"), [(item.seq,) for item in withdrawn])
     else:
@@ -97,12 +97,13 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
         sql("redrive_withdrawn"),
         (redrive.number, len(pending_ids), len(held_ids), min(pending_ids, default=redrives.MAX_NUMBER) - 1),
     )
-    return busy_seqs
+    return contended_seqs
 
 
 def _set_item_states(
     tx: Tx, now: int, redrive: RedriveView, item_ids: Sequence[int], state: str, reason: str | None
 ) -> None:
+    """Set the state of a replay's items, such as pending (``to_go``) or skipped."""
     if item_ids and redrive.is_resend and state == "to_go":
         tx.many(sql("resend_item_set"), [(redrive.number, item, state, reason, now, 0) for item in item_ids])
     elif item_ids:

@@ -33,13 +33,15 @@ def accept_merging(tx: Tx, order: EnqueueRequest, insert: Insert) -> list[Enqueu
     so the transaction remains usable.
     """
     merger = _Merger(tx, order, insert)
-    ordinary = {index: item for index, item in enumerate(order.items) if item.merge is None}
+    unmerged_items = {index: item for index, item in enumerate(order.items) if item.merge is None}
     # Locking in key order prevents deadlocks between batches.
-    keyed = sorted((item.merge.key_id, index, item.merge) for index, item in enumerate(order.items) if item.merge)
+    mergeable_items = sorted(
+        (item.merge.key_id, index, item.merge) for index, item in enumerate(order.items) if item.merge
+    )
     with tx.savepoint():
-        results = {index: merger.accept(order.items[index], merge) for _, index, merge in keyed}
-        if ordinary:
-            results.update(zip(ordinary, merger.store(*ordinary.values()), strict=True))
+        results = {index: merger.accept(order.items[index], merge) for _, index, merge in mergeable_items}
+        if unmerged_items:
+            results.update(zip(unmerged_items, merger.store(*unmerged_items.values()), strict=True))
     return [results[index] for index in sorted(results)]
 
 
@@ -73,10 +75,13 @@ class _Merger:
     insert: Insert
 
     def accept(self, item: NewDelivery, merge: Merge) -> EnqueueResult:
-        newest, earlier, first_at = self.tx.rows(sql("pending_key_lock"), (merge.key_id,))[0]
-        unfinished = [job for seq in (newest, *json.loads(earlier)) if seq and (job := self._read_job(seq))]
+        """Merge a new job into the pending job with the same key, or store it if no such job can absorb it."""
+        newest_seq, earlier_seqs_json, first_at = self.tx.rows(sql("pending_key_lock"), (merge.key_id,))[0]
+        unfinished_jobs = [
+            job for seq in (newest_seq, *json.loads(earlier_seqs_json)) if seq and (job := self._read_job(seq))
+        ]
         now = ledger_now(self.tx, 0)  # read after waiting for the key
-        if pending := self._lock_pending(unfinished, item, now):
+        if pending := self._lock_pending(unfinished_jobs, item, now):
             timing = self._timing(pending, item)
             due_at = now + item.delay_us if item.available_at is None else item.available_at
             if merge.mode is MergeMode.DEBOUNCE:
@@ -89,8 +94,8 @@ class _Merger:
             result = self._replace(pending, item, timing, now)
         else:
             result, first_at = self.store(item)[0], now
-        earlier = json.dumps([job.seq for job in unfinished])
-        self.tx.run(sql("pending_key_set"), (merge.key_id, result.seq, earlier, first_at))
+        earlier_seqs_json = json.dumps([job.seq for job in unfinished_jobs])
+        self.tx.run(sql("pending_key_set"), (merge.key_id, result.seq, earlier_seqs_json, first_at))
         return result
 
     def store(self, *items: NewDelivery) -> list[EnqueueResult]:
@@ -113,8 +118,8 @@ class _Merger:
     def _lock_pending(self, jobs: Iterable[_PendingJob], item: NewDelivery, now: int) -> _PendingJob | None:
         """Lock the first job that can absorb new work, and return its current state."""
         for job in jobs:
-            usable = job.disposition == Disposition.WAITING and not self._timing(job, item).expiring(now)
-            if usable and self.tx.rows(sql("pending_job_lock"), (job.seq,)):
+            can_merge = job.disposition == Disposition.WAITING and not self._timing(job, item).expiring(now)
+            if can_merge and self.tx.rows(sql("pending_job_lock"), (job.seq,)):
                 return self._read_job(job.seq)
         return None
 

@@ -44,7 +44,7 @@ def reap(
     """
     handlers = {handler for handler, _ in known}
     age_stopping_pauses = pauses.age_stopping_pauses(tx)
-    spared_count = 0
+    extended_count = 0
     lost_targets: list[tuple[str, str]] = []
 
     def reap_lost(index: int, lease: Row) -> None:
@@ -52,10 +52,10 @@ def reap(
             lost_targets.append((row.handler, row.destination))
 
     def expire_aged(_: int, waiting: Row) -> None:
-        nonlocal spared_count
+        nonlocal extended_count
         seq, envelope_version = waiting
         if age_stopping_pauses and pauses.credit_paused_time(tx, now, seq, age_stopping_pauses):
-            spared_count += 1
+            extended_count += 1
             return
         _expire(tx, now, seq, envelope_version, handlers, known)
 
@@ -66,7 +66,7 @@ def reap(
     lease_count = _process_expired(tx, sql("reap_leases"), cutoff, limit, reap_lost)
     aged_count = _process_expired(tx, sql("reap_ages"), now, limit, expire_aged)
     return ReapResult(
-        lease_count, aged_count - spared_count, more=limit in (lease_count, aged_count), lost=tuple(lost_targets)
+        lease_count, aged_count - extended_count, more=limit in (lease_count, aged_count), lost=tuple(lost_targets)
     )
 
 
@@ -78,12 +78,12 @@ def reap_lease(tx: Tx, now: int, seq: int, expired_by: int) -> None:
 
 
 def _record_loss(tx: Tx, now: int, lease: Row, jitter_sample: float) -> StateRow | None:
-    """Close a lost worker's attempt and return the delivery's new state."""
+    """Record a lost worker's attempt as having an unknown outcome, and return the delivery's new state."""
     seq, fence, generation, attempt, started_at, deferrals, worker = lease
-    closing = AttemptCompletion(
+    completion = AttemptCompletion(
         seq, fence, generation, attempt, started_at, deferrals, WORKER_LOST, jitter_sample, max(0, now - started_at)
     )
-    close_one(tx, now, worker, closing)
+    close_one(tx, now, worker, completion)
     if (row := lock_state(tx, seq)) is not None:
         _mark_for_isolation(tx, seq, generation, row)
     return row

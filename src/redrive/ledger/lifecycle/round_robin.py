@@ -43,4 +43,5 @@ class RoundRobin:
 
 
 def _claim_kind(wants: LaneDemand) -> tuple[bool, bool]:
+    """Return whether a claim requests first attempts and retries. Each combination has its own rotation."""
     return wants.fresh > 0, wants.retry > 0

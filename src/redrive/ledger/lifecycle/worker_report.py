@@ -57,13 +57,13 @@ def _update_destinations(tx: Tx, now: int, tallies: Sequence[DestinationTally], 
     """
     watched_names = {name for (name,) in tx.rows(sql("breakers_doubted"), (now - rules.window_us,))}
     # To avoid deadlocks, lock the windows in name order, then the gate rows in the same order as claims.
-    relevant = sorted(
+    relevant_tallies = sorted(
         (tally for tally in tallies if tally.failed or tally.destination in watched_names),
         key=lambda tally: tally.destination,
     )
     windows = {
         tally.destination: _add_to_window(tx, now, tally, rules.window_start(now, tally.longest_us))
-        for tally in relevant
+        for tally in relevant_tallies
     }
     names_to_open = {name for name, window in windows.items() if _would_open(tx, now, name, window, rules)}
     rate_changes = adaptive_rate.compute_changes(tx, now, tallies)
@@ -71,7 +71,7 @@ def _update_destinations(tx: Tx, now: int, tallies: Sequence[DestinationTally], 
     adaptive_rate.apply(tx, now, rate_changes)
     return frozenset(
         tally.destination
-        for tally in relevant
+        for tally in relevant_tallies
         if _update_breaker(
             tx, now, tally, windows[tally.destination], rules, may_open=tally.destination in names_to_open
         )

@@ -41,27 +41,29 @@ def compute_changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> di
         Gate(GateKind(kind), name): (Rate(tokens, per_us), changed_at)
         for kind, name, tokens, per_us, changed_at in tx.rows(sql("gates_paced"))
     }
-    counts_by_gate: dict[Gate, list[int]] = {}
+    counts_by_scope: dict[Gate, list[int]] = {}
     # Look up the scope only of destinations that may have a rate, so that the other destinations cost no query.
-    paced_names = {gate.name for gate in current_rates}
-    if any(gate.kind is GateKind.CREDENTIAL for gate in current_rates):
-        paced_names |= {name for name, scope in tx.rows(sql("destination_credentials")) if scope in paced_names}
+    rate_limited_names = {limit_scope.name for limit_scope in current_rates}
+    if any(limit_scope.kind is GateKind.CREDENTIAL for limit_scope in current_rates):
+        rate_limited_names |= {
+            name for name, scope in tx.rows(sql("destination_credentials")) if scope in rate_limited_names
+        }
     for tally in tallies:
-        if tally.throttled or tally.destination in paced_names:
-            counts = counts_by_gate.setdefault(gates.throttling_scope(tx, WEBHOOK, tally.destination), [0, 0])
+        if tally.throttled or tally.destination in rate_limited_names:
+            counts = counts_by_scope.setdefault(gates.throttling_scope(tx, WEBHOOK, tally.destination), [0, 0])
             counts[0] += tally.succeeded
             counts[1] += tally.throttled
     rate_changes: dict[Gate, RateChange] = {}
-    for gate, (succeeded, throttled) in counts_by_gate.items():
-        if gate in current_rates:
-            rate, changed_at = current_rates[gate]
+    for limit_scope, (succeeded, throttled) in counts_by_scope.items():
+        if limit_scope in current_rates:
+            rate, changed_at = current_rates[limit_scope]
             if now >= changed_at + STEP_US and (succeeded or throttled):
-                rate_changes[gate] = RateChange(next_adaptive_rate(rate, succeeded, throttled), is_new=False)
-        elif throttled and ((view := gates.find(tx, now, gate)) is None or view.origin is None):
-            rate_changes[gate] = RateChange(next_adaptive_rate(None, succeeded, throttled), is_new=True)
+                rate_changes[limit_scope] = RateChange(next_adaptive_rate(rate, succeeded, throttled), is_new=False)
+        elif throttled and ((view := gates.find(tx, now, limit_scope)) is None or view.origin is None):
+            rate_changes[limit_scope] = RateChange(next_adaptive_rate(None, succeeded, throttled), is_new=True)
     return rate_changes | {
-        gate: RateChange(None, is_new=False)
-        for gate, (_, changed_at) in current_rates.items()
+        limit_scope: RateChange(None, is_new=False)
+        for limit_scope, (_, changed_at) in current_rates.items()
         if now >= changed_at + QUIET_US
     }
 

@@ -246,6 +246,7 @@ def age_stopping_pauses(tx: Tx) -> list[PauseView]:
 
 
 def _unsettled_pauses(tx: Tx) -> list[PauseView]:
+    """Return the pauses that are active, or have ended but still owe deadline extensions to deliveries."""
     return [build_view(row) for row in tx.rows(sql("pause_list"), (_MAX_LISTED,))]
 
 
@@ -271,13 +272,13 @@ def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int)
 def owed_extension_us(tx: Tx, now: int, seq: int) -> int:
     """Return the deadline extension, in microseconds, owed to a delivery that the caller has locked."""
     pauses = age_stopping_pauses(tx)
-    rows = _read_aging_rows(tx, [seq]) if pauses else {}
+    rows = _read_deadline_rows(tx, [seq]) if pauses else {}
     return uncredited_pause_us(rows[seq], pauses, now) if seq in rows else 0
 
 
 def credit_paused_time(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView]) -> bool:
     """Extend a waiting delivery's deadline by its paused time. Return False if it would still be expired."""
-    row = _read_aging_rows(tx, [seq])[seq]
+    row = _read_deadline_rows(tx, [seq])[seq]
     extension_us = uncredited_pause_us(row, pauses, now)
     if not extension_us or row.deadline_at + extension_us <= now:
         return False
@@ -297,7 +298,7 @@ def extend_deadlines(tx: Tx, now: int, amounts: Mapping[DeadlineRow, int]) -> No
 
 def extend_deadline(tx: Tx, now: int, seq: int, amount: int) -> None:
     """Extend the deadline of one waiting delivery, which the caller has locked."""
-    extend_deadlines(tx, now, {_read_aging_rows(tx, [seq])[seq]: amount})
+    extend_deadlines(tx, now, {_read_deadline_rows(tx, [seq])[seq]: amount})
 
 
 def run_maintenance(tx: Tx, now: int) -> bool:
@@ -328,18 +329,18 @@ def _extend_deadlines(tx: Tx, now: int, pause_row: Row) -> DeadlineExtension:
 
     If a delivery is locked, or is running and owed an extension, the next call starts from that delivery.
     """
-    pause, after = build_view(pause_row), pause_row[-1]
+    pause, after_seq = build_view(pause_row), pause_row[-1]
     prefer_index_scans(tx, sort=False)
     pauses = age_stopping_pauses(tx)
     queries = {"tenant": "age_seqs_tenant", "destination": "age_seqs_destination"}
-    params: tuple[Any, ...] = (after, SCAN_LIMIT)
+    params: tuple[Any, ...] = (after_seq, SCAN_LIMIT)
     if pause.kind in queries:
-        count, last_seq, live_json = tx.rows(sql(queries[pause.kind]), (*params, pause.name))[0]
+        count, last_seq, unfinished_json = tx.rows(sql(queries[pause.kind]), (*params, pause.name))[0]
     else:
-        count, last_seq, live_json = tx.rows(sql("age_seqs_all"), params)[0]
-    seqs: list[int] = json.loads(live_json)
+        count, last_seq, unfinished_json = tx.rows(sql("age_seqs_all"), params)[0]
+    seqs: list[int] = json.loads(unfinished_json)
     chunk = seqs[:CHUNK_SIZE]
-    rows = _read_aging_rows(tx, chunk)
+    rows = _read_deadline_rows(tx, chunk)
     extensions: dict[DeadlineRow, int] = {}
     blocked_seq: int | None = None
     for seq in chunk:
@@ -350,14 +351,14 @@ def _extend_deadlines(tx: Tx, now: int, pause_row: Row) -> DeadlineExtension:
         elif extension_us and row.disposition == Disposition.WAITING:
             extensions[row] = extension_us
     extend_deadlines(tx, now, extensions)
-    cursor = chunk[-1] if len(seqs) > CHUNK_SIZE else last_seq if last_seq is not None else after
+    cursor = chunk[-1] if len(seqs) > CHUNK_SIZE else last_seq if last_seq is not None else after_seq
     is_done = blocked_seq is None and len(seqs) <= CHUNK_SIZE and count < SCAN_LIMIT
-    cursor = cursor if blocked_seq is None else max(after, blocked_seq - 1)
-    if is_done or cursor > after:
+    cursor = cursor if blocked_seq is None else max(after_seq, blocked_seq - 1)
+    if is_done or cursor > after_seq:
         tx.run(sql("pause_swept"), (pause.number, cursor, now if is_done else None))
-    return DeadlineExtension(is_done, moved=is_done or bool(extensions) or cursor > after)
+    return DeadlineExtension(is_done, moved=is_done or bool(extensions) or cursor > after_seq)
 
 
-def _read_aging_rows(tx: Tx, seqs: Sequence[int]) -> dict[int, DeadlineRow]:
+def _read_deadline_rows(tx: Tx, seqs: Sequence[int]) -> dict[int, DeadlineRow]:
     rows = [DeadlineRow._make(row) for row in tx.rows(sql("age_rows"), (json.dumps(list(seqs)),))] if seqs else []
     return {row.seq: row for row in rows}

@@ -148,41 +148,49 @@ class _PurgeRun:
     # Deliveries.
 
     def _purge_known_spans(self) -> Iterator[None]:
+        """Revisit the ranges of deliveries (spans) saved by earlier purges, and delete those that have expired.
+
+        A span's record is updated if any of its deliveries remain, and deleted otherwise.
+        """
         cutoffs = (*(self.cutoffs[state] for state in FINAL_STATES), self.latest_cutoff)
-        for after, last in self.ledger.read_sync(lambda tx: tx.rows(sql("retention_due"), cutoffs)):
+        for after_seq, last_seq in self.ledger.read_sync(lambda tx: tx.rows(sql("retention_due"), cutoffs)):
             if self.remaining <= 0:
                 self.has_more = True
                 return
-            span = _Span(self, after, self._scan(after, last, _MAX_BIGINT))
+            span = _Span(self, after_seq, self._scan(after_seq, last_seq, _MAX_BIGINT))
             yield from span.delete_expired()
             if not self.dry_run:
-                row = span.summary(last)
+                row = span.summary(last_seq)
                 statement = sql("retention_span_update" if span.stay else "retention_span_delete")
                 self._write(lambda tx, now: tx.run(statement, row if span.stay else row[:2]))  # noqa: B023 - run at once
                 yield
 
     def _purge_new_spans(self) -> Iterator[None]:
-        after, recording = self.frontier, not self.dry_run
+        """Delete expired deliveries beyond the ranges (spans) that earlier purges saved, a page at a time.
+
+        A full page of old deliveries is saved as a span, so that later purges rescan it only when necessary.
+        """
+        after_seq, should_save_span = self.frontier, not self.dry_run
         while True:
             if self.remaining <= 0:
                 self.has_more = True
                 return
-            rows = self._scan(after, _MAX_BIGINT, _SPAN)
+            rows = self._scan(after_seq, _MAX_BIGINT, _SPAN)
             old_rows = [row for row in rows if row[2] <= self.latest_cutoff]
-            span = _Span(self, after, old_rows)
+            span = _Span(self, after_seq, old_rows)
             yield from span.delete_expired()
             if not self._should_continue([row[2] for row in rows], self.latest_cutoff):
                 return
-            after = rows[-1][0]
-            recording = (
-                recording
+            after_seq = rows[-1][0]
+            should_save_span = (
+                should_save_span
                 and len(old_rows) == _SPAN
                 and max(row[2] for row in old_rows) <= self.now - _MAX_TRANSACTION_US
             )
-            if recording:
-                row = span.summary(after)
+            if should_save_span:
+                row = span.summary(after_seq)
                 # If a concurrent run has stored a span with different bounds, let it store the following spans too.
-                recording = self._write(lambda tx, now: tx.run(sql("retention_span_insert"), row)) > 0  # noqa: B023
+                should_save_span = self._write(lambda tx, now: tx.run(sql("retention_span_insert"), row)) > 0  # noqa: B023
                 yield
 
     def _should_continue(self, enqueue_times: list[int], cutoff: int) -> bool:
@@ -193,10 +201,10 @@ class _PurgeRun:
         """
         return len(enqueue_times) == _SPAN and any(at <= cutoff or at > self.now for at in enqueue_times)
 
-    def _scan(self, after: int, last: int, limit: int) -> list[Row]:
+    def _scan(self, after_seq: int, last_seq: int, limit: int) -> list[Row]:
         def query(tx: Tx) -> list[Row]:
             prefer_index_scans(tx)
-            return tx.rows(sql("retention_look"), (after, last, limit))
+            return tx.rows(sql("retention_look"), (after_seq, last_seq, limit))
 
         return self.ledger.read_sync(query)
 
@@ -268,6 +276,7 @@ class _PurgeRun:
         return owns_cursor
 
     def _purge_tombstones(self) -> Iterator[None]:
+        """Delete the expired IDs that purged deliveries and events left behind for deduplication, in batches."""
         cutoff = self._cutoff(self.rules.identity)
         if self.dry_run:
             row = self.ledger.read_sync(lambda tx: tx.rows(sql("retention_tombstones"), (cutoff,)))[0]
@@ -316,15 +325,16 @@ class _Span:
     """A scanned range of deliveries, split into those to delete and those to keep."""
 
     def __init__(self, run: _PurgeRun, after: int, rows: Iterable[Row]) -> None:
+        """Sort a scanned range of deliveries into those past their retention period and those that must stay."""
         self._run = run
-        self._after = after
+        self._after_seq = after
         self.stay = False
-        self._unfinished = 0
-        self._oldest: dict[Disposition, int] = {}
+        self._has_unfinished = 0
+        self._oldest_kept_at: dict[Disposition, int] = {}
         self._expired: list[tuple[int, Disposition, int]] = []
         for seq, disposition, _, is_open, ended_at in rows:
             if ended_at is None or is_open:
-                self.stay, self._unfinished = True, 1
+                self.stay, self._has_unfinished = True, 1
                 continue
             final_state = Disposition(disposition)
             if ended_at <= run.cutoffs[final_state]:
@@ -333,8 +343,9 @@ class _Span:
                 self._keep(final_state, ended_at)
 
     def _keep(self, final_state: Disposition, ended_at: int) -> None:
+        """Note that a finished delivery stays in this range, tracking the oldest end time for each final state."""
         self.stay = True
-        self._oldest[final_state] = min(ended_at, self._oldest.get(final_state, ended_at))
+        self._oldest_kept_at[final_state] = min(ended_at, self._oldest_kept_at.get(final_state, ended_at))
 
     def delete_expired(self) -> Iterator[None]:
         """Delete expired deliveries up to the run's limit, yielding after each transaction."""
@@ -359,9 +370,9 @@ class _Span:
     def summary(self, last: int) -> tuple[int | None, ...]:
         """Build the row that records this scanned range's bounds, unfinished work and oldest remaining deliveries."""
         return (
-            self._after,
+            self._after_seq,
             last,
             self._run.now,
-            self._unfinished,
-            *(self._oldest.get(state) for state in FINAL_STATES),
+            self._has_unfinished,
+            *(self._oldest_kept_at.get(state) for state in FINAL_STATES),
         )

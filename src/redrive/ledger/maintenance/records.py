@@ -47,6 +47,7 @@ class RecordPurge:
             yield from self._purge_workers(workers)
 
     def _purge_replays(self, replays: list[int]) -> Iterator[None]:
+        """Delete the given replays and their items in batches, except replays that a delivery still refers to."""
         for replay in replays:
             if self._read("old_replay_used", replay)[0][0]:
                 continue
@@ -57,13 +58,13 @@ class RecordPurge:
 
     def _purge_workers(self, workers: set[int]) -> Iterator[None]:
         """Delete the workers that no delivery names. Only deliveries enqueued before the cutoff can name one."""
-        after = 0
-        while workers and (page := self._read("old_workers_page", after, _PAGE)):
+        after_seq = 0
+        while workers and (page := self._read("old_workers_page", after_seq, _PAGE)):
             # A time in the future comes from a clock that was ahead, and says nothing about later rows.
             if all(self._cutoff + _HEARTBEAT_MARGIN_US < queued_at <= self._now for _, queued_at in page):
                 break
-            workers -= {row[0] for row in self._read("old_workers_used", after, page[-1][0])}
-            after = page[-1][0]
+            workers -= {row[0] for row in self._read("old_workers_used", after_seq, page[-1][0])}
+            after_seq = page[-1][0]
             yield
         yield from self._purge_numbered("workers", sorted(workers))
 

@@ -128,16 +128,21 @@ def _decode_enqueued(item: NewDelivery, row: Row) -> EnqueueResult:
 
 
 def _accept(
-    tx: Tx, environment: str, orders: Sequence[EnqueueRequest], mode: int, policies: dict[int, str]
+    tx: Tx, environment: str, requests: Sequence[EnqueueRequest], mode: int, policies: dict[int, str]
 ) -> list[list[EnqueueResult]]:
-    items = [item for order in orders for item in order.items]
+    """Insert the deliveries of several enqueue requests in one statement, and return each request's results."""
+    items = [item for request in requests for item in request.items]
     if not items:
-        return [[] for _ in orders]
-    call_numbers = [number for number, order in enumerate(orders, 1) for _ in order.items]
-    first_order = orders[0]
-    params = _accept_params(environment, items, call_numbers, first_order.path, first_order.producer, mode, policies)
+        return [[] for _ in requests]
+    call_numbers = [number for number, request in enumerate(requests, 1) for _ in request.items]
+    first_request = requests[0]
+    params = _accept_params(
+        environment, items, call_numbers, first_request.path, first_request.producer, mode, policies
+    )
     rows = iter(tx.rows(sql("accept"), params))
-    return [[_decode_enqueued(item, row) for item, row in zip(order.items, rows, strict=False)] for order in orders]
+    return [
+        [_decode_enqueued(item, row) for item, row in zip(request.items, rows, strict=False)] for request in requests
+    ]
 
 
 def _accept_params(
@@ -149,6 +154,7 @@ def _accept_params(
     mode: int,
     policies: dict[int, str],
 ) -> Params:
+    """Pack deliveries into the enqueue statement's parameters, sending each set of shared fields only once."""
     kinds: dict[tuple[Any, ...], int] = {}
     kind_numbers: list[int] = []
     for shared_fields, run in groupby(items, _KIND):  # comparing neighbours is faster than hashing each policy
@@ -189,7 +195,7 @@ def _encode_kind(
     merge: Merge | None,
     budget: tuple[int, int] | None,
 ) -> str:
-    """Encode one entry of the ``kinds`` parameter as JSON."""
+    """Encode as JSON the fields that a group of new deliveries share, for the SQL ``kinds`` parameter."""
     attempts, deadline = budget or (policy.max_attempts, None)
     kind = {
         "handler": handler,
@@ -215,11 +221,12 @@ def _encode_kind(
     return json.dumps(kind)
 
 
-def _publish(tx: Tx, environment: str, orders: Sequence[PublishRequest], mode: int) -> list[list[PublishResult]]:
-    events = [event for order in orders for event in order.events]
+def _publish(tx: Tx, environment: str, requests: Sequence[PublishRequest], mode: int) -> list[list[PublishResult]]:
+    """Store the events of several publish requests in one statement, and return each request's results."""
+    events = [event for request in requests for event in request.events]
     if not events:
-        return [[] for _ in orders]
-    first_order = orders[0]
+        return [[] for _ in requests]
+    first_request = requests[0]
     params = (
         environment,
         json.dumps([_event_header(event) for event in events]),
@@ -227,15 +234,16 @@ def _publish(tx: Tx, environment: str, orders: Sequence[PublishRequest], mode: i
         b"".join([event.payload_hash for event in events]),
         b"".join([event.payload for event in events]),
         array_literal(accumulate(len(event.payload) for event in events)),
-        array_literal(number for number, order in enumerate(orders, 1) for _ in order.events),
-        first_order.path,
-        first_order.producer,
+        array_literal(number for number, request in enumerate(requests, 1) for _ in request.events),
+        first_request.path,
+        first_request.producer,
         mode,
-        first_order.path != ENGINES_PATH,
+        first_request.path != ENGINES_PATH,
     )
     rows = iter(tx.rows(sql("publish"), params))
     return [
-        [_decode_published(event, *row) for event, row in zip(order.events, rows, strict=False)] for order in orders
+        [_decode_published(event, *row) for event, row in zip(request.events, rows, strict=False)]
+        for request in requests
     ]
 
 

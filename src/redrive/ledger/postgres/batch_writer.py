@@ -128,10 +128,11 @@ class RequestWriter:
         return True
 
     def _write(self, group: list[PendingWrite], mode: int) -> None:
-        orders = [pending.request for pending in group]
+        """Write a batch of requests in one statement, retrying after a lost connection or a rollback."""
+        requests = [pending.request for pending in group]
         policies: dict[int, str] = {}
-        for order in orders:
-            policies.update(accept.policies_of(order))
+        for request in requests:
+            policies.update(accept.policies_of(request))
         started_at = time.monotonic()
         failures = 0
         while True:
@@ -142,7 +143,7 @@ class RequestWriter:
                     since = min(pending.queued_at for pending in group)
                     attempt_mode = mode | (accept.retry_mode(time.monotonic() - since) if maybe_committed else 0)
                     results = self._transactions.statement(
-                        conn, "enqueue", partial(self._take_all, orders, attempt_mode, policies)
+                        conn, "enqueue", partial(self._write_requests, requests, attempt_mode, policies)
                     )
                 break
             except LedgerError as exc:
@@ -155,22 +156,22 @@ class RequestWriter:
                 time.sleep(backoff(failures))
         with self._lock:
             if not self.has_policies(policies):  # a rejected call stores nothing, not even its policies
-                accepted_orders = [
-                    order for order, result in zip(orders, results, strict=True) if not accept.is_rejected(result)
+                accepted_requests = [
+                    request for request, result in zip(requests, results, strict=True) if not accept.is_rejected(result)
                 ]
-                self._stored_policies.update(*map(accept.policies_of, accepted_orders))
+                self._stored_policies.update(*map(accept.policies_of, accepted_requests))
             for pending in group:
                 self._unrecorded_rejections.update(pending.rejected)
-            uncounted, self._unrecorded_rejections = self._unrecorded_rejections, Counter()
+            rejection_counts, self._unrecorded_rejections = self._unrecorded_rejections, Counter()
         for pending, result in zip(group, results, strict=True):
             pending.result = result
-        if uncounted:
-            self._count(uncounted)
+        if rejection_counts:
+            self._count(rejection_counts)
 
-    def _take_all(
-        self, orders: list[WriteRequest[Any]], mode: int, policies: dict[int, str], tx: PostgresTx
+    def _write_requests(
+        self, requests: list[WriteRequest[Any]], mode: int, policies: dict[int, str], tx: PostgresTx
     ) -> list[Any]:
-        return accept.write_requests(tx, self._ledger_identity, orders, mode, policies)
+        return accept.write_requests(tx, self._ledger_identity, requests, mode, policies)
 
     def _count(self, counts: Counter[str]) -> None:
         """Increment the counters of rejected calls. On any error, keep the counts for the next write."""

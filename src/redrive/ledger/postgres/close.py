@@ -26,15 +26,15 @@ def group_successes(closings: Sequence[AttemptCompletion]) -> dict[Group, list[A
     If a delivery appears more than once in ``closings``, only its first entry is considered.
     """
     groups: dict[Group, list[AttemptCompletion]] = {}
-    first_by_seq = {closing.seq: closing for closing in reversed(closings)}
+    first_by_seq = {completion.seq: completion for completion in reversed(closings)}
     outcome, members = None, []
-    for closing in map(first_by_seq.__getitem__, sorted(first_by_seq)):
-        if closing.outcome is not outcome:  # most attempts share one object
-            outcome = closing.outcome
+    for completion in map(first_by_seq.__getitem__, sorted(first_by_seq)):
+        if completion.outcome is not outcome:  # most attempts share one object
+            outcome = completion.outcome
             is_plain = outcome.kind in SUCCESS and outcome.excerpt is None and not outcome.flags._value_ & _DUPLICATE
             group = (outcome.kind, outcome.category, outcome.status, outcome.flags._value_)
             members = groups.setdefault(group, []) if is_plain else []
-        members.append(closing)
+        members.append(completion)
     return groups
 
 
@@ -42,16 +42,16 @@ def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[At
     """Record one group of successes whose leases are still valid. Return the keys of the leases recorded."""
     kind, category, status, flags = group
     columns = list(zip(*map(_SUCCESS_COLUMNS, closings), strict=True))
-    ((closed_seqs,),) = tx.rows(
+    ((recorded_seqs,),) = tx.rows(
         sql("close_successes"),
         (worker, *map(array_literal, columns), str(kind), str(category), status, flags, int(AFTER_SUCCESS[kind])),
     )
-    if len(closed_seqs) == len(closings):
+    if len(recorded_seqs) == len(closings):
         store_results(tx, closings)
         return set(zip(columns[0], columns[1], columns[4], strict=True))
-    closed_set = set(closed_seqs)
-    store_results(tx, (c for c in closings if c.seq in closed_set))
-    return {lease_key(c) for c in closings if c.seq in closed_set}
+    recorded_set = set(recorded_seqs)
+    store_results(tx, (c for c in closings if c.seq in recorded_set))
+    return {lease_key(c) for c in closings if c.seq in recorded_set}
 
 
 def close_failures(
@@ -59,21 +59,21 @@ def close_failures(
 ) -> tuple[list[AttemptCompletion], int]:
     """Record one batch of failures. Return those that passed the statement's checks, and the ledger's time."""
     numbers = [
-        (closing.seq, closing.fence, closing.started_at, closing.deferrals, closing.duration_us, delay)
-        for closing, delay in failures
+        (completion.seq, completion.fence, completion.started_at, completion.deferrals, completion.duration_us, delay)
+        for completion, delay in failures
     ]
-    excerpts = json.dumps([closing.outcome.error or closing.outcome.excerpt for closing, _ in failures])
-    messages = json.dumps([closing.outcome.message for closing, _ in failures])
+    excerpts = json.dumps([completion.outcome.error or completion.outcome.excerpt for completion, _ in failures])
+    messages = json.dumps([completion.outcome.message for completion, _ in failures])
     params = (worker, *map(array_literal, zip(*numbers, strict=True)), excerpts, messages, *verdict)
     ((seqs, now),) = tx.rows(sql("close_failures"), params)
-    closed_seqs = set(seqs)
-    return [closing for closing, _ in failures if closing.seq in closed_seqs], now
+    recorded_seqs = set(seqs)
+    return [completion for completion, _ in failures if completion.seq in recorded_seqs], now
 
 
 def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
     """Lock the deliveries together, then record their outcomes one by one. Return results in input order."""
     prefer_index_scans(tx)
-    seqs = {closing.seq for closing in closings}
+    seqs = {completion.seq for completion in closings}
     states = {row[0]: StateRow._make(row[1:]) for row in tx.rows(sql("states_find"), (array_literal(sorted(seqs)),))}
     missing_seqs = seqs - states.keys()
     locked_seqs = (
@@ -83,10 +83,10 @@ def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[Attempt
     )
     lock_blocked_gates(tx, closings, states)
     results = []
-    for closing in closings:
-        if closing.seq in locked_seqs:  # by another transaction
+    for completion in closings:
+        if completion.seq in locked_seqs:  # by another transaction
             results.append(CompletionStatus.LATER)
             continue
         # The prefetched row is stale after the delivery's first outcome, so use it only once.
-        results.append(close_one(tx, now, worker, closing, states.pop(closing.seq, None)))
+        results.append(close_one(tx, now, worker, completion, states.pop(completion.seq, None)))
     return results

@@ -153,6 +153,7 @@ class Coalescer:
         return self._claim_notify_slot()
 
     def _claim_notify_slot(self) -> bool:
+        """Return whether this write should send a NOTIFY, allowing at most one per ``NOTIFY_INTERVAL_S``."""
         with self._lock:
             now = self._clock()
             if self._wake is None or now - self._notified_at < NOTIFY_INTERVAL_S:
@@ -181,6 +182,7 @@ class Coalescer:
     # Requests blocked by other transactions.
 
     def _defer_blocked(self, pending: PendingWrite) -> None:
+        """Move a request that is waiting for a lock to a separate thread, so that it does not delay others."""
         with self._lock:
             if self._blocked_executor is None:
                 self._blocked_executor = DaemonExecutor(BLOCKED_WRITE_THREADS, "redrive-aside")
@@ -231,23 +233,26 @@ class Coalescer:
 
         def try_add(pending: PendingWrite) -> bool:
             nonlocal item_count, byte_count
-            order = pending.request
-            first_order = group[0].request if group else order
-            order_keys = set(keys_of(order))
-            if self._blocked_keys and not order_keys.isdisjoint(self._blocked_keys):
+            write_request = pending.request
+            first_request = group[0].request if group else write_request
+            request_ids = set(keys_of(write_request))
+            if self._blocked_keys and not request_ids.isdisjoint(self._blocked_keys):
                 self._defer_blocked(pending)
                 return True
-            length = _payload_bytes(order)
+            length = _payload_bytes(write_request)
             if (
-                type(order) is not type(first_order)
-                or (order.path, order.producer) != (first_order.path, first_order.producer)
-                or not keys.isdisjoint(order_keys)
-                or (group and (item_count + size(order) > MAX_BATCH_ITEMS or byte_count + length > MAX_BATCH_BYTES))
+                type(write_request) is not type(first_request)
+                or (write_request.path, write_request.producer) != (first_request.path, first_request.producer)
+                or not keys.isdisjoint(request_ids)
+                or (
+                    group
+                    and (item_count + size(write_request) > MAX_BATCH_ITEMS or byte_count + length > MAX_BATCH_BYTES)
+                )
             ):
                 return False
-            item_count += size(order)
+            item_count += size(write_request)
             byte_count += length
-            keys.update(order_keys)
+            keys.update(request_ids)
             group.append(pending)
             return True
 
@@ -287,6 +292,6 @@ def _deliver_all(group: list[PendingWrite]) -> None:
         pending.deliver(pending)
 
 
-def _payload_bytes(order: WriteRequest[Any]) -> int:
-    parts: Sequence[Any] = order.items if isinstance(order, EnqueueRequest) else getattr(order, "events", ())
+def _payload_bytes(request: WriteRequest[Any]) -> int:
+    parts: Sequence[Any] = request.items if isinstance(request, EnqueueRequest) else getattr(request, "events", ())
     return sum(len(part.payload or b"") for part in parts)

@@ -56,8 +56,8 @@ class HotPath:
         self._estimate = transactions.estimate
         self._observe = transactions.observe
         self._statement = transactions.statement
-        self._claims = DedicatedThread(url, "claim", transactions.connections)
-        self._closes = DedicatedThread(url, "close", transactions.connections)
+        self._claim_thread = DedicatedThread(url, "claim", transactions.connections)
+        self._outcome_thread = DedicatedThread(url, "close", transactions.connections)
         self._heartbeats = DedicatedThread(url, "beat")
         """Keeps a connection while leases are held, so that heartbeats do not compete for one."""
         self._pooled_heartbeats = DedicatedThread(url, "beat", transactions.connections)
@@ -68,8 +68,8 @@ class HotPath:
         """Workers whose last claim got no response but may have committed."""
         self._claim_pids: dict[int, int] = {}
         """The backend PID that ran each worker's last claim."""
-        self._turns: dict[int, PostgresRotation] = {}
-        self._leftovers = AbandonedClaims()
+        self._rotations: dict[int, PostgresRotation] = {}
+        self._abandoned_claims = AbandonedClaims()
         self._backlogged_routes: set[int] = set()
         """Routes whose last claim could not take every due delivery."""
 
@@ -79,7 +79,7 @@ class HotPath:
 
     def close(self) -> None:
         """Finish queued work and close the connections."""
-        for thread in (self._claims, self._closes, self._heartbeats, self._pooled_heartbeats):
+        for thread in (self._claim_thread, self._outcome_thread, self._heartbeats, self._pooled_heartbeats):
             thread.close()
 
     async def claim(
@@ -93,11 +93,15 @@ class HotPath:
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
     ) -> ClaimResult:
+        """Lease due deliveries to a worker for the handler versions in ``routes``, in one statement.
+
+        ``wants`` has the number of first attempts, retries and replays to claim.
+        """
         if sum(wants) <= 0 or not routes:
             return ClaimResult([], [])
-        turns = self._turns.get(worker) or self._turns.setdefault(worker, PostgresRotation())
-        order = turns.round_robin.order(routes, wants)
-        route_ids = [identity.compute_route_id(*route) for route in order]
+        rotation = self._rotations.get(worker) or self._rotations.setdefault(worker, PostgresRotation())
+        ordered_routes = rotation.round_robin.order(routes, wants)
+        route_ids = [identity.compute_route_id(*route) for route in ordered_routes]
         exclusions = json.dumps(without) if without else None
         name = workers.name_of(worker)
 
@@ -118,7 +122,7 @@ class HotPath:
                 since,
                 may_have_committed,
                 solo,
-                *turns.params(route_ids, sum(wants)),
+                *rotation.params(route_ids, sum(wants)),
                 self._due_from(route_ids, position),
                 exclusions,
                 name,
@@ -135,12 +139,12 @@ class HotPath:
                 self._observe(newest)
             leases = leases_from_rows(map(_LEASE_COLUMNS, rows))
             granted(leases)
-            turns.round_robin.record_served(order, wants, leases)
+            rotation.round_robin.record_served(ordered_routes, wants, leases)
             wait_times = [row[11] - row[23] for row in rows]
             if info is None:
                 return ClaimResult(leases, wait_times, more=True)
-            turns.save_positions(info)
-            has_more, next_poll_at = turns.should_claim_again(info, len(leases))
+            rotation.save_positions(info)
+            has_more, next_poll_at = rotation.should_claim_again(info, len(leases))
             claimed = ClaimResult(
                 leases,
                 wait_times,
@@ -151,7 +155,7 @@ class HotPath:
                 closed=info["closed"],
                 full=info["full"],
                 lock_wait_us=info["waited"],
-                overtaken=turns.is_overtaken(info, leases) and self._notifier.listening,
+                overtaken=rotation.is_overtaken(info, leases) and self._notifier.listening,
             )
             has_backlog = not info["complete"] and (info["more"] or len(leases) == sum(wants))
             if has_backlog or claimed.closed:
@@ -162,10 +166,10 @@ class HotPath:
                 return claimed  # the deliveries that it left behind may become available at any moment
             return self._move_positions(route_ids, position, info, claimed)
 
-        return await self._leftovers.wait(worker, self._claims.start(claim))
+        return await self._abandoned_claims.wait(worker, self._claim_thread.start(claim))
 
     def _due_from(self, routes: Sequence[int], position: ResumePosition | None) -> int | None:
-        """Return the due time from which a claim tries to take everything, or None if that is unlikely to succeed."""
+        """Return the due time from which a claim tries to lease every due delivery, or None if it likely cannot."""
         if position is not None:
             return position.at
         return START if self._backlogged_routes.isdisjoint(routes) else None
@@ -173,7 +177,7 @@ class HotPath:
     def _move_positions(
         self, routes: Sequence[int], position: ResumePosition | None, info: dict[str, Any], claimed: ClaimResult
     ) -> ClaimResult:
-        """Move the resume positions after a claim that took every available delivery.
+        """Save where the next claim resumes scanning the queue, after one that took every available delivery.
 
         Return its result, with the status of any blocked deliveries that lie before ``position``.
         """
@@ -188,7 +192,7 @@ class HotPath:
         return claimed._replace(closed=position.is_blocked, look_at=look_at)
 
     async def leftover(self, worker: int) -> list[Lease]:
-        return await self._leftovers.pop_leases(worker)
+        return await self._abandoned_claims.pop_leases(worker)
 
     def _await_lost_claim(self, conn: psycopg.Connection[Any], worker: int) -> None:
         """Wait for a disconnected claim to finish on the server, so that its leases can be recovered.
@@ -203,34 +207,36 @@ class HotPath:
             time.sleep(0.02)
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
+        """Record attempt outcomes in bulk where possible, then the rest one by one, retrying locked deliveries."""
+
         def work(conn: psycopg.Connection[Any], is_retry: bool) -> list[CompletionStatus]:
-            closed_keys: set[LeaseKey] = set()
+            recorded_keys: set[LeaseKey] = set()
             for group, members in bulk_close.group_successes(closings).items():
-                closed_keys |= self._close_group(conn, worker, group, members)
-            if len(closed_keys) < len(closings):
-                for verdict, failures in failure_batches.group_failures(closings).items():
-                    closed_keys |= self._close_failures(conn, worker, verdict, failures)
-            if len(closed_keys) == len(closings):
+                recorded_keys |= self._record_successes(conn, worker, group, members)
+            if len(recorded_keys) < len(closings):
+                for batch_key, failures in failure_batches.group_failures(closings).items():
+                    recorded_keys |= self._record_failures(conn, worker, batch_key, failures)
+            if len(recorded_keys) == len(closings):
                 return [CompletionStatus.APPLIED] * len(closings)
             results = []
             for key in map(lease_key, closings):
                 # A second outcome for the same lease uses the slow path.
-                results.append(CompletionStatus.APPLIED if key in closed_keys else CompletionStatus.LATER)
-                closed_keys.discard(key)
+                results.append(CompletionStatus.APPLIED if key in recorded_keys else CompletionStatus.LATER)
+                recorded_keys.discard(key)
             for round_number in range(MAX_LOCK_RETRIES):
-                pending_indexes = [index for index, closed in enumerate(results) if closed is CompletionStatus.LATER]
+                pending_indexes = [index for index, status in enumerate(results) if status is CompletionStatus.LATER]
                 if not pending_indexes:
                     break
                 if round_number:  # another transaction has locked them, usually briefly
                     time.sleep(LOCK_RETRY_DELAY_S)
-                retry_results = self._close_individually(conn, worker, [closings[index] for index in pending_indexes])
-                for index, closed in zip(pending_indexes, retry_results, strict=True):
-                    results[index] = closed
+                retry_results = self._record_individually(conn, worker, [closings[index] for index in pending_indexes])
+                for index, status in zip(pending_indexes, retry_results, strict=True):
+                    results[index] = status
             return results
 
-        return await self._closes.run(work)
+        return await self._outcome_thread.run(work)
 
-    def _close_group(
+    def _record_successes(
         self, conn: psycopg.Connection[Any], worker: int, group: bulk_close.Group, members: Sequence[AttemptCompletion]
     ) -> set[LeaseKey]:
         has_results = any(map(_RESULT, members))  # they need a second statement in the same transaction
@@ -243,22 +249,22 @@ class HotPath:
                 raise
             return set()
 
-    def _close_failures(
-        self, conn: psycopg.Connection[Any], worker: int, verdict: FailureBatchKey, failures: Sequence[Failure]
+    def _record_failures(
+        self, conn: psycopg.Connection[Any], worker: int, batch_key: FailureBatchKey, failures: Sequence[Failure]
     ) -> set[LeaseKey]:
         try:
-            closed, now = self._statement(
-                conn, "close", lambda tx: bulk_close.close_failures(tx, worker, verdict, failures)
+            recorded, now = self._statement(
+                conn, "close", lambda tx: bulk_close.close_failures(tx, worker, batch_key, failures)
             )
         except Exception as exc:
             if get_sqlstate(exc) != LOCK_NOT_AVAILABLE:
                 raise
             return set()
-        if verdict.cause:
-            failure_batches.report_dead_letters(closed, verdict.cause, now)
-        return set(map(lease_key, closed))
+        if batch_key.cause:
+            failure_batches.report_dead_letters(recorded, batch_key.cause, now)
+        return set(map(lease_key, recorded))
 
-    def _close_individually(
+    def _record_individually(
         self, conn: psycopg.Connection[Any], worker: int, closings: Sequence[AttemptCompletion]
     ) -> list[CompletionStatus]:
         def work(tx: PostgresTx) -> list[CompletionStatus]:
@@ -288,6 +294,7 @@ class HotPath:
     def _extend_operation(
         self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int
     ) -> Callable[[psycopg.Connection[Any], bool], RenewalResult]:
+        """Build the database call that renews a worker's leases and reports those that were lost or not renewed."""
         columns = [array_literal(column) for column in zip(*sorted(leases), strict=True)]
         seqs, fences, starts = columns + ["{}"] * (3 - len(columns))
         params = (worker, seqs, fences, starts, lease_us, workers.name_of(worker))

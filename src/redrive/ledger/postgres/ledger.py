@@ -68,7 +68,7 @@ class PostgresLedger:
         self._callers = CallerTransactions(self.url, clock)
         self._ledger_identity = self._identify()
         self._create_components()
-        fork.register_after_fork(self, PostgresLedger._begin_anew)
+        fork.register_after_fork(self, PostgresLedger._reset_after_fork)
 
     def _create_components(self) -> None:
         """Create the components that own threads and connections, which start on demand."""
@@ -77,10 +77,10 @@ class PostgresLedger:
         due_positions = ResumePositions(DUE_INTERVAL_S)
         self._poller = PollState(self._transactions, self._notifier, due_positions)
         self._hot_path = HotPath(self._transactions, self._notifier, due_positions)
-        self._order_writer = RequestWriter(self._transactions, self._notifier, self._ledger_identity)
-        self._coalescer = Coalescer(self._order_writer, self._notifier.notify_remote if self.url.notify else None)
+        self._request_writer = RequestWriter(self._transactions, self._notifier, self._ledger_identity)
+        self._coalescer = Coalescer(self._request_writer, self._notifier.notify_remote if self.url.notify else None)
 
-    def _begin_anew(self) -> None:
+    def _reset_after_fork(self) -> None:
         """Discard the parent's threads and connections in a forked child."""
         detach_inherited_connections()
         if not self._closed:
@@ -155,7 +155,7 @@ class PostgresLedger:
 
     def _write_ungrouped(self, order: MergingEnqueueRequest, rejected: Mapping[str, int]) -> list[EnqueueResult]:
         """Write a request that needs several statements, and therefore cannot join a group commit."""
-        self._order_writer.store_policies(accept.policies_of(order))
+        self._request_writer.store_policies(accept.policies_of(order))
 
         def operation(tx: Tx, now: int) -> list[EnqueueResult]:
             result = accept.write_request(tx, self._ledger_identity, order)
@@ -165,13 +165,13 @@ class PostgresLedger:
         return self.transact_sync(operation, "enqueue")
 
     def submit_in(self, connection: Any, order: WriteRequest[R]) -> R:
-        self._order_writer.store_policies(accept.policies_of(order))
+        self._request_writer.store_policies(accept.policies_of(order))
         return self._callers.run(connection, self._accept_operation(order))
 
     async def submit_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
         policies = accept.policies_of(order)
-        if not self._order_writer.has_policies(policies):
-            await asyncio.to_thread(self._order_writer.store_policies, policies)
+        if not self._request_writer.has_policies(policies):
+            await asyncio.to_thread(self._request_writer.store_policies, policies)
         return await self._callers.run_async(connection, self._accept_operation(order))
 
     def _accept_operation(self, order: WriteRequest[R]) -> Callable[[PostgresTx], R]:
@@ -241,12 +241,19 @@ class PostgresLedger:
         route_list = tuple(routes)  # the transaction may be retried
 
         def operation(tx: Tx, now: int) -> int:
-            for grant in sorted(grants):
-                policy = grant.policy
+            for defaults in sorted(grants):
+                policy = defaults.policy
                 tx.run(sql("policy_insert"), (policy.version, policy.spec()))
                 tx.run(
                     sql("handler_set"),
-                    (grant.handler, grant.envelope_version, policy.version, policy.max_attempts, policy.max_age, now),
+                    (
+                        defaults.handler,
+                        defaults.envelope_version,
+                        policy.version,
+                        policy.max_attempts,
+                        policy.max_age,
+                        now,
+                    ),
                 )
             return workers.register(tx, now, name, route_list, grants, slots, app_version, webhook_slots)
 
@@ -290,6 +297,7 @@ class PostgresLedger:
         routes: Iterable[tuple[str, int]],
         lost_by: Callable[[int], int] = no_grace_period,
     ) -> ReapResult:
+        """Recover expired leases and dead-letter deliveries that are past their maximum age."""
         own_routes = frozenset(routes)
 
         def operation(tx: Tx, now: int) -> ReapResult:

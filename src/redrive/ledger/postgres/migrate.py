@@ -118,7 +118,7 @@ def _apply(
     if _is_ledger(state := _read_state(conn, url), url):
         check_environment(conn, url, environment)
         version = _read_version(conn, url)
-        _refuse_newer(conn, url, version)
+        _refuse_newer_schema(conn, url, version)
         recorded = _rows(conn, url, "migration_digests")
         migration_rules.check_record(migrations(), recorded, url.where)
         installed_functions = install.find_installed(recorded)
@@ -130,7 +130,7 @@ def _apply(
                 _run(conn, url, "migration_functions", __version__, install.digest(), now)
         return migrations_due
     if version and not force:
-        _refuse_older(conn, url, migrations_due)
+        _refuse_older_workers(conn, url, migrations_due)
     _check_privileges(state, url, server)
     try:
         for change in _changes(state, version, migrations_due, installed_functions, environment, now):
@@ -201,13 +201,13 @@ def script(
         version = _read_version(conn, url) if _is_ledger(state, url) else 0
         if version:
             check_environment(conn, url, environment)
-            _refuse_newer(conn, url, version)
+            _refuse_newer_schema(conn, url, version)
         installed_functions = installed(conn, url) if version else None
         migrations_due, _ = _pending_migrations(version, installed_functions, finish=finish)
         if not migrations_due:
             return ""
         if version and not force:
-            _refuse_older(conn, url, migrations_due)
+            _refuse_older_workers(conn, url, migrations_due)
     parts = [
         f"-- Schema {url.schema} of database {server.database!r}: "
         f"from {version} to {migrations_due[-1].version or version}.\n",
@@ -235,7 +235,7 @@ def pending(conn: psycopg.Connection[Any], url: PostgresUrl) -> PendingMigration
         check_server(conn, url)
         version = _existing_version(conn, url)
         if version:
-            _refuse_newer(conn, url, version)
+            _refuse_newer_schema(conn, url, version)
         return _pending_migrations(version, installed(conn, url) if version else None)
 
 
@@ -258,7 +258,7 @@ def check(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
         version = _existing_version(conn, url)
         migration_rules.check_usable(migrations(), version, url.where)
         if version:
-            _refuse_newer(conn, url, version)
+            _refuse_newer_schema(conn, url, version)
         if missing := missing_functions(conn, url):
             raise LedgerVersion(
                 f"ledger {url.where} lacks functions that this release needs: {', '.join(missing[:3])}",
@@ -377,13 +377,13 @@ def _pending_migrations(
     )
 
 
-def _refuse_newer(conn: psycopg.Connection[Any], url: PostgresUrl, version: int) -> None:
+def _refuse_newer_schema(conn: psycopg.Connection[Any], url: PostgresUrl, version: int) -> None:
     latest_version = migrations()[-1].version
     if version > latest_version:
         migration_rules.refuse_newer(_rows(conn, url, "migration_breaking", latest_version)[0][0], version, url.where)
 
 
-def _refuse_older(conn: psycopg.Connection[Any], url: PostgresUrl, todo: tuple[SchemaMigration, ...]) -> None:
+def _refuse_older_workers(conn: psycopg.Connection[Any], url: PostgresUrl, todo: tuple[SchemaMigration, ...]) -> None:
     from redrive import __version__
 
     if any(migration.breaking for migration in todo):

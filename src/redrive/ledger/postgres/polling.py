@@ -68,6 +68,7 @@ class PollState:
         self._last_poll = None
 
     def _poll(self, routes: Collection[int], after: int) -> PollResult:
+        """Query the next due time and expiry, and save a position so that later polls skip dead index entries."""
         position = self._expiry_positions.find(_ALL_ROUTES, self._transactions.estimate())
         params = (array_literal(routes), after, START if position is None else position.at)
         poll = PollResult._make(self._transactions.peek(lambda tx: tx.rows(sql("look"), params), bare=True)[0])

@@ -46,15 +46,19 @@ class ResumePositions:
         """The number of dead entries that each route's last scan from the start passed."""
 
     def find(self, routes: Collection[int], now: int) -> ResumePosition | None:
-        """Return where a scan for all of ``routes`` resumes at ledger time ``now``, or None for the start."""
+        """Return the index position at which a scan for these handler versions (``routes``) can resume.
+
+        Returns None if it must start from the beginning, because a saved position is missing or stale at ledger time
+        ``now``.
+        """
         positions = [position for position in map(self._positions.get, routes) if position is not None]
         if not positions or len(positions) < len(routes):
             return None
-        ats, expiries, blocked, openings = zip(*positions, strict=True)
-        opens_at = min((at for at in openings if at is not None), default=None)
+        offsets, expiries, blocked, unblock_times = zip(*positions, strict=True)
+        opens_at = min((at for at in unblock_times if at is not None), default=None)
         if time.monotonic() >= min(expiries) or (opens_at is not None and opens_at <= now):
             return None
-        return ResumePosition(min(ats), min(expiries), any(blocked), opens_at)
+        return ResumePosition(min(offsets), min(expiries), any(blocked), opens_at)
 
     def scanned(
         self,
@@ -65,7 +69,7 @@ class ResumePositions:
         blocked: bool = False,
         opens_at: int | None = None,
     ) -> None:
-        """Record a scan from the start that left nothing available behind."""
+        """Save a resume position after a full index scan that left no work, if it passed many dead entries."""
         for route in routes:
             # Without an old snapshot, the first scan marks the entries as dead and the second skips them.
             retained = min(dead_entries, self._dead_entries.get(route, 0))
@@ -77,7 +81,7 @@ class ResumePositions:
                 self._positions[route] = ResumePosition(now - OVERLAP_US, expires, blocked, opens_at)
 
     def advance(self, routes: Collection[int], now: int) -> None:
-        """Record a resumed scan that left nothing behind."""
+        """Move the saved index positions forward after a resumed scan that left no work behind."""
         for route in routes:
             if (position := self._positions.get(route)) is not None:
                 self._positions[route] = position._replace(at=now - OVERLAP_US)

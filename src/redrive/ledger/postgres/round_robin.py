@@ -36,7 +36,7 @@ class PostgresRotation:
     def __init__(self) -> None:
         self.round_robin = RoundRobin()
         self._at: dict[tuple[int, int], tuple[int, int]] = {}
-        self._flows: OrderedDict[tuple[int, int], int] = OrderedDict()
+        self._last_flows: OrderedDict[tuple[int, int], int] = OrderedDict()
         """The flow served last, by tenant share and queue (route and lane)."""
         self._sorted_keys: list[tuple[int, int]] = []
         self._lows: dict[int, int] = {}
@@ -61,21 +61,21 @@ class PostgresRotation:
             *columns,
             array_literal([queue for _, queue in upcoming]),
             array_literal([share for share, _ in upcoming]),
-            array_literal([self._flows[key] for key in upcoming]),
+            array_literal([self._last_flows[key] for key in upcoming]),
             array_literal(self._lows),
             array_literal(self._lows.values()),
         )
 
-    def _upcoming_keys(self, after: Sequence[int], limit: int) -> list[tuple[int, int]]:
+    def _upcoming_keys(self, current_shares: Sequence[int], limit: int) -> list[tuple[int, int]]:
         """Return the keys of the saved queue positions of the tenants that come next in the round robin."""
-        order = self._sorted_keys
-        if len(order) <= limit or not after:
-            return order[:limit]
+        sorted_keys = self._sorted_keys
+        if len(sorted_keys) <= limit or not current_shares:
+            return sorted_keys[:limit]
         keys: set[tuple[int, int]] = set()
-        for share in after:
-            start = bisect_right(order, (share - 1, 1 << 63))
-            keys.update(order[start : start + limit])
-            keys.update(order[: max(0, start + limit - len(order))])
+        for share in current_shares:
+            start = bisect_right(sorted_keys, (share - 1, 1 << 63))
+            keys.update(sorted_keys[start : start + limit])
+            keys.update(sorted_keys[: max(0, start + limit - len(sorted_keys))])
         return list(keys)
 
     def should_claim_again(self, info: dict[str, Any], brought: int) -> tuple[bool, int | None]:
@@ -110,13 +110,13 @@ class PostgresRotation:
         flows = info["flows"]
         for queue, share, flow in zip(flows[::3], flows[1::3], flows[2::3], strict=True):
             key = (share, queue)
-            if key not in self._flows:
+            if key not in self._last_flows:
                 insort(self._sorted_keys, key)
-                if len(self._flows) >= MAX_CURSORS:
-                    evicted_key, _ = self._flows.popitem(last=False)
+                if len(self._last_flows) >= MAX_CURSORS:
+                    evicted_key, _ = self._last_flows.popitem(last=False)
                     self._sorted_keys.remove(evicted_key)
-            self._flows[key] = flow
-            self._flows.move_to_end(key)
+            self._last_flows[key] = flow
+            self._last_flows.move_to_end(key)
         self._lows = dict(sorted(zip(info["low_flows"], info["low_ats"], strict=True)))
 
 

@@ -127,6 +127,7 @@ class Transactions:
     def _attempt(
         self, conn: psycopg.Connection[Any], operation: Operation[T], point: str, commit: _Commit, results: list[T]
     ) -> None:
+        """Run ``operation`` in one transaction, noting in ``commit`` how far it got in case the connection drops."""
         tx = PsycopgTx(conn, self.url.schema)
         with conn.transaction():
             self._apply_settings(tx)

@@ -47,18 +47,18 @@ def assess_effects(tx: Tx, seqs: Sequence[int]) -> dict[int, EffectAssessment]:
     transitions = tx.rows(sql("reported_late"), params)
     reported_seqs = {seq for seq, kind in transitions if kind in LATE_SUCCESS_KINDS}
     imported_seqs = {seq for seq, kind in transitions if kind == IMPORTED}
-    judgements = {}
+    assessments = {}
     classify = cache(_classify)  # deliveries that failed in the same outage mostly have the same history
     for seq in seqs:
         rows = attempts_by_seq.get(seq, [])
         history = tuple(tuple(row[1:8]) for row in rows)
-        judgements[seq] = EffectAssessment(rows, *classify(history, seq in reported_seqs, seq in imported_seqs))
-    return judgements
+        assessments[seq] = EffectAssessment(rows, *classify(history, seq in reported_seqs, seq in imported_seqs))
+    return assessments
 
 
-def _classify(history: Sequence[Row], reported: bool, imported: bool) -> tuple[EffectVerdict, Ambiguity | None]:
+def _classify(history: Sequence[Row], late_success: bool, imported: bool) -> tuple[EffectVerdict, Ambiguity | None]:
     attempts = [AttemptRecord._make(row) for row in history]
-    verdict = assess_effect(attempts, reported=reported, imported=imported).verdict
+    verdict = assess_effect(attempts, reported=late_success, imported=imported).verdict
     return verdict, ambiguity_of(attempts, imported=imported) if verdict is EffectVerdict.IN_DOUBT else None
 
 
@@ -66,13 +66,13 @@ def with_effects(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
     """Fill in the fields that derive from a delivery's attempts, in place, given (seq, view) pairs."""
     if not found:
         return []
-    judgements = assess_effects(tx, [seq for seq, _ in found])
+    assessments = assess_effects(tx, [seq for seq, _ in found])
     views = []
     for seq, view in found:
-        rows, verdict, ambiguity = judgements[seq]
+        rows, verdict, ambiguity = assessments[seq]
         category = view.last_category if isinstance(view, DeliveryView) else view.category
         status, error, location = _last_result(rows, view.generation, category)
-        values = (verdict, judgements[seq].ambiguous, ambiguity, status, error, location)
+        values = (verdict, assessments[seq].ambiguous, ambiguity, status, error, location)
         for name, value in zip(_DERIVED, values, strict=True):
             object.__setattr__(view, name, value)  # the view is not shared yet, and copying would dominate the cost
         if isinstance(view, DeliveryView):

@@ -153,6 +153,7 @@ def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.Colu
 def _plan_search(
     tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Start | None = None
 ) -> _SearchPlan | None:
+    """Translate search filters to WHERE clauses and an access path. Return None if nothing can match."""
     d, s = delivery.c, state.c
     states, events = equality_clauses(s, filters, ("generation",)), list[Clause]()
     if filters.status is not None:
@@ -175,18 +176,20 @@ def _plan_search(
         states += [s.available_at <= filters.due_at, hold == int(HoldReason.NONE)]
     if filters.held or filters.hold or filters.due_at is not None:
         dispositions &= {Disposition.WAITING}
-    x = dead_letter.c
-    if dead_clauses := equality_clauses(x, filters, ("cause",)) + time_range_clauses(
-        x.died_at, filters.dead_since, filters.dead_until
+    dead = dead_letter.c
+    if dead_clauses := equality_clauses(dead, filters, ("cause",)) + time_range_clauses(
+        dead.died_at, filters.dead_since, filters.dead_until
     ):
-        states.append(exists(dead_letter, x.seq == s.seq, x.state != DeadLetterState.REDRIVEN.value, *dead_clauses))
+        states.append(
+            exists(dead_letter, dead.seq == s.seq, dead.state != DeadLetterState.REDRIVEN.value, *dead_clauses)
+        )
         dispositions &= {Disposition.DEAD}
     if not dispositions:
         return None
     if len(dispositions) < len(Disposition):
         states.append(unindexed(tx, s.disposition).in_([int(member) for member in sorted(dispositions)]))
     deliveries: list[Clause] = []
-    start: Start | None = None
+    access_path: Start | None = None
     if filters.key is not None:
         deliveries.append(d.key == filters.key)
         if filters.handler is not None and filters.tenant is not None and filters.key:
@@ -195,7 +198,7 @@ def _plan_search(
                 *compile_statement(tx, sa.select(identities.c.seq).where(identities.c.delivery_id == raw_id))
             )
             deliveries += [d.seq == row[0] for row in rows]
-            start = "seq" if rows else None
+            access_path = "seq" if rows else None
     if filters.event_key is not None:
         rows = []
         if filters.tenant is not None and filters.event_key:
@@ -203,13 +206,13 @@ def _plan_search(
             rows = tx.rows(*compile_statement(tx, sa.select(event.c.event_seq).where(event.c.event_id == raw_id)))
         if rows:
             deliveries.append(d.event_seq == rows[0][0])
-            start = start or "event"
+            access_path = access_path or "event"
         else:
             events.append(event.c.event_key == filters.event_key)
-    start = start or preferred or _choose_access_path(tx, filters, dispositions)
+    access_path = access_path or preferred or _choose_access_path(tx, filters, dispositions)
     for name in ("tenant", "scope", "destination", "handler"):
         value = getattr(filters, name)
-        if value is not None and name != start:
+        if value is not None and name != access_path:
             column = d[name] if name in ("scope", "handler") else unindexed(tx, d[name])
             deliveries.append(column == value)
     if filters.redrive is not None:
@@ -219,17 +222,18 @@ def _plan_search(
     deliveries += time_range_clauses(d.first_queued_at, *accepted)
     bounds = [bound for bound in (before, high) if bound is not None]
     high = min(bounds) if bounds else None
-    return _SearchPlan(start, deliveries, states, events, filters.tenant, filters.destination, low, high)
+    return _SearchPlan(access_path, deliveries, states, events, filters.tenant, filters.destination, low, high)
 
 
 def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start:
+    """Choose the table or index from which the delivery search scans the fewest rows."""
     if dispositions == {Disposition.DEAD}:
         # Each dead delivery has exactly one dead letter that has not been replayed, and that table is small.
         return "dead"
     if dispositions == {Disposition.LEASED}:
         return "leased"
-    live = dispositions <= {Disposition.WAITING, Disposition.LEASED}
-    if live and tx.rows(sql("count_live"), (LIVE_DRIVES + 1,))[0][0] <= LIVE_DRIVES:
+    only_unfinished = dispositions <= {Disposition.WAITING, Disposition.LEASED}
+    if only_unfinished and tx.rows(sql("count_live"), (LIVE_DRIVES + 1,))[0][0] <= LIVE_DRIVES:
         return "live"
     if filters.destination is not None:
         return "destination"
@@ -254,6 +258,7 @@ def _within(key: sa.ColumnElement[Any], plan: _SearchPlan) -> list[Clause]:
 
 
 def _sqlite_statement(plan: _SearchPlan) -> Select:
+    """Build the SQLite delivery search, forcing the table or index that ``plan.start`` names."""
     d, s = delivery.c, state.c
     root: sa.FromClause = sa.join(delivery, state, s.seq == d.seq)
     hint: tuple[sa.Table, str] | None = None
@@ -295,6 +300,7 @@ def lateral_lookup(table: sa.Table, name: str, *clauses: Clause) -> Any:
 
 
 def _postgres_statement(tx: Tx, plan: _SearchPlan) -> Select:
+    """Build the PostgreSQL delivery search, with lateral joins that force it to begin at ``plan.start``."""
     where: list[Clause] = []
     order: list[sa.ColumnElement[Any]]
     root: sa.FromClause
@@ -344,5 +350,5 @@ def _unfinished_subquery(tx: Tx, plan: _SearchPlan) -> Any:
     if plan.start == "leased":
         until = tx.rows(sql("clock_read"))[0][0] + LEASE_US
         clauses.append(until >= ENDS)
-    live = sa.select(*state.c, position.label("place")).where(*clauses)
-    return live.order_by(plan.direction(position)).offset(_NO_MERGE).subquery("s")
+    unfinished = sa.select(*state.c, position.label("place")).where(*clauses)
+    return unfinished.order_by(plan.direction(position)).offset(_NO_MERGE).subquery("s")

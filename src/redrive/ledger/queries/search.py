@@ -280,7 +280,7 @@ def _invalid_cursor() -> InvalidInput:
 # --- dead letters -------------------------------------------------------------------------------------
 
 
-def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, counted: bool = False) -> list[Clause]:
+def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, for_count: bool = False) -> list[Clause]:
     """Build the predicate shared by dead letter lists and counts."""
     dead = dead_letter.c
     clauses = equality_clauses(
@@ -320,7 +320,7 @@ def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, counted: bool = False) -
         dead.dead_letter,
     )
     key_range = keys_between(tx, key, dead.died_at, *time_range)
-    if counted and key_range != (None, None) and filters.ambiguous is None:
+    if for_count and key_range != (None, None) and filters.ambiguous is None:
         clauses.append(_dead_lettered_between(tx, time_range, key_range))
     else:
         clauses += time_range_clauses(dead.died_at, *time_range)
@@ -416,19 +416,37 @@ def select_dead(tx: Tx, filters: DeadLetterFilter, *columns: sa.ColumnElement[An
 
 def dead_statement(tx: Tx, filters: DeadLetterFilter, before: int | None, limit: int) -> Select:
     """Build the dead letter search query."""
-    x = dead_letter.c
+    dead = dead_letter.c
     root, d, e = _with_event(tx, filters)
     columns = (
-        *(x.dead_letter, d.delivery_id, x.generation, x.state, x.handler, x.tenant, x.scope, x.destination),
-        *(e.event_id, e.event_type, x.cause, x.category, x.attempts, x.first_at, x.last_at, x.ambiguous),
-        *(x.policy_version, x.died_at, d.first_queued_at, d.envelope_version, d.key, x.seq),
+        *(
+            dead.dead_letter,
+            d.delivery_id,
+            dead.generation,
+            dead.state,
+            dead.handler,
+            dead.tenant,
+            dead.scope,
+            dead.destination,
+        ),
+        *(
+            e.event_id,
+            e.event_type,
+            dead.cause,
+            dead.category,
+            dead.attempts,
+            dead.first_at,
+            dead.last_at,
+            dead.ambiguous,
+        ),
+        *(dead.policy_version, dead.died_at, d.first_queued_at, d.envelope_version, d.key, dead.seq),
     )
     statement: Select = sa.select(*columns).select_from(root).where(*_dead_clauses(tx, filters))
-    order: list[sa.ColumnElement[Any]] = [x.dead_letter]
+    order: list[sa.ColumnElement[Any]] = [dead.dead_letter]
     if filters.deliveries is not None:
-        order = [unindexed(tx, x.dead_letter)]  # sort the few matches instead of scanning the primary key
+        order = [unindexed(tx, dead.dead_letter)]  # sort the few matches instead of scanning the primary key
     elif tx.dialect == "postgres" and filters.tenant is not None and filters.state is DeadLetterState.OPEN:
-        order = [x.tenant, x.dead_letter]
+        order = [dead.tenant, dead.dead_letter]
         statement = statement.where(index_range(order, [filters.tenant], None, before))
         before = None
     if before is not None:
@@ -450,7 +468,7 @@ def count_statement(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False)
             sa.func.max(dead.dead_letter).label("newest"),
         )
         .select_from(root)
-        .where(*_dead_clauses(tx, filters, counted=True), *([took_effect(dead.seq)] if applied else []))
+        .where(*_dead_clauses(tx, filters, for_count=True), *([took_effect(dead.seq)] if applied else []))
         .group_by(dead.destination, dead.cause, dead.category)
         .subquery("groups")
     )
@@ -510,6 +528,7 @@ def _audit_targets(tx: Tx, name: str) -> list[str]:
 
 
 def _mentions(text: str) -> Clause:
+    """Build a condition that an audit entry's actor, target, reason or destination name contains ``text``."""
     entry, d = audit.c, destination.c
     name_matches = d.name.icontains(text, autoescape=True)
     return sa.or_(

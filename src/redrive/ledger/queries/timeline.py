@@ -147,6 +147,7 @@ class _Timeline:
         return [entry for _, entry in self._keyed_entries]
 
     def _add_accepted(self) -> None:
+        """Add the timeline entry for the original enqueue, with its retry budget and deadline."""
         view, (budget, deadline, first_hold, policy) = self.view, self.first
         source = f" for event {view.event_type}" if view.event_type else ""
         due_text = f", due {format_iso(view.first_due_at)}" if view.first_due_at > view.first_queued_at else ""
@@ -172,6 +173,7 @@ class _Timeline:
         )
 
     def _add_duplicates(self) -> None:
+        """Add an entry for each recorded duplicate enqueue, and one that sums up the others."""
         for number, at, decided, path, producer in self.repeats:
             text = (
                 "enqueued again with the same payload: ignored as a duplicate"
@@ -460,6 +462,7 @@ class _Timeline:
         )
 
     def _add_generation(self, row: Row) -> None:
+        """Add the entry for a replay that requeued the delivery with a new retry budget (a ``generation``)."""
         generation, replay_id, parent, budget, deadline, opened_at, policy = row
         self.add(
             opened_at,

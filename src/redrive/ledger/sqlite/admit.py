@@ -41,23 +41,25 @@ def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> DepthLim
                 limits[queue.gate] = (rows[0][0], rows[0][1]) if rows else None
             if limits[queue.gate] is not None:
                 items_by_queue.setdefault(queue, []).append((item, seq))
-    flags: list[tuple[int, str]] = []
+    over_limit: list[tuple[int, str]] = []
     for queue, new_items in sorted(items_by_queue.items(), key=lambda pair: (-pair[0].gate.kind, pair[0].gate.name)):
-        ceiling, when_full = limits[queue.gate]  # type: ignore[misc]
+        max_waiting, when_full = limits[queue.gate]  # type: ignore[misc]
         needed = len(new_items)
-        waiting_before = _waiting(tx, queue, new_items[0][0], ceiling + needed + 1) - needed
-        if waiting_before + needed <= ceiling:
+        waiting_before = _waiting(tx, queue, new_items[0][0], max_waiting + needed + 1) - needed
+        if waiting_before + needed <= max_waiting:
             continue
         if when_full == WhenFull.REFUSE:
-            return _build_refusal(tx, now, queue, ceiling, waiting_before, needed)
+            return _build_refusal(tx, now, queue, max_waiting, waiting_before, needed)
         scope_name = _display_name(tx, queue.gate)
         for index, (_, seq) in enumerate(new_items):
-            if waiting_before + index >= ceiling:
-                flags.append((seq, admission.flag_reason(queue.gate, scope_name, ceiling, waiting_before + index)))
-    for seq, reason in sorted(flags):
+            if waiting_before + index >= max_waiting:
+                over_limit.append(
+                    (seq, admission.flag_reason(queue.gate, scope_name, max_waiting, waiting_before + index))
+                )
+    for seq, reason in sorted(over_limit):
         tx.run(sql("transition_insert"), (seq, now, admission.OVER_CEILING, 0, 0, None, None, reason))
-    if flags:
-        tx.run(sql("rejection_count"), (admission.OVER_CEILING, len(flags)))
+    if over_limit:
+        tx.run(sql("rejection_count"), (admission.OVER_CEILING, len(over_limit)))
     return None
 
 
@@ -68,6 +70,7 @@ def count_refused(tx: Tx, path: str) -> None:
 
 
 def _queues(item: NewDelivery) -> Iterator[_Queue]:
+    """Yield the tenant, destination and handler queues whose depth limits can apply to a new delivery."""
     yield _Queue(Gate(GateKind.TENANT, item.tenant), tenant=item.tenant)
     yield _Queue(Gate(GateKind.DESTINATION, item.destination), item.handler, item.tenant)
     yield _Queue(Gate(GateKind.HANDLER, item.handler), item.handler)
@@ -103,7 +106,8 @@ def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
     return total
 
 
-def _build_refusal(tx: Tx, now: int, queue: _Queue, ceiling: int, waiting: int, needed: int) -> DepthLimitRejection:
+def _build_refusal(tx: Tx, now: int, queue: _Queue, max_waiting: int, waiting: int, needed: int) -> DepthLimitRejection:
+    """Describe an enqueue rejected by a queue depth limit, with the queue's recent throughput and pauses."""
     gate = queue.gate
     destination = gate.name if gate.kind is GateKind.DESTINATION else ""
     closed_until = tx.rows(sql("closed_until"), (now, queue.handler, destination, queue.tenant))[0][0]
@@ -111,7 +115,7 @@ def _build_refusal(tx: Tx, now: int, queue: _Queue, ceiling: int, waiting: int, 
     finished_count, since = tx.rows(sql("room"), (tenant, now - admission.WINDOW_US, now))[0]
     scope_name = _display_name(tx, gate)
     return admission.describe_rejection(
-        gate, scope_name, ceiling, waiting, needed, now, closed_until or 0, finished_count, now - (since or now)
+        gate, scope_name, max_waiting, waiting, needed, now, closed_until or 0, finished_count, now - (since or now)
     )
 
 

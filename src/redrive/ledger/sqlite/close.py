@@ -38,9 +38,9 @@ def close(tx: RawTx, now: int, worker: int, closings: Sequence[AttemptCompletion
     return [CompletionStatus.APPLIED if id(c) in closed_ids else close_one(tx, now, worker, c) for c in closings]
 
 
-def _close_failures(tx: RawTx, now: int, verdict: FailureBatchKey, failures: Sequence[Failure]) -> bool:
+def _close_failures(tx: RawTx, now: int, batch_key: FailureBatchKey, failures: Sequence[Failure]) -> bool:
     """Record one batch of failures. Write nothing and return False if any fails the statement's checks."""
-    *attempt_columns, ambiguous, cause, policy_version = verdict
+    *attempt_columns, ambiguous, cause, policy_version = batch_key
     rows = {
         closing.seq: (
             closing.fence,
@@ -57,7 +57,7 @@ def _close_failures(tx: RawTx, now: int, verdict: FailureBatchKey, failures: Seq
             savepoint.undo()
             return False
     seqs = json.dumps(list(rows))
-    tx.run(sql("failure_states"), (seqs, cause is None, verdict.category, ambiguous))
+    tx.run(sql("failure_states"), (seqs, cause is None, batch_key.category, ambiguous))
     if cause:
         tx.run(sql("failure_dead_letters"), (seqs, now, cause, policy_version))
         tx.run(sql("work_counter_add"), (json.dumps([[WorkerCounter.DEATHS, "", "", "", len(rows)]]), 0, now))

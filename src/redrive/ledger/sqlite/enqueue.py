@@ -151,12 +151,13 @@ def _handle_existing(tx: Tx, now: int, item: NewDelivery, first_seq: int, *, pat
 def _record_repeat(
     tx: Tx, now: int, seq: int, delivery_id: bytes, *, same_payload: bool, path: str, producer: str
 ) -> EnqueueResult:
-    decided = AcceptResult.DUPLICATE if same_payload else AcceptResult.CONFLICT
+    """Count an enqueue of an existing ID as a duplicate or, if its payload differs, as a conflict."""
+    decision = AcceptResult.DUPLICATE if same_payload else AcceptResult.CONFLICT
     total = tx.rows(sql("repeat_count"), (seq, int(same_payload), int(not same_payload)))[0][0]
     if total <= MAX_RECORDED_DUPLICATES:
-        tx.run(sql("repeat_insert"), (seq, total, now, decided.value, path, producer))
-    count_rejections(tx, {f"{DUPLICATE_PREFIX}{decided}": 1})
-    return EnqueueResult(seq, delivery_id, decided)
+        tx.run(sql("repeat_insert"), (seq, total, now, decision.value, path, producer))
+    count_rejections(tx, {f"{DUPLICATE_PREFIX}{decision}": 1})
+    return EnqueueResult(seq, delivery_id, decision)
 
 
 def accept_events(

@@ -70,6 +70,7 @@ class SqliteRotation:
     rota: RoundRobin = field(default_factory=RoundRobin)
 
     def remember(self, line: Line, share: int, flow: int) -> None:
+        """Record which of a tenant's queues (``flow``) was served last, in a bounded LRU cache."""
         key = (*line, share)
         self.flows[key] = flow
         self.flows.move_to_end(key)
@@ -106,11 +107,11 @@ class FairSelection:
     def __init__(
         self, tx: RawTx, now: int, turns: SqliteRotation, want: int, without: Sequence[tuple[str, str]] = ()
     ) -> None:
-        self._tx, self._now, self._turns, self._want = tx, now, turns, want
-        self._without = json.dumps(without) if without else None
+        self._tx, self._now, self._rotation, self._batch_size = tx, now, turns, want
+        self._excluded_json = json.dumps(without) if without else None
         self.limits = ClaimLimits(tx, now, want)
         self._has_limits = False
-        self._hops = 0
+        self._examined_count = 0
         self._blocked_routes: set[int] = set()
         """Routes whose handler is blocked or at its limit."""
         self._candidates: dict[tuple[int, int, int, int], _Flow] = {}
@@ -124,21 +125,21 @@ class FairSelection:
         self.solo = False
 
     @property
-    def _max_hops(self) -> int:
+    def _max_examined(self) -> int:
         """The maximum number of tenants and tenant queues that one claim examines."""
-        return MAX_EXTRA_STEPS if self._has_limits else MAX_EXTRA_STEPS + self._want
+        return MAX_EXTRA_STEPS if self._has_limits else MAX_EXTRA_STEPS + self._batch_size
 
     @property
     def _remaining(self) -> int:
-        return self._want - len(self.seqs)
+        return self._batch_size - len(self.seqs)
 
     def choose(self, routes: Sequence[int], wants: LaneDemand) -> None:
-        """Fill ``seqs`` with due deliveries."""
+        """Select due deliveries into ``seqs``, dividing the batch among replays, retries and first attempts."""
         has_limits, lines, self.solo, next_wake_at = self._read_queue_state(routes)
         if next_wake_at is not None and next_wake_at <= self._now:
             self._tx.run(sql("fair_wake"), (self._now, MAX_WAKEUPS))
             has_limits, lines, self.solo, next_wake_at = self._read_queue_state(routes)
-        self._has_limits = has_limits or self._without is not None
+        self._has_limits = has_limits or self._excluded_json is not None
         # Serve replays and retries up to their quotas, then first attempts, then the capped lanes again.
         active_lines = [(route, lane) for route in routes for lane in (2, 1, 0) if [route, lane] in lines]
         replay_quota, capped_quota = wants.redrive, wants.retry + wants.redrive
@@ -179,6 +180,7 @@ class FairSelection:
             self.limits.bar = None
 
     def _read_queue_state(self, routes: Sequence[int]) -> tuple[bool, list[list[int]], bool, int | None]:
+        """Return whether limits exist, the ready queues, whether isolated work is due, and the next due time."""
         has_limits, lines, solo, next_wake_at = self._query_json("fair_look", (json.dumps(routes), self._now))
         return bool(has_limits), lines, bool(solo), next_wake_at
 
@@ -204,6 +206,7 @@ class FairSelection:
         return len(self.seqs) - count_before
 
     def _is_blocked(self, route: int) -> bool:
+        """Return whether a global or handler-wide limit stops this claim from selecting a handler (``route``)."""
         return route in self._blocked_routes or self.limits.bar is not None
 
     def _select_round_robin(self, line: Line, target: int, backlog_flows: list[_Flow]) -> bool:
@@ -212,27 +215,27 @@ class FairSelection:
         Returns whether any tenant's queue was left unvisited.
         """
         needed = target - len(self.seqs)
-        last_share, turn_left = self._turns.at.get(line, (-1, 0))
+        last_share, turn_left = self._rotation.at.get(line, (-1, 0))
         start_share = last_share - (turn_left > 0)  # resume an unfinished turn
-        spread = min(LIMITED_SCAN_SIZE if self._has_limits else UNLIMITED_SCAN_SIZE, needed)
-        cursor, cursor_pinned, has_unvisited, hop_limit = (
+        scan_size = min(LIMITED_SCAN_SIZE if self._has_limits else UNLIMITED_SCAN_SIZE, needed)
+        cursor, cursor_pinned, has_unvisited, examine_limit = (
             None,
             False,
             False,
-            self._hops + self._max_hops - MAX_EXTRA_STEPS // 2,
+            self._examined_count + self._max_examined - MAX_EXTRA_STEPS // 2,
         )
         min_quota = max(1, needed // (LIMITED_SCAN_SIZE if self._has_limits else UNLIMITED_SCAN_SIZE))
-        for step, (shares, is_last_batch) in enumerate(self._tenant_batches(line, start_share, spread, min_quota)):
+        for step, (shares, is_last_batch) in enumerate(self._tenant_batches(line, start_share, scan_size, min_quota)):
             if not (is_last_batch or turn_left or self._has_limits or self.seqs):
                 heads = [seq for *_, seqs in shares for seq in seqs or ()]
-                if len(heads) == self._want == min_quota * len(shares):
+                if len(heads) == self._batch_size == min_quota * len(shares):
                     # Fast path: each tenant has one flow that fills its quota, and together they fill the claim.
                     self.seqs += heads
                     cursor = (shares[-1][0], 0)
                     break
-            flows, has_more_flows = self._next_flows(line, shares, max(1, spread // len(shares)), min_quota)
+            flows, has_more_flows = self._next_flows(line, shares, max(1, scan_size // len(shares)), min_quota)
             has_unvisited = has_unvisited or has_more_flows
-            self._hops += len(shares) + len(flows)
+            self._examined_count += len(shares) + len(flows)
             self._ensure_limits_loaded(line, flows)
             by_share: dict[int, list[_Flow]] = {}
             for flow in flows:
@@ -270,11 +273,11 @@ class FairSelection:
             cursor = next_cursor or cursor
             if len(self.seqs) >= target or self.limits.bar is not None:
                 break
-            if self._hops >= hop_limit and not is_last_batch:
+            if self._examined_count >= examine_limit and not is_last_batch:
                 has_unvisited = True
                 break
         if cursor is not None:
-            self._turns.at[line] = cursor
+            self._rotation.at[line] = cursor
         return has_unvisited
 
     def _serve_tenant(
@@ -296,7 +299,7 @@ class FairSelection:
             turn -= count
             denied = denied or (flow.denied and any(gate.used for gate in flow.limiting))
             if flow.several and (count or all_blocked or (requested > 0 and not denied)):
-                self._turns.remember(line, flow.share, flow.flow)
+                self._rotation.remember(line, flow.share, flow.flow)
             if not flow.closed and not flow.denied:
                 if is_drained:
                     (self._idle_flows if is_idle else self._drained_flows).append((*line, flow.share, flow.flow))
@@ -339,7 +342,9 @@ class FairSelection:
         flow_ids = [[first] if first == last else [] for _, first, last, _ in shares]
         multi_flow = [(i, share[0]) for i, (share, ids) in enumerate(zip(shares, flow_ids, strict=True)) if not ids]
         if multi_flow:
-            cursors = [(i, share, self._turns.flows.get((*line, share), -1), gates.FOREVER) for i, share in multi_flow]
+            cursors = [
+                (i, share, self._rotation.flows.get((*line, share), -1), gates.FOREVER) for i, share in multi_flow
+            ]
             for i, flow in sorted(self._query_json("fair_flows", (*line, json.dumps(cursors), limit))):
                 flow_ids[i].append(flow)
             wrapped = [
@@ -359,31 +364,32 @@ class FairSelection:
         return flows, any(len(ids) > limit for ids in flow_ids)
 
     def _candidate(self, line: Line, share: int, flow: int) -> _Flow:
+        """Return this claim's state for one queue (``flow``) of a tenant (``share``), creating it on first use."""
         key = (*line, share, flow)
         return self._candidates.get(key) or self._candidates.setdefault(key, _Flow(share, flow))
 
     def _scan_all_flows(self, line: Line, target: int) -> None:
         """Scan every tenant's queues for deliveries to claim, resuming where the previous scan stopped."""
-        walk = self._turns.walks.setdefault(line, _TenantScan())
-        if walk.origin is None:
-            walk.origin, walk.around, walk.look_at = walk.at, False, None
+        scan = self._rotation.walks.setdefault(line, _TenantScan())
+        if scan.origin is None:
+            scan.origin, scan.around, scan.look_at = scan.at, False, None
         count_before, is_complete = len(self.seqs), False
         while len(self.seqs) < target and self.limits.bar is None and not is_complete:
-            if self._hops >= self._max_hops:
+            if self._examined_count >= self._max_examined:
                 self.is_truncated = True
                 break
             places: list[Place] = [
-                (s, f) for s, f in self._query_json("fair_walk", (*line, *walk.at, 2 * LIMITED_SCAN_SIZE))
+                (s, f) for s, f in self._query_json("fair_walk", (*line, *scan.at, 2 * LIMITED_SCAN_SIZE))
             ]
-            self._hops += max(1, len(places))
-            had_wrapped, reached_end = walk.around, bool(places) and places[-1][0] is None
+            self._examined_count += max(1, len(places))
+            had_wrapped, reached_end = scan.around, bool(places) and places[-1][0] is None
             if reached_end:
                 places.pop()
-                is_complete, walk.around = had_wrapped or walk.origin == START_CURSOR, True
+                is_complete, scan.around = had_wrapped or scan.origin == START_CURSOR, True
             if had_wrapped:
-                within = [place for place in places if place <= walk.origin]
+                within = [place for place in places if place <= scan.origin]
                 is_complete, places = is_complete or len(within) < len(places), within
-            walk.at = START_CURSOR if reached_end else places[-1] if places else walk.at
+            scan.at = START_CURSOR if reached_end else places[-1] if places else scan.at
             candidates = [self._candidate(line, *place) for place in places]
             self._ensure_limits_loaded(line, candidates)
             eligible = [
@@ -396,12 +402,12 @@ class FairSelection:
             for flow in eligible:
                 if len(self.seqs) < target:
                     self._serve_tenant(line, [flow], flow.quota, target, backlog_flows)
-                    walk.at = (flow.share, flow.flow) if len(self.seqs) >= target else walk.at
+                    scan.at = (flow.share, flow.flow) if len(self.seqs) >= target else scan.at
             self._fill_batch(line, target, backlog_flows)
         if len(self.seqs) > count_before or is_complete:
-            walk.origin = None
-        self.limits.record_opening(walk.look_at)
-        walk.look_at = self.limits.next_check_at
+            scan.origin = None
+        self.limits.record_opening(scan.look_at)
+        scan.look_at = self.limits.next_check_at
 
     def _load_due(self, line: Line, flows: Sequence[_Flow]) -> None:
         """Load the next due deliveries of each queue in ``flows``, up to that queue's quota."""
@@ -425,8 +431,11 @@ class FairSelection:
             self._load_limits([flow for flow in new_flows if flow.seqs])
 
     def _load_limits(self, flows: Sequence[_Flow]) -> None:
+        """Set each queue's limits, tenant weight and blocked flag from those of its first due delivery."""
         heads = [flow.seqs[0] for flow in flows]
-        excluded_seqs = self._query_json("fair_without", (json.dumps(heads), self._without)) if self._without else ()
+        excluded_seqs = (
+            self._query_json("fair_without", (json.dumps(heads), self._excluded_json)) if self._excluded_json else ()
+        )
         for flow, flow_gates in zip(flows, self.limits.gates_for(heads), strict=True):
             flow.judged, flow.closed = True, self.limits.is_blocked(flow_gates) or flow.seqs[0] in excluded_seqs
             flow.limiting = [gate for gate in flow_gates if gate.is_limited]
@@ -477,7 +486,7 @@ class FairSelection:
         for flow in flows:
             is_drained, turn = len(flow.seqs) < flow.read, min(flow.quota, target - len(self.seqs))
             if self._select_from_flow(flow, turn) and len(self.seqs) >= target:
-                self._turns.at[line] = (flow.share, 0)
+                self._rotation.at[line] = (flow.share, 0)
             if not flow.denied and (flow.seqs or not is_drained):
                 nonempty_flows.append(flow)
         return nonempty_flows

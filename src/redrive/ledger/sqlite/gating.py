@@ -60,7 +60,7 @@ class ClaimLimits:
     """A tracker of the limits that apply while a worker claims one batch of deliveries, and of the capacity used."""
 
     def __init__(self, tx: RawTx, now: int, want: int) -> None:
-        self._tx, self._now, self._want = tx, now, want
+        self._tx, self._now, self._batch_size = tx, now, want
         self._gate_rows: dict[int, GateRow] = {}
         self._selected: list[tuple[int, Sequence[GateRow]]] = []
         """The selected deliveries, each with the limits it counts against."""
@@ -143,7 +143,7 @@ class ClaimLimits:
         """Compute how many more leases each scope allows now."""
         permits_in_use = self._held([gate for gate in limiting if gate.concurrency is not None])
         for gate in limiting:
-            gate.room = 1 if gate.breaker != Breaker.CLOSED else self._want
+            gate.room = 1 if gate.breaker != Breaker.CLOSED else self._batch_size
             if gate.interval_ns is not None:
                 gate.room = min(gate.room, gates.available_tokens(gate.tat_ns, gate.interval_ns, gate.burst, self._now))
             if gate.concurrency is not None:
@@ -155,7 +155,9 @@ class ClaimLimits:
             return {}
         in_use = dict.fromkeys([gate.gate for gate in limited_gates], 0)
         in_use.update(self._tx.rows(sql("permits_held"), (json.dumps(list(in_use)),)))
-        near_limit = [gate.gate for gate in limited_gates if (gate.concurrency or 0) < in_use[gate.gate] + self._want]
+        near_limit = [
+            gate.gate for gate in limited_gates if (gate.concurrency or 0) < in_use[gate.gate] + self._batch_size
+        ]
         if near_limit:
             gates_json = json.dumps(near_limit)
             self._tx.run(sql("permits_prune"), (gates_json,))
@@ -181,5 +183,6 @@ class ClaimLimits:
         self._mark_route_blocked(gate)
 
     def _mark_route_blocked(self, gate: GateRow) -> None:
+        """Record that a global or handler-wide limit blocks the claim. A global block takes precedence."""
         if gate.kind in ROUTE_WIDE_KINDS and self.bar != GateKind.ALL:
             self.bar = gate.kind

@@ -99,13 +99,13 @@ class SqliteLedger:
         self.writer = SqliteWriter(self.path, self.clock)
         self._readers: list[sqlite3.Connection] = []
         self._pool: ThreadPoolExecutor | None = None
-        self._turns: dict[int, SqliteRotation] = {}
-        self._leftovers = AbandonedClaims()
+        self._rotations: dict[int, SqliteRotation] = {}
+        self._abandoned_claims = AbandonedClaims()
         self._watcher: sqlite3.Connection | None = None
-        self._watchers = 0
+        self._watcher_count = 0
         self._closed = False
         FORK_LOCK.before_forks.add(self, SqliteLedger.close_idle)
-        fork.register_after_fork(self, SqliteLedger._begin_anew)
+        fork.register_after_fork(self, SqliteLedger._reset_after_fork)
 
     def close(self) -> None:
         """Finish queued writes and close every connection."""
@@ -127,13 +127,13 @@ class SqliteLedger:
         while self._readers:
             self._readers.pop().close()
 
-    def _begin_anew(self) -> None:
+    def _reset_after_fork(self) -> None:
         """Discard the parent's threads and connections in a forked child."""
         fork.keep_inherited(self._watcher, self._pool, *self._readers)
         self.writer.reset_after_fork()
         self._readers = []
         self._watcher = self._pool = None
-        self._leftovers = AbandonedClaims()
+        self._abandoned_claims = AbandonedClaims()
 
     @property
     def where(self) -> str:
@@ -240,7 +240,7 @@ class SqliteLedger:
         return await self.writer.run(operation, "worker")
 
     async def retire_worker(self, worker: int) -> None:
-        self._turns.pop(worker, None)
+        self._rotations.pop(worker, None)
         await self.writer.run(lambda tx, now: workers.retire(tx, now, worker), "worker")
 
     async def claim(
@@ -254,29 +254,30 @@ class SqliteLedger:
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
     ) -> ClaimResult:
+        """Lease a batch of due deliveries to a worker, serving its handler versions (``routes``) in turn."""
         if sum(wants) <= 0 or not routes:
             return ClaimResult([], [])
-        turns = self._turns.setdefault(worker, SqliteRotation())
-        order = turns.rota.order(routes, wants)
+        rotation = self._rotations.setdefault(worker, SqliteRotation())
+        order = rotation.rota.order(routes, wants)
         route_ids = [identity.compute_route_id(*route) for route in order]
 
         def operation(tx: RawTx, now: int) -> ClaimResult:
             workers.require_registered(tx, worker)
             claimed = reservations.reserve(
-                tx, now, worker, route_ids, wants, lease_us, turns, solo=solo, without=without
+                tx, now, worker, route_ids, wants, lease_us, rotation, solo=solo, without=without
             )
-            turns.rota.record_served(order, wants, claimed.leases)
+            rotation.rota.record_served(order, wants, claimed.leases)
             granted(claimed.leases)
             return claimed
 
         claim = self.writer.start(operation, "reserve")
-        return await self._leftovers.wait(worker, claim)
+        return await self._abandoned_claims.wait(worker, claim)
 
     async def report(self, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
         return await self.transact(lambda tx, now: worker_report.store_report(tx, now, worker, report, rules), "report")
 
     async def leftover(self, worker: int) -> list[Lease]:
-        return await self._leftovers.pop_leases(worker)
+        return await self._abandoned_claims.pop_leases(worker)
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         return await self.writer.run(lambda tx, now: bulk_close.close(tx, now, worker, closings), "close")
@@ -296,6 +297,7 @@ class SqliteLedger:
         routes: Iterable[tuple[str, int]],
         lost_by: Callable[[int], int] = no_grace_period,
     ) -> ReapResult:
+        """Process expired leases and deliveries, given the handler versions that live workers can run."""
         own_routes = frozenset(routes)
 
         def operation(tx: RawTx, now: int) -> ReapResult:
@@ -324,12 +326,13 @@ class SqliteLedger:
         return await self.read(lambda tx: any(tx.rows(sql("outstanding"), (route_id,))[0][0] for route_id in route_ids))
 
     def stamp(self) -> int:
+        """Return a number that changes whenever another connection commits to the file."""
         with FORK_LOCK:
             if self._watcher is None:
                 self._watcher = connect_ledger(self.path)
-                self._watchers += 1
+                self._watcher_count += 1
             stamp: int = self._watcher.execute("PRAGMA data_version").fetchone()[0]
-        return (self._watchers << 32) + stamp  # data_version restarts on each new connection
+        return (self._watcher_count << 32) + stamp  # data_version restarts on each new connection
 
     def estimate(self) -> int:
         return self.clock.estimate()
@@ -354,6 +357,7 @@ class SqliteLedger:
         return self.read_sync(find_corruption)
 
     def repair_clock(self, operation: Callable[[AnyTx, int, int], T]) -> T:
+        """Run a clock repair with both ledger time and host time, and reset the cached clock if time moved back."""
         old_time = 0
 
         def repair(tx: RawTx, now: int) -> T:
@@ -376,16 +380,18 @@ def _extend_operation(worker: int, leases: Sequence[tuple[int, ...]], lease_us: 
     return reservations.extend(tx, now, worker, leases, lease_us)
 
 
-def _write_operation(order: WriteRequest[R], rejected: Mapping[str, int]) -> AnyOperation[R]:
+def _write_operation(request: WriteRequest[R], rejected: Mapping[str, int]) -> AnyOperation[R]:
     """Wrap an enqueue or publish request as a write operation."""
 
     def operation(tx: Tx, now: int) -> Any:
         enqueue.count_rejections(tx, rejected)
-        if isinstance(order, MergingEnqueueRequest):
-            return accept_merging(tx, order, lambda part: _write_operation(part, {})(tx, now))
-        if isinstance(order, EnqueueRequest):
-            return enqueue.accept_all(tx, now, order.items, path=order.path, producer=order.producer)
-        assert isinstance(order, PublishRequest)
-        return enqueue.publish_all(tx, now, order.events, order.fan_out, path=order.path, producer=order.producer)
+        if isinstance(request, MergingEnqueueRequest):
+            return accept_merging(tx, request, lambda part: _write_operation(part, {})(tx, now))
+        if isinstance(request, EnqueueRequest):
+            return enqueue.accept_all(tx, now, request.items, path=request.path, producer=request.producer)
+        assert isinstance(request, PublishRequest)
+        return enqueue.publish_all(
+            tx, now, request.events, request.fan_out, path=request.path, producer=request.producer
+        )
 
     return operation

@@ -192,6 +192,7 @@ def _names_after(scripts: tuple[str, ...]) -> frozenset[str]:
 
 
 def _refuse_newer(conn: sqlite3.Connection, path: Path, version: int) -> None:
+    """Raise if a newer release has applied a breaking migration to this ledger."""
     latest_version = migrations()[-1].version
     if version <= latest_version:
         return
@@ -201,6 +202,7 @@ def _refuse_newer(conn: sqlite3.Connection, path: Path, version: int) -> None:
 
 
 def _refuse_older(conn: sqlite3.Connection, path: Path, todo: tuple[SchemaMigration, ...], now: int) -> None:
+    """Raise if a pending migration is breaking and workers of an older release are still running."""
     from redrive import __version__
 
     if any(migration.breaking for migration in todo):
@@ -209,6 +211,7 @@ def _refuse_older(conn: sqlite3.Connection, path: Path, todo: tuple[SchemaMigrat
 
 
 def _literal_statement(name: str, *values: object) -> str:
+    """Render a named SQL statement with its parameters inlined, for a migration script."""
     statement = sql(name)
     literals = [migration_rules.sql_literal(value) for value in order_params(statement, values)]
     return "".join(map("".join, zip(statement.split("?"), [*literals, ";\n"], strict=True)))

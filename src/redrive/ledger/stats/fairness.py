@@ -107,15 +107,17 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
     weights = {view.name: view.weight for view in gate_views if view.kind == GateKind.TENANT.label}
     tenants = [
         TenantStatistics(
-            name, weights.get(name, 1), served, round(served * 1e6 / elapsed_us, 4), dwell // max(served, 1), max_wait
+            name, weights.get(name, 1), served, round(served * 1e6 / elapsed_us, 4), wait_us // max(served, 1), max_wait
         )
-        for name, served, dwell, max_wait in tx.rows(sql("figures_tenants"), (since, _MAX_TENANTS))
+        for name, served, wait_us, max_wait in tx.rows(sql("figures_tenants"), (since, _MAX_TENANTS))
     ]
-    tenants.sort(key=lambda figure: (-figure.dwell_us, figure.tenant))
-    service = {figure.tenant: figure.served / figure.weight for figure in tenants}
-    waiting_service, starved_count, throttled_count = _waiting_tenants(tx, now, service, has_limits=bool(gate_views))
-    served = sum(figure.served for figure in tenants)
-    dwell = sum(figure.dwell_us * figure.served for figure in tenants)
+    tenants.sort(key=lambda stats: (-stats.dwell_us, stats.tenant))
+    weighted_attempts = {stats.tenant: stats.served / stats.weight for stats in tenants}
+    waiting_service, starved_count, throttled_count = _waiting_tenants(
+        tx, now, weighted_attempts, has_limits=bool(gate_views)
+    )
+    served = sum(stats.served for stats in tenants)
+    total_wait_us = sum(stats.dwell_us * stats.served for stats in tenants)
     claims, empty_claims, lock_wait, attempts, busy_us = tx.rows(sql("figures_work"), (since,))[0]
     worker_slots = [slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))]
     capacity_us = tx.rows(sql("figures_slots"), (since, now, now - LIVE_US))[0][0]
@@ -124,13 +126,13 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
         since_at=since,
         window_us=elapsed_us,
         tenants=tuple(tenants),
-        jain=_rounded(fairness.jain_index([*service.values(), *[0.0] * starved_count])),
+        jain=_rounded(fairness.jain_index([*weighted_attempts.values(), *[0.0] * starved_count])),
         jain_waiting=_rounded(fairness.jain_index(waiting_service)) if len(waiting_service) > 1 else None,
         waiting_tenants=len(waiting_service),
         kept_back_tenants=throttled_count,
         served=served,
-        dwell_us=dwell // served if served else None,
-        dwell_max_us=max((figure.dwell_max_us for figure in tenants), default=None),
+        dwell_us=total_wait_us // served if served else None,
+        dwell_max_us=max((stats.dwell_max_us for stats in tenants), default=None),
         claims=claims,
         empty_share=_rounded(empty_claims / claims) if claims else None,
         lock_wait_us=round(lock_wait / claims, 1) if claims else None,
@@ -140,19 +142,21 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
         slots=sum(worker_slots),
         slots_used=_rounded(min(1.0, busy_us / max(capacity_us, 1))) if worker_slots or capacity_us else None,
         gates=tuple(
-            _gate_statistics(view, service, served, elapsed_us) for view in gate_views if view.rate or view.concurrency
+            _gate_statistics(view, weighted_attempts, served, elapsed_us)
+            for view in gate_views
+            if view.rate or view.concurrency
         ),
     )
 
 
 def _waiting_tenants(
-    tx: Tx, now: int, service: Mapping[str, float], *, has_limits: bool
+    tx: Tx, now: int, weighted_attempts: Mapping[str, float], *, has_limits: bool
 ) -> tuple[list[float], int, int]:
     """Measure how fairly the tenants with due deliveries are being served.
 
     Returns the weighted attempt count of each unthrottled tenant, and the numbers of starved and throttled tenants.
     """
-    by_share = {compute_share_id(name): amount for name, amount in service.items()}
+    by_share = {compute_share_id(name): amount for name, amount in weighted_attempts.items()}
     oldest_due: dict[int, tuple[int, int]] = {}
     for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         for lane in range(3):
@@ -174,13 +178,16 @@ def _is_throttled(tx: Tx, now: int, seq: int) -> bool:
     return any(is_gate_closed(view, now) for view in gates.gates_for_delivery(tx, now, handler, destination, tenant))
 
 
-def _gate_statistics(view: GateView, service: Mapping[str, float], served: int, elapsed_us: int) -> LimitStatistics:
+def _gate_statistics(
+    view: GateView, weighted_attempts: Mapping[str, float], served: int, elapsed_us: int
+) -> LimitStatistics:
+    """Compute how much of a scope's rate limit and concurrency limit is in use."""
     rate = None if view.rate is None else Rate.parse(view.rate)
     started_count: float | None = None
     if view.kind == GateKind.ALL.label:
         started_count = float(served)
     elif view.kind == GateKind.TENANT.label:
-        started_count = service.get(view.name, 0.0) * view.weight
+        started_count = weighted_attempts.get(view.name, 0.0) * view.weight
     per_second = None if started_count is None else started_count * 1e6 / elapsed_us
     rate_used = None
     if rate is not None and per_second is not None:

@@ -124,6 +124,7 @@ def _stopped_destinations(tx: Tx, paused_ids: list[str]) -> tuple[StoppedDestina
 
 
 def _jain_index(tx: Tx, now: int) -> float | None:
+    """Return Jain's fairness index of the tenants' weighted attempt counts since the previous minute began."""
     weights: dict[str, int] = dict(tx.rows(sql("metrics_weights"), (int(GateKind.TENANT), _MAX_TENANTS)))
     since = now - now % MINUTE - MINUTE
     served = tx.rows(sql("figures_tenants"), (since, _MAX_TENANTS))

@@ -62,6 +62,7 @@ def find_flow_ranges(
 
 
 def _destination_flows(tenant: str, destination: str) -> Iterator[FlowRange]:
+    """Yield the index range of a webhook destination's queue (``flow``) for each payload version."""
     share = identity.compute_share_id(tenant)
     for version in versions_of(CURRENT_VERSION):
         flow = identity.compute_flow_id(WEBHOOK, version, destination, tenant)

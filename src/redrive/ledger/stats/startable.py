@@ -53,9 +53,11 @@ def _limited_scopes(tx: Tx, now: int, cap: int) -> dict[Gate, int]:
 
 
 def _count_startable(
-    tx: Tx, now: int, room: dict[Gate, int], includes: Callable[[int], bool], queries_left: int
+    tx: Tx, now: int, capacity: dict[Gate, int], includes: Callable[[int], bool], queries_left: int
 ) -> tuple[Count, int | None]:
-    """Fill each scope's ``room`` with due deliveries of the included routes. Return their count and oldest due time.
+    """Count the due deliveries that fit each limit's free ``capacity``, and return the oldest due time.
+
+    ``includes`` selects the handler versions, by route ID.
 
     After ``queries_left`` count queries, each remaining flow counts as one delivery.
     """
@@ -63,13 +65,13 @@ def _count_startable(
 
     def limited_scopes(names: list[str | None]) -> tuple[Gate, ...]:
         scopes = (Gate(kind, name) for kind, name in zip(_KINDS, names, strict=True) if name)
-        return (Gate(GateKind.ALL), *(scope for scope in scopes if scope in room))
+        return (Gate(GateKind.ALL), *(scope for scope in scopes if scope in capacity))
 
     def admit(scopes: tuple[Gate, ...], count: int, due_at: int) -> None:
-        if count := min(count, *(room[scope] for scope in scopes)):
+        if count := min(count, *(capacity[scope] for scope in scopes)):
             admitted.append((count, due_at))
             for scope in scopes:
-                room[scope] -= count
+                capacity[scope] -= count
 
     flows = tx.rows(sql("due_flows"), (now, MAX_FLOWS + 1))
     flows_by_scopes = defaultdict(list)
@@ -77,7 +79,7 @@ def _count_startable(
         if is_due and includes(route):
             flows_by_scopes[limited_scopes(names)].append((route, lane, share, flow))
     for scopes, members in flows_by_scopes.items():
-        if free_capacity := min(room[scope] for scope in scopes):
+        if free_capacity := min(capacity[scope] for scope in scopes):
             queries_left -= 1
             if queries_left < 0:
                 admit(scopes, len(members), now)

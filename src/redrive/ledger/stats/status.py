@@ -156,13 +156,13 @@ def _count_by_state(tx: Tx, leased: int) -> tuple[dict[str, Count], Count, Count
     counts = {state.label: Count(recent_counts.get(state, 0), not is_complete) for state in Disposition}
     if is_complete:
         return counts, Count(held), Count(held_by_operator)
-    live = tx.rows(sql("count_live"), (LIVE_CAP + 1,))[0][0]
+    unfinished = tx.rows(sql("count_live"), (LIVE_CAP + 1,))[0][0]
     ready = tx.rows(sql("count_ready"), (LIVE_CAP + 1,))[0][0]
-    counts[Disposition.WAITING.label] = Count(min(live, LIVE_CAP) - leased, live > LIVE_CAP)
+    counts[Disposition.WAITING.label] = Count(min(unfinished, LIVE_CAP) - leased, unfinished > LIVE_CAP)
     counts[Disposition.LEASED.label] = Count(leased)
     _, dead_letters, replayed = tx.rows(sql("count_dead_letters"), (LIVE_CAP + 1,))[0]
     if dead_letters <= LIVE_CAP:
         # Each dead delivery has exactly one dead letter that has not been replayed.
         counts[Disposition.DEAD.label] = Count(dead_letters - replayed)
-    is_exact = live <= LIVE_CAP and ready <= LIVE_CAP
-    return counts, Count(live - leased - ready) if is_exact else Count(held, True), Count(held_by_operator, True)
+    is_exact = unfinished <= LIVE_CAP and ready <= LIVE_CAP
+    return counts, Count(unfinished - leased - ready) if is_exact else Count(held, True), Count(held_by_operator, True)

@@ -55,7 +55,12 @@ class _Sample(NamedTuple):
     def stored_bytes(self, sizes: _RowBytes) -> float:
         """Estimate the disk usage of the finished delivery, with its share of its event."""
         names = len(self.handler) + len(self.key) + 2 * (len(self.tenant) + len(self.destination))  # two are indexed
-        return sizes.delivery + names + max(self.attempts, 1) * sizes.attempt + self._shared(sizes, self.payload_bytes)
+        return (
+            sizes.delivery
+            + names
+            + max(self.attempts, 1) * sizes.attempt
+            + self._payload_share_bytes(sizes, self.payload_bytes)
+        )
 
     def tombstone_bytes(self, sizes: _RowBytes) -> float:
         """Estimate the disk usage that remains after retention."""
@@ -63,9 +68,10 @@ class _Sample(NamedTuple):
             keyless = is_keyless_event(self.event_id, self.tenant, self.key)
         else:
             keyless = self.has_random_id or is_keyless_job(self.delivery_id, self.handler, self.tenant, self.key)
-        return 0 if keyless else sizes.tombstone + self._shared(sizes, 0)
+        return 0 if keyless else sizes.tombstone + self._payload_share_bytes(sizes, 0)
 
-    def _shared(self, sizes: _RowBytes, payload_bytes: int) -> float:
+    def _payload_share_bytes(self, sizes: _RowBytes, payload_bytes: int) -> float:
+        """Return the payload size or, for a webhook, the event's size divided among its deliveries."""
         if self.fan_out is None:
             return payload_bytes
         return (sizes.event + len(self.key) + payload_bytes) / max(self.fan_out, 1)

@@ -92,6 +92,7 @@ def find(tx: Tx, seqs: Collection[int]) -> dict[int, ImportedDeadLetter]:
 
 
 def _locate_origin(row: _Row, payload: bytes, queue_topology: Topology) -> Origin:
+    """Determine the broker queue and routing key to which an imported dead letter was first sent."""
     try:
         message = decode(payload)
     except (ValueError, TypeError, KeyError):  # a damaged payload must not keep other letters from being replayed

@@ -155,7 +155,7 @@ class DeliveryHistory:
     """Whether producers record repeated enqueues concurrently, in which case ``repeats`` can exceed its cap."""
 
     def deadline(self, grant: Generation, fence: int | None = None, at: int = 0) -> int:
-        """Return a generation's deadline, including extensions.
+        """Return the deadline of the original run or of a replay (``grant``), including extensions.
 
         With ``fence``, include only extensions made before that lease, or under its fencing token up to time ``at``.
         """
@@ -169,7 +169,7 @@ class DeliveryHistory:
         return grant.deadline_at + sum(extensions_us)
 
     def rescheduled(self, generation: int, before_fence: int) -> tuple[int, int] | None:
-        """Return (fence, due time) of a generation's latest ``rescheduled`` entry before a lease, if there is one."""
+        """Return the fencing token and due time of a run's last reschedule before a given lease, or None."""
         for transition in reversed(self.transitions):
             if (
                 transition.kind == "rescheduled"

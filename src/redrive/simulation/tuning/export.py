@@ -79,6 +79,7 @@ def _format_table(heading: str, **values: object) -> str:
 
 
 def _arrival_tables(times: Sequence[int]) -> Iterator[str]:
+    """Yield one ``[[arrivals]]`` TOML table for each time bucket that contains arrivals."""
     width = ((times[-1] - times[0]) // (_MAX_ENTRIES * MINUTE) + 1) * MINUTE
     periods = defaultdict[int, list[int]](list)
     for at in times:
@@ -95,48 +96,50 @@ def _outage_tables(
     failures: Iterable[FailedDelivery], successes: Sequence[int], start: int
 ) -> tuple[list[str], list[FailedDelivery]]:
     """Return the tables of the largest outages, and the failures that are not part of them."""
-    runs = defaultdict[int, list[FailedDelivery]](list)
+    failure_streaks = defaultdict[int, list[FailedDelivery]](list)
     for failure in failures:
-        runs[bisect_right(successes, failure.first_at)].append(failure)
+        failure_streaks[bisect_right(successes, failure.first_at)].append(failure)
     outages: dict[int, str] = {}
-    background = []
-    for next_success, run in sorted(runs.items(), key=lambda item: -len(item[1])):
-        start_us = _whole_seconds(min(run_failure.first_at for run_failure in run) - start)
-        last_failed_at = max(run_failure.last_failed_at for run_failure in run)
+    other_failures = []
+    for next_success, streak in sorted(failure_streaks.items(), key=lambda item: -len(item[1])):
+        start_us = _whole_seconds(min(streak_failure.first_at for streak_failure in streak) - start)
+        last_failed_at = max(streak_failure.last_failed_at for streak_failure in streak)
         end_us = _whole_seconds(min([last_failed_at + SECOND, *successes[next_success : next_success + 1]]) - start)
-        if len(run) >= _MIN_OUTAGE_FAILURES and end_us - start_us > SECOND and len(outages) < _MAX_ENTRIES:
-            response = "timeout" if 2 * sum(run_failure.unknown for run_failure in run) > len(run) else "error"
+        if len(streak) >= _MIN_OUTAGE_FAILURES and end_us - start_us > SECOND and len(outages) < _MAX_ENTRIES:
+            response = (
+                "timeout" if 2 * sum(streak_failure.unknown for streak_failure in streak) > len(streak) else "error"
+            )
             outages[start_us] = _format_table(
                 "[[outages]]", at_us=start_us, duration_us=end_us - start_us, response=response
             )
         else:
-            background += run
-    return [outages[start_us] for start_us in sorted(outages)], background
+            other_failures += streak
+    return [outages[start_us] for start_us in sorted(outages)], other_failures
 
 
 def _failure_tables(background: Sequence[FailedDelivery], deliveries: int, totals: Totals) -> Iterator[str]:
     """Describe the failures outside outages, grouped by the number of attempts that failed."""
-    invalid, lost = deliveries * totals.rejected_first / totals.deliveries, 0
+    invalid, lost_acks = deliveries * totals.rejected_first / totals.deliveries, 0
     population = max(deliveries, invalid + len(background))
-    groups, durations = Counter[int](), dict[int, int]()
+    counts_by_attempts, durations = Counter[int](), dict[int, int]()
     for failure in background:
         if failure.fate == RetryResult.REJECTED:
             invalid += 1
         elif failure.unknown and failure.attempts <= 2:
-            lost += 1
+            lost_acks += 1
         else:
             failed_attempts = (
                 MAX_ATTEMPTS
                 if failure.fate in EXHAUSTED
                 else failure.attempts - (failure.fate == RetryResult.RECOVERED)
             )
-            groups[failed_attempts] += 1
+            counts_by_attempts[failed_attempts] += 1
             duration = _whole_seconds(failure.last_failed_at - failure.first_at)
             durations[failed_attempts] = min(durations.get(failed_attempts, duration), duration)
     throttled = _share(totals.throttled_attempts, totals.attempts)
-    lost_ack = _share(lost * (1 - throttled), population + lost)
+    lost_ack = _share(lost_acks * (1 - throttled), population + lost_acks)
     yield _format_table("[failures]", invalid=_share(invalid, population), throttled=throttled, lost_ack=lost_ack)
-    for failed_attempts, count in sorted(groups.items()):
+    for failed_attempts, count in sorted(counts_by_attempts.items()):
         yield _format_table(
             "[[failures.recovery]]",
             share=_share(count, population),

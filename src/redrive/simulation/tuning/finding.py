@@ -64,7 +64,7 @@ class TuningFinding:
         recovery, policy = self.recovery, self.recovery.policy
         totals, arrivals = recovery.history.totals, recovery.history.arrivals
         attempts = max(totals.attempts, 1)
-        fates = [
+        result_counts = [
             f"{count:,} {fate.name.lower().replace('_', ' ')}"
             for fate in RetryResult
             if (count := recovery.fates[fate])
@@ -84,7 +84,7 @@ class TuningFinding:
                 f"{totals.succeeded_first:,} succeeded, {totals.failed_first:,} failed, "
                 f"{totals.rejected_first:,} rejected permanently",
             ),
-            ("After failing", ", ".join(fates) or "none"),
+            ("After failing", ", ".join(result_counts) or "none"),
             ("Incidents", f"{recovery.incidents:,}"),
             (
                 "Attempts",

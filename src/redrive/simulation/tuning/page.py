@@ -67,7 +67,7 @@ def _details(finding: TuningFinding) -> Iterator[report.Html]:
         yield report.table(table.head, table.rows)
 
 
-def _percent_by_attempt(axes: Axes, label: str) -> None:
+def _format_percent_axes(axes: Axes, label: str) -> None:
     axes.set(xlabel="Attempt", ylabel=label, ylim=(-0.02, 1.04))
     axes.yaxis.set_major_formatter("{x:.0%}")
     axes.locator_params(axis="x", integer=True, min_n_ticks=1)
@@ -80,7 +80,7 @@ def _draw_recovery(finding: TuningFinding, figure: Figure) -> None:
     by_attempt.plot(attempts, recovery.attempt_curve.recovered[1:], marker="o", markersize=3.5, label="Recovered")
     if intervals := [row.interval for row in recovery.by_attempt() if row.interval]:
         by_attempt.fill_between(attempts, *zip((0, 0), *intervals, strict=True), alpha=0.18, label="95% interval")
-    _percent_by_attempt(by_attempt, "Failed deliveries recovered")
+    _format_percent_axes(by_attempt, "Failed deliveries recovered")
     rows = recovery.by_age()
     oldest = max(rows[-1].age_us, budget.max_age_us if budget else 0)
     age_range = slice(max(0, age_bracket(rows[0].age_us) - 1), age_bracket(oldest) + 2)
@@ -124,5 +124,5 @@ def _draw_categories(finding: TuningFinding, figure: Figure) -> None:
     for row in finding.recovery.by_category()[: len(report.COLOURS)]:
         label = f"{row.category} ({row.deliveries:,})"
         axes.plot(range(2, len(row.rates) + 2), row.rates, marker="o", markersize=3.5, label=label)
-    _percent_by_attempt(axes, "Success rate")
+    _format_percent_axes(axes, "Success rate")
     figure.legend(loc="outside right upper")

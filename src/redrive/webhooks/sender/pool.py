@@ -89,7 +89,7 @@ class Pools:
         self._pools: dict[HttpEndpoint, EndpointPool] = {}
         self._waiting: OrderedDict[EndpointPool, None] = OrderedDict()
         self._deadlines: dict[_Waiter, float] = {}
-        self._open: set[SenderConnection] = set()
+        self._open_connections: set[SenderConnection] = set()
         self._busy: set[SenderConnection] = set()
         self._unused: OrderedDict[SenderConnection, None] = OrderedDict()
         """The idle and watched connections of all pools, least recently used first."""
@@ -150,7 +150,10 @@ class Pools:
         return pool
 
     def acquire(self, pool: EndpointPool, *, fresh: bool) -> SenderConnection | Slot | None:
-        """Return an idle connection (unless ``fresh``), a slot for a new one, or None if the caller must wait."""
+        """Return an idle connection (unless ``fresh``), a slot for a new one, or None if the caller must wait.
+
+        ``watched`` connections are open, but unused until a ``trial`` connection shows that keep-alive works.
+        """
         if not fresh and pool.idle:
             return self.acquire_idle(pool)
         if self._closing is not None:
@@ -167,7 +170,7 @@ class Pools:
             self._close_least_recently_used()
         if self._is_full(pool) or self.slots_in_use >= self._max_connections:
             return None  # nothing could be evicted, or a waiter got the freed slot
-        self._grant(pool)
+        self._allocate_slot(pool)
         return SLOT
 
     def acquire_idle(self, pool: EndpointPool) -> SenderConnection:
@@ -204,7 +207,7 @@ class Pools:
         self._start_timer()
         return waiter
 
-    def _grant(self, pool: EndpointPool) -> None:
+    def _allocate_slot(self, pool: EndpointPool) -> None:
         self._pools[pool.endpoint] = pool  # evicting its last connection may have unregistered the pool
         pool.slots_in_use += 1
         self.slots_in_use += 1
@@ -223,7 +226,10 @@ class Pools:
     # -- releasing -------------------------------------------------------------------------------
 
     def release(self, connection: SenderConnection) -> None:
-        """Return a reusable connection to its pool after a response."""
+        """Return a connection to its pool after a response, to be reused if the server supports keep-alive.
+
+        Until that support is confirmed, all but one trial connection are set aside in ``watched`` or closed.
+        """
         now = self.loop.time()
         if connection.broken is not None or self._closing is not None or now >= connection.max_age_at:
             connection.close()
@@ -258,7 +264,7 @@ class Pools:
                 if waiter.done():
                     continue
                 if fresh:
-                    self._grant(pool)
+                    self._allocate_slot(pool)
                     connection.close()
                     waiter.set_result(SLOT)
                 else:
@@ -308,6 +314,7 @@ class Pools:
             self._no_keep_alive.popitem(last=False)
 
     def _is_unfair(self, pool: EndpointPool) -> bool:
+        """Return whether another endpoint is waiting while it holds at least two slots fewer than this one."""
         return any(
             other_pool.slots_in_use + 1 < pool.slots_in_use for other_pool in self._waiting if other_pool is not pool
         )
@@ -333,7 +340,7 @@ class Pools:
             next_pool = min(eligible_pools, key=lambda waiting_pool: waiting_pool.slots_in_use)
             waiter = next(iter(next_pool.waiters))
             if not waiter.done():
-                self._grant(next_pool)
+                self._allocate_slot(next_pool)
                 waiter.set_result(SLOT)
             self._forget_waiter(next_pool, waiter)
         self._forget_pool(pool)
@@ -352,7 +359,7 @@ class Pools:
 
     def opened(self, connection: SenderConnection) -> None:
         connection.max_age_at = self.loop.time() + self._max_age_s
-        self._open.add(connection)
+        self._open_connections.add(connection)
         self._busy.add(connection)
         self._start_timer()
 
@@ -361,12 +368,13 @@ class Pools:
             self._clock = self.loop.call_later(DEADLINE_CHECK_INTERVAL_S, self._tick)
 
     def closed(self, connection: SenderConnection) -> None:
-        self._open.discard(connection)
+        self._open_connections.discard(connection)
         self._busy.discard(connection)
-        if self._closing is not None and not self._open and not self._closing.done():
+        if self._closing is not None and not self._open_connections and not self._closing.done():
             self._closing.set_result(None)
 
     def _tick(self) -> None:
+        """Time out overdue waiters and connections, close surplus idle ones, and restart the timer if needed."""
         now = self.loop.time()
         for waiter in [pending_waiter for pending_waiter, until in self._deadlines.items() if until <= now]:
             _abandon_waiter(waiter)
@@ -379,7 +387,9 @@ class Pools:
         while len(self._unused) > MAX_IDLE:
             self._close_least_recently_used()
         self._clock = (
-            self.loop.call_later(DEADLINE_CHECK_INTERVAL_S, self._tick) if self._open or self._deadlines else None
+            self.loop.call_later(DEADLINE_CHECK_INTERVAL_S, self._tick)
+            if self._open_connections or self._deadlines
+            else None
         )
 
     async def close(self, grace_s: float) -> None:
@@ -388,14 +398,14 @@ class Pools:
             self._closing = self.loop.create_future()
         for waiter in self._deadlines:
             _abandon_waiter(waiter)
-        for connection in list(self._open):
+        for connection in list(self._open_connections):
             if connection.waiter is None:
                 connection.close()
             else:
                 connection.shut_down()
-        if self._open:
+        if self._open_connections:
             await asyncio.wait([self._closing], timeout=grace_s)
-        for connection in list(self._open):
+        for connection in list(self._open_connections):
             connection.abort()
         if self._clock is not None:
             self._clock.cancel()

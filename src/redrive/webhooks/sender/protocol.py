@@ -49,28 +49,28 @@ class SenderConnection(asyncio.Protocol):
 
     __slots__ = (
         "__weakref__",
-        "_begun",
         "_body",
+        "_body_bytes_in_read",
         "_body_size",
         "_broken",
+        "_bytes_received",
+        "_cached_head",
         "_chunked",
         "_complete",
-        "_extra",
-        "_fed",
         "_first_seq_at",
+        "_has_extra_data",
         "_head_done",
         "_headers",
-        "_interim",
+        "_interim_count",
+        "_is_nonstandard",
         "_keep_alive",
-        "_known",
         "_length",
-        "_odd",
         "_parser",
-        "_piece",
         "_poll",
-        "_raw",
+        "_raw_head",
         "_reason_size",
         "_request",
+        "_response_started",
         "_status",
         "_total_at",
         "_transport",
@@ -105,7 +105,7 @@ class SenderConnection(asyncio.Protocol):
         self._poll = select.poll()
         self._poll.register(sock.fileno(), select.POLLIN)
         self._broken: str | None = None
-        self._known: _CachedHead | None = None
+        self._cached_head: _CachedHead | None = None
 
     # -- pool interface --------------------------------------------------------------------------
 
@@ -155,8 +155,8 @@ class SenderConnection(asyncio.Protocol):
         transport = cast("asyncio.Transport", self._transport)
         self._request = request
         self._total_at = total_at
-        self._fed = 0
-        self._begun = self._head_done = False
+        self._bytes_received = 0
+        self._response_started = self._head_done = False
         first_byte_at = now + request.timeouts.first_byte
         self.deadline = first_byte_at if first_byte_at < total_at else total_at
         self.requests_served += 1
@@ -170,11 +170,11 @@ class SenderConnection(asyncio.Protocol):
     def _start_response(self) -> None:
         self._headers: list[tuple[bytes, bytes]] = []
         self._body: list[bytes] = []
-        self._body_size = self._interim = self._status = self._reason_size = 0
+        self._body_size = self._interim_count = self._status = self._reason_size = 0
         self._length: int | None = None
-        self._complete = self._extra = self._chunked = False
-        self._odd = False
-        self._raw = b""
+        self._complete = self._has_extra_data = self._chunked = False
+        self._is_nonstandard = False
+        self._raw_head = b""
 
     def expire(self) -> None:
         """Time out the current request, or close the connection if it is idle."""
@@ -195,7 +195,7 @@ class SenderConnection(asyncio.Protocol):
 
     def _fail(self, fault: Fault, detail: str) -> None:
         """Fail a request that has no response head. It was written, so it may have taken effect."""
-        phase = Phase.HEAD if self._begun or fault is Fault.MALFORMED else Phase.SEND
+        phase = Phase.HEAD if self._response_started or fault is Fault.MALFORMED else Phase.SEND
         self._resolve_waiter(TransportFailure(phase, fault, sent=True, detail=detail))
         self.abort()
 
@@ -251,12 +251,13 @@ class SenderConnection(asyncio.Protocol):
         self.pools.opened(self)
 
     def data_received(self, data: bytes) -> None:
+        """Parse response bytes, and finish the request once the response is complete, too large or malformed."""
         if self.waiter is None:
             self._broken = self._broken or "unsolicited"  # 9.2: no request is outstanding
             self.abort()
             return
-        if not self._fed:
-            cached_head = self._known
+        if not self._bytes_received:
+            cached_head = self._cached_head
             if (
                 cached_head is not None
                 and len(data) == cached_head.size
@@ -269,30 +270,30 @@ class SenderConnection(asyncio.Protocol):
             self._start_response()
             # llhttp would skip blank lines and accept RTSP/ and ICE/ here.
             if not (data.startswith(b"HTTP/1.") or b"HTTP/1.".startswith(data)):
-                self._odd = True
-        self._fed += len(data)
+                self._is_nonstandard = True
+        self._bytes_received += len(data)
         had_head = self._head_done
         if not had_head:
-            self._raw = self._raw + data if self._raw else data
-            if self._odd:
+            self._raw_head = self._raw_head + data if self._raw_head else data
+            if self._is_nonstandard:
                 self._parse_head_leniently()
                 return
-        self._piece = 0
+        self._body_bytes_in_read = 0
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade:
-            self._odd = True
+            self._is_nonstandard = True
         except httptools.HttpParserError:
-            self._odd = self._extra = True
+            self._is_nonstandard = self._has_extra_data = True
         request = self._request
         if not self._head_done:
-            if self._odd:
+            if self._is_nonstandard:
                 self._parse_head_leniently()
-            elif self._fed > request.max_response_head:
+            elif self._bytes_received > request.max_response_head:
                 self._fail(Fault.MALFORMED, "head_too_large")
             return
         if not had_head:
-            if self._fed > request.max_response_head and self._head_size() > request.max_response_head:
+            if self._bytes_received > request.max_response_head and self._head_size() > request.max_response_head:
                 self._fail(Fault.MALFORMED, "head_too_large")
                 return
             if request.on_head is not None:
@@ -300,25 +301,28 @@ class SenderConnection(asyncio.Protocol):
         if self._body_size > request.max_response_body:
             self._finish_response(truncated=True, reuse=False)
         elif self._complete:
-            reuse = self._keep_alive and not self._extra and self._ends_with_message(data, had_head)
+            reuse = self._keep_alive and not self._has_extra_data and self._ends_with_message(data, had_head)
             has_full_body = self._length and self._body_size == self._length  # a 304 may have a length but no body
-            if reuse and self._fed == len(data) and has_full_body and not self._interim:
-                self._known = _CachedHead(
+            if reuse and self._bytes_received == len(data) and has_full_body and not self._interim_count:
+                self._cached_head = _CachedHead(
                     data[: len(data) - self._body_size], len(data), self._status, tuple(self._headers)
                 )
             self._finish_response(truncated=False, reuse=reuse and self._is_flushed())
-        elif self._extra or self._fed > 8 * request.max_response_body + request.max_response_head + _SLACK_BYTES:
+        elif (
+            self._has_extra_data
+            or self._bytes_received > 8 * request.max_response_body + request.max_response_head + _SLACK_BYTES
+        ):
             self._finish_response(truncated=True, reuse=False)
 
     def _parse_head_leniently(self) -> None:
         """Try the lenient parser on a rejected head, and finish without reading the body once the head is complete."""
         limit = self._request.max_response_head
         try:
-            head = parse_lenient_head(self._raw)
+            head = parse_lenient_head(self._raw_head)
         except InvalidHead as exc:
             self._fail(Fault.MALFORMED, exc.code)
             return
-        if (self._fed if head is None else head.size) > limit:
+        if (self._bytes_received if head is None else head.size) > limit:
             self._fail(Fault.MALFORMED, "head_too_large")
         elif head is not None:
             self._head_done = True
@@ -351,7 +355,7 @@ class SenderConnection(asyncio.Protocol):
     def _handle_disconnect(self, detail: str, fault: Fault = Fault.LOST) -> None:
         if self.waiter is not None:
             if not self._head_done:
-                if not self._fed:
+                if not self._bytes_received:
                     self.pools.ended(self)
                 self._fail(fault, detail)
                 return
@@ -368,14 +372,14 @@ class SenderConnection(asyncio.Protocol):
 
     def on_message_begin(self) -> None:
         if self._complete:
-            self._extra = True
+            self._has_extra_data = True
         else:
-            self._begun = True
+            self._response_started = True
 
     def on_status(self, reason: bytes) -> None:
         self._reason_size += len(reason)
         if b"\0" in reason:
-            self._odd = True
+            self._is_nonstandard = True
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if self._head_done:  # ignore trailers and any second message
@@ -384,13 +388,13 @@ class SenderConnection(asyncio.Protocol):
         if name == b"content-length":
             value = value.rstrip(b" \t")
             if self._length is not None or self._chunked or not value.isdigit() or len(value) > 18:
-                self._odd = True
+                self._is_nonstandard = True
             else:
                 self._length = int(value)
         elif name == b"transfer-encoding":
             # 6.1: anything but a single chunked coding makes the length ambiguous.
             if self._length is not None or self._chunked or value.strip(b" \t").lower() != b"chunked":
-                self._odd = True
+                self._is_nonstandard = True
             self._chunked = True
         self._headers.append((name, value))
 
@@ -401,14 +405,14 @@ class SenderConnection(asyncio.Protocol):
         status = parser.get_status_code()
         version = parser.get_http_version()
         if status < 200:
-            self._interim += 1
+            self._interim_count += 1
             framed = self._chunked or self._length  # 6.1, 6.2: neither may be sent with 1xx
-            if framed or status < 100 or status == 101 or self._interim > MAX_INTERIM:
-                self._odd = True
+            if framed or status < 100 or status == 101 or self._interim_count > MAX_INTERIM:
+                self._is_nonstandard = True
         elif status > 599 or (self._chunked and (version == "1.0" or status == 204)):
-            self._odd = True
-        self._odd |= version not in ("1.1", "1.0")
-        if self._odd or status < 200:
+            self._is_nonstandard = True
+        self._is_nonstandard |= version not in ("1.1", "1.0")
+        if self._is_nonstandard or status < 200:
             return
         self._status = status
         self._head_done = True
@@ -420,7 +424,7 @@ class SenderConnection(asyncio.Protocol):
         )
 
     def on_body(self, piece: bytes) -> None:
-        self._piece += len(piece)
+        self._body_bytes_in_read += len(piece)
         if self._complete or self._body_size > self._request.max_response_body:
             return
         self._body.append(piece)
@@ -430,13 +434,14 @@ class SenderConnection(asyncio.Protocol):
         if self._head_done:
             self._complete = True
         else:  # an interim response has ended
-            self._begun = False
+            self._response_started = False
             self._headers = []
             self._length = None
 
     # -- framing ---------------------------------------------------------------------------------
 
     def _head_size(self) -> int:
+        """Estimate the size in bytes of the response's status line and headers."""
         return sum(len(name) + len(value) + 4 for name, value in self._headers) + self._reason_size + 17
 
     def _ends_with_message(self, data: bytes, had_head: bool) -> bool:
@@ -448,5 +453,5 @@ class SenderConnection(asyncio.Protocol):
             return data.endswith(b"\r\n\r\n") and not data.endswith(b"\r\n\r\n\r\n")
         length = 0 if self._status in _NO_BODY_STATUSES else (self._length or 0)
         if had_head:
-            return self._piece == len(data)
+            return self._body_bytes_in_read == len(data)
         return data.find(b"\r\n\r\n") + 4 + length == len(data)

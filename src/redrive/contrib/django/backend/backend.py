@@ -99,6 +99,8 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
             raise TaskResultDoesNotExist(result_id) from exc
 
     def _read_job(self, delivery_id: str) -> tuple[TaskHistory, TaskCall]:
+        """Read a job's history and call. Look in the current transaction too, in case it is uncommitted."""
+
         def query(tx: Tx, now: int = 0) -> tuple[TaskHistory, TaskCall]:
             history = read_history(tx, delivery_id)
             if history.view.handler not in self._handlers:
@@ -119,6 +121,7 @@ def _priority_level(priority: int) -> int:
 
 
 def _register(name: str, handler: QueueHandler) -> None:
+    """Register the job handler that runs one queue's Django tasks, replacing it if its options changed."""
     with _registration_lock:
         existing = app.job_handlers.get(name)
         if existing is not None and isinstance(existing.function, QueueHandler):

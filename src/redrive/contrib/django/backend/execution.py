@@ -73,6 +73,10 @@ class QueueHandler:
         return value
 
     def _load_task(self, context: Context, payload: object) -> TaskResult:
+        """Look up the job's task and build its ``TaskResult``. Postpone the job if the ledger cannot be read.
+
+        An unknown task is postponed too, until the job has been claimed (``fence``) more than ``_MAX_LOOKUPS`` times.
+        """
         try:
             call = TaskCall.parse(payload)
             task = call.resolve(self.alias)

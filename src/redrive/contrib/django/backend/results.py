@@ -56,7 +56,10 @@ class TaskHistory:
 
 
 def read_history(tx: Tx, delivery_id: str) -> TaskHistory:
-    """Read a delivery's history, or raise ``NotFound``."""
+    """Read a delivery's attempts, finish time and return value, or raise ``NotFound``.
+
+    A failed job's finish time is that of its last attempt, dead letter or cancellation.
+    """
     seq = timeline.resolve_seq(tx, delivery_id)
     view = timeline.load_delivery(tx, seq)
     is_first_attempt = view.disposition == "leased" and view.fence == 1
