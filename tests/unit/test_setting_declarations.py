@@ -62,7 +62,9 @@ def test_every_settings_field_has_an_entry_in_the_option_declarations() -> None:
 
 
 def test_every_toml_section_and_queue_option_has_an_entry_in_the_option_declarations() -> None:
-    assert {name for name, setting in DECLARATIONS.items() if setting.type.is_table} == SECTIONS.keys() - {"Settings"}
+    tables = {name for name, setting in DECLARATIONS.items() if setting.type.is_table}
+    assert DECLARATIONS["default_retention"].type is DECLARATIONS["retention"].type
+    assert tables - {"default_retention"} == SECTIONS.keys() - {"Settings"}
     assert queues._COMMON_OPTIONS.union(*(kind.options for kind in queues.KINDS.values())) == queues.OPTIONS.keys()
 
 

@@ -140,13 +140,6 @@ class Settings:
         default_text="100, or 16 with synchronous handlers",
         worker="slots",
     )
-    webhook_slots: int | None = setting(
-        None,
-        types.COUNT,
-        "Maximum concurrent webhooks per worker process, in addition to ``slots``. With 0, webhooks share ``slots``.",
-        default_text="2000, or 0 if slots is set",
-        worker="webhook_slots",
-    )
     lease: float = setting(
         30.0, types.DURATION, "Time without a heartbeat before an attempt is considered lost.", worker="lease_s"
     )
@@ -247,6 +240,13 @@ class Settings:
     )
     exclude_handler: tuple[str, ...] = setting(
         (), types.HANDLERS, "Do not run these handlers: names or patterns.", worker="exclude_handlers"
+    )
+    webhook_slots: int | None = setting(
+        None,
+        types.COUNT,
+        "Maximum concurrent webhooks per worker process, in addition to ``slots``. With 0, webhooks share ``slots``.",
+        default_text="2000, or 0 if slots is set",
+        worker="webhook_slots",
     )
     default_retention: RetentionRules | None = setting(
         None,

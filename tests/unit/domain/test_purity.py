@@ -33,7 +33,7 @@ ALLOWED_MODULES = {
 ALLOWED_MODULES |= {"typing"}
 ALLOWED_NAMES = {
     "base64": {"b64decode", "b64encode"},
-    "bisect": {"bisect_right"},
+    "bisect": {"bisect_left", "bisect_right"},
     "datetime": {"UTC", "date", "datetime", "time", "timedelta", "timezone", "tzinfo"},
     "decimal": {"Decimal"},
     "difflib": {"get_close_matches"},
