@@ -20,7 +20,8 @@ SECTIONS: Final = {
         "init": CommandEntry("setup", "Create the ledger, the database that stores deliveries."),
         "migrate": CommandEntry("setup", "Upgrade the ledger's schema to this version of redrive."),
         "check": CommandEntry(
-            "setup", "Check the ledger's connection, schema, settings, size, clock and privileges, and the configured queues."
+            "setup",
+            "Check the ledger's connection, schema, settings, size, clock and privileges, and the configured queues.",
         ),
         "rehearse": CommandEntry("rehearse", "Rehearse an outage and its recovery on your ledger."),
         "config": CommandEntry("setup", "Show every setting with its value and source."),

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import ipaddress
+import os
 import socket
 import ssl
 from collections.abc import Callable
@@ -156,7 +157,6 @@ class Dialler:
         raise failure
 
     async def _connect(self, address: str, port: int, until: float) -> socket.socket:
-        loop = asyncio.get_running_loop()
         if self._connect_hook is not None:
             self._connect_hook(address, port)
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
@@ -167,7 +167,7 @@ class Dialler:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             async with asyncio.timeout_at(until):
-                await loop.sock_connect(sock, (address, port))
+                await _connect_socket(sock, address, port)
         except BaseException as exc:
             if sock is not None:
                 sock.close()
@@ -246,6 +246,21 @@ class Dialler:
                 # create_connection. Otherwise the object would later close a reused descriptor.
                 sock.detach()
         return connection
+
+
+async def _connect_socket(sock: socket.socket, address: str, port: int) -> None:
+    """Connect to an IP address. uvloop's ``sock_connect`` would first wait for one of its four DNS threads."""
+    error = sock.connect_ex((address, port))
+    if error in (errno.EINPROGRESS, errno.EINTR):
+        loop, writable = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_writer(sock, writable.set)
+        try:
+            await writable.wait()
+        finally:
+            loop.remove_writer(sock)
+        error = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+    if error:
+        raise OSError(error, os.strerror(error))
 
 
 def _tls_fault(exc: OSError | ValueError) -> tuple[Fault, str]:
