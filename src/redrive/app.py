@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from redrive.config.limits import validate_limits
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
+from redrive.domain.values import utc_us
 from redrive.ledger.base import EnqueueRequest, PublishRequest
-from redrive.ledger.tables.retention import RetentionRules
+from redrive.ledger.tables.retention import RetentionRules, history_start
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
@@ -117,7 +118,8 @@ class Redrive(TaskRegistry, QueueRegistry):
             random=random,
         )
         self.mechanism = check_mechanism(mechanism)
-        self.retention = None if retention is None else RetentionRules.parse(retention)
+        self._retention = None if retention is None else RetentionRules.parse(retention)
+        self._default_retention: tuple[RetentionRules, int] | None = None
         self.configured_limits: Mapping[Gate, Limit] | None = None if limits is None else validate_limits(limits)
         self.recovery = RecoveryRules.parse(recovery or {})
         self._address_policy = address_policy
@@ -128,6 +130,24 @@ class Redrive(TaskRegistry, QueueRegistry):
             self.cleanup_policies.add(cleanup)
         if queues:
             self.add_queues(queues)
+
+    @property
+    def retention(self) -> RetentionRules | None:
+        """The periods for which the ledger keeps finished deliveries, or None if it keeps them all."""
+        if self._retention is None and self._default_retention is not None:
+            rules, since = self._default_retention
+            if not since or self.ledger.read_sync(history_start) >= since:
+                self._retention = rules
+            self._default_retention = None
+        return self._retention
+
+    @retention.setter
+    def retention(self, rules: RetentionRules | None) -> None:
+        self._retention = rules
+
+    def set_default_retention(self, rules: RetentionRules, since: datetime | None = None) -> None:
+        """Use ``rules`` if the application sets no retention, unless the ledger's history began before ``since``."""
+        self._default_retention = rules, 0 if since is None else utc_us(since)
 
     def _reset_after_fork(self) -> None:
         """Reset state in a forked child, including the cache of event schemas."""

@@ -23,7 +23,9 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_init_gives_a_new_project_a_retention_period_for_every_final_delivery_state() -> None:
     assert ok("init", "-o", "json").json["config_written"] == "redrive.toml"
-    assert load().retention == RetentionRules(delivered=30 * DAY, no_op=30 * DAY, dead=90 * DAY, cancelled=30 * DAY)
+    assert load().default_retention == RetentionRules(
+        delivered=30 * DAY, no_op=30 * DAY, dead=90 * DAY, cancelled=30 * DAY
+    )
     (size,) = [check for check in ok("check", "-o", "json").json["checks"] if check["check"] == "size"]
     assert (size["state"], size["advice"]) == ("ok", None)
 
@@ -33,20 +35,30 @@ def test_existing_ledger_gets_no_retention() -> None:
     app.init()
     app.close()
     assert ok("init", "-o", "json").json["config_written"] is None
-    assert load().retention is None
+    assert load().default_retention is None
 
 
 @pytest.mark.parametrize(("name", "text"), [("redrive.toml", ""), ("pyproject.toml", "[tool.redrive]\nslots = 5\n")])
 def test_existing_configuration_gets_no_retention(tmp_path: Path, name: str, text: str) -> None:
     (tmp_path / name).write_text(text)
     assert ok("init", "-o", "json").json["config_written"] is None
-    assert ((tmp_path / name).read_text(), load().retention) == (text, None)
+    assert ((tmp_path / name).read_text(), load().default_retention) == (text, None)
 
 
 def test_retention_setting_replaces_the_default(tmp_path: Path) -> None:
     ok("init")
     (tmp_path / "pyproject.toml").write_text('[tool.redrive.retention]\nno_op = "1d"\n')
-    assert load().retention == RetentionRules(no_op=DAY)
+    rules = ok("purge", "--dry-run", "-o", "json").json["rules"]
+    assert (rules["no_op"], rules["delivered"]) == (DAY, None)
+
+
+def test_retention_for_a_new_ledger_does_not_apply_to_an_older_one() -> None:
+    with Redrive() as app:
+        app.init()
+        app.ledger.transact_sync(lambda tx, now: tx.run("UPDATE ledger SET created_at = ?", (now - DAY,)))
+    assert ok("init", "--ledger", "sqlite:///scratch.db", "-o", "json").json["config_written"] == "redrive.toml"
+    assert ok("purge", "--ledger", "sqlite:///scratch.db", "--dry-run", "-o", "json").json["rules"] is not None
+    assert ok("purge", "--dry-run", "-o", "json").json["rules"] is None
 
 
 @pytest.mark.parametrize(("argument", "days"), [("", 30), ("retention='delivered=900d'", 900)])

@@ -726,6 +726,17 @@ def test_overload_of_one_limit_is_reported_when_the_fleet_has_capacity(harness: 
     assert "overload" not in codes(why(harness, "zeta"))
 
 
+def test_webhook_backlog_is_compared_with_webhook_slots_and_never_advised_to_set_slots(harness: LedgerHarness) -> None:
+    register_destination(harness, "orders", "dst_1", "acme")
+    simulate_arrivals(harness, 5, 12, handler="webhook", destination="dst_1")
+    record_worker_minute(harness, 4, 48 * SECOND)
+    harness.change("UPDATE @worker SET webhook_slots = 300")
+    webhook_load = load(harness)
+    assert (webhook_load.slots, webhook_load.over) == (2 * 300, False)
+    assert "--slots" not in capacity.format_remedies(webhook_load)
+    assert load(harness, Gate(GateKind.DESTINATION, "dst_1")).slots == 2
+
+
 @pytest.mark.promise("overload-is-said")
 def test_shared_destination_name_is_qualified_with_its_tenant(harness: LedgerHarness) -> None:
     register_destination(harness, "orders", "dst_1", "acme")

@@ -44,6 +44,7 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "allowed_ports": [(f"{n},443", (443, n)) for n in (8001, 8002, 8003, 8004, 8005)],
     "allow_http": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "default_retention": [(f"no_op={n}d", RetentionRules.parse({"no_op": f"{n}d"})) for n in (1, 2, 3, 4, 5)],
+    "default_retention_since": [(f"2026-01-0{n}T00:00:00+00:00",) * 2 for n in (1, 2, 3, 4, 5)],
     "retention": [(f"delivered={n}d", RetentionRules.parse({"delivered": f"{n}d"})) for n in (1, 2, 3, 4, 5)],
     "retry_share": [(str(n / 10), n / 10) for n in (1, 2, 3, 4, 5)],
     "app_version": [(f"2026.{n}", f"2026.{n}") for n in (1, 2, 3, 4, 5)],

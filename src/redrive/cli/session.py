@@ -7,6 +7,7 @@ import sys
 import traceback
 import warnings
 from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -118,9 +119,9 @@ class CliSession:
             settings = self._settings = _reconcile(settings, app)
             app.worker_settings = settings.worker(app.worker_settings)
             app.address_policy = settings.addresses(app.address_policy)
-            if settings.is_set("retention") or app.retention is None:
+            if settings.is_set("retention"):
                 app.retention = settings.retention
-            elif has_default_retention:
+            elif has_default_retention and app.retention is not None:
                 self.out.note(
                     f"warning: the application sets retention; remove default_retention from "
                     f"{settings.origin('default_retention')}, because processes without the application apply it"
@@ -154,6 +155,9 @@ class CliSession:
                 recovery=settings.recovery,
                 check_schemas=settings.check_schemas,
             )
+        if settings.default_retention is not None:
+            since = settings.default_retention_since
+            app.set_default_retention(settings.default_retention, datetime.fromisoformat(since) if since else None)
         if settings.is_set("mechanism"):
             app.mechanism = settings.mechanism
         elif app.mechanism != settings.mechanism:

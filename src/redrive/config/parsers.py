@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from redrive._compat import lazy_names
 from redrive.config.limits import format_table
+from redrive.domain.instants import read_instant
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.ledger.opening import check_url
@@ -121,6 +122,10 @@ def _handlers_from_text(raw: Any) -> list[Any]:
     if raw and not patterns:  # an unset shell variable must not select every handler
         raise InvalidSetting("at least one handler name")
     return patterns
+
+
+def _parse_time(raw: Any, name: str) -> str:
+    return read_instant(str(raw), name).isoformat()
 
 
 def _list(raw: Any) -> list[Any]:
@@ -248,4 +253,5 @@ SHARE: Final = ValueType(_parse_fraction, "N")
 SIZE: Final = ValueType(_parse_size, "SIZE")
 SLUG: Final = ValueType(check_slug, "NAME")
 THREADS: Final = COUNT._replace(read=optional(integer, AS_SLOTS), display=lambda count: count or AS_SLOTS)
+TIME: Final = ValueType(_parse_time, "TIME")
 VERSION: Final = ValueType(check_label, "VERSION")

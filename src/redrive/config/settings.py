@@ -253,6 +253,9 @@ class Settings:
         types.RETENTION,
         "Retention periods to use if neither ``retention`` nor the application sets any. Written by ``redrive init``.",
     )
+    default_retention_since: str | None = setting(
+        None, types.TIME, "Apply ``default_retention`` only to ledgers whose history began at this time or later."
+    )
 
     def origin(self, name: str) -> str:
         """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""
@@ -346,7 +349,6 @@ def load(
             if key not in values:
                 values[key] = value
                 origins[key] = layer.where(key)
-    values.setdefault("retention", values.get("default_retention"))  # without an origin, so the application's wins
     return Settings(**values, origins=MappingProxyType(origins))
 
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
 from redrive.config.settings import FILE, Settings
+from redrive.domain.units import SECOND
 
 STARTER: Final = """\
 # How long the ledger keeps finished deliveries, unless the `retention` setting or your application says otherwise.
@@ -14,6 +16,8 @@ default_retention.delivered = "30d"
 default_retention.no_op = "30d"
 default_retention.cancelled = "30d"
 default_retention.dead = "90d"
+# Ledgers that existed before this time keep everything.
+default_retention_since = "{since}"
 """
 
 
@@ -22,11 +26,12 @@ def has_config_file(settings: Settings) -> bool:
     return any(not origin.startswith(("flag ", "env ", "app ")) for origin in settings.origins.values())
 
 
-def write_starter(directory: Path) -> bool:
+def write_starter(directory: Path, ledger_created_at: int) -> bool:
     """Create the configuration file in ``directory``. Return False if it exists or cannot be written."""
+    since = datetime.fromtimestamp(ledger_created_at // SECOND, UTC).isoformat()
     try:
         with (directory / FILE).open("x", encoding="utf-8") as file:
-            file.write(STARTER)
+            file.write(STARTER.format(since=since))
     except OSError:
         return False
     return True

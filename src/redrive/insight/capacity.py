@@ -62,6 +62,8 @@ def remedies(load: Load) -> tuple[str, str, str]:
     """Return three remedies for overload: limit queue depth, add capacity, allow longer waits."""
     slots_needed = math.ceil(load.offered_per_second * (load.attempt_us or 0) / 1e6 * _HEADROOM)
     capacity_command = f"redrive worker --slots {max(1, slots_needed - load.slots)}"
+    if load.uses_webhook_slots:
+        capacity_command = "start another redrive worker, or raise --webhook-slots and ulimit -n"
     if load.bound == Bottleneck.RATE:
         capacity_command = f"redrive limit set {load.permit_at} --rate {_suggested_rate(load.offered_per_second)}"
     elif load.bound == Bottleneck.CONCURRENCY:

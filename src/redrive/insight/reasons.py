@@ -9,7 +9,7 @@ from typing import Final
 
 from redrive.domain.delivery import Disposition, Lane, QueueStage
 from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
-from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.handlers import WEBHOOK, has_registered_destinations
 from redrive.domain.identity import from_text
 from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
@@ -22,7 +22,7 @@ from redrive.ledger.limits.gates import GateView
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView, Record, format_span, format_whole_seconds
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.load import MAX_WORKERS
+from redrive.ledger.stats.load import MAX_WORKERS, webhook_slots
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
 from redrive.ledger.tables.history import BY_OPERATOR
@@ -328,7 +328,11 @@ def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeF
         text += f", sharing workers with {count_text}"
     running, *_ = tx.rows(sql("leases"), (now,))[0]
     slots = sum(row[1] for row in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS)))
-    if slots and running >= slots:
+    separate_slots = sum(webhook_slots(tx, now)) if view.handler == WEBHOOK else 0
+    if separate_slots:
+        if running >= separate_slots * 3 // 4:  # the rest is reserved for destinations with no request in flight
+            text += f"; {running:,} attempts are running, and workers have {separate_slots:,} webhook slots"
+    elif slots and running >= slots:
         text += f"; all {slots:,} slots are busy"
     return StateReason("in_line", text, view.available_at)
 

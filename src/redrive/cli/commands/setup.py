@@ -53,6 +53,7 @@ def init(session: CliSession) -> int | None:
     from redrive.config.settings import FILE
     from redrive.config.starter import has_config_file, write_starter
     from redrive.ledger import opening
+    from redrive.ledger.tables.retention import history_start
 
     app = session.app()
     migrations = opening.create(app.url, app.environment)
@@ -60,7 +61,8 @@ def init(session: CliSession) -> int | None:
     path = opening.path(app.url)
     created = any(migration.version == 1 for migration in migrations)
     needs_retention = created and app.retention is None
-    wrote_config = needs_retention and not has_config_file(session.settings) and write_starter(Path.cwd())
+    is_new_project = needs_retention and not has_config_file(session.settings)
+    wrote_config = is_new_project and write_starter(Path.cwd(), app.ledger.read_sync(history_start))
     if not session.out.is_table:
         session.out.document(
             {
@@ -160,10 +162,14 @@ def check(session: CliSession) -> int | None:
 
     has_consumers = any(queue.consume for queue in (session.settings.queues or {}).values())
     app = session.app(handlers=has_consumers)
-    findings = [*opening.run_checks(app.url, app.environment), check_retention(app.retention), _check_ca_certificates()]
+    try:
+        retention = app.retention
+    except RedriveError:  # the default depends on the ledger, whose problem the checks report
+        retention = session.settings.default_retention
+    findings = [*opening.run_checks(app.url, app.environment), check_retention(retention), _check_ca_certificates()]
     if all(finding.state != "failed" for finding in findings):
         if session.selected_tenant is None:
-            findings += check_storage(app.ledger, app.retention)
+            findings += check_storage(app.ledger, retention)
         findings += check_expiry(app.ledger)
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))

@@ -250,3 +250,8 @@ DELETE FROM {schema}.repeat_count WHERE seq = ANY ($1::text::bigint[])
 
 -- name: purge_repeat_count (sqlite)
 DELETE FROM repeat_count WHERE seq IN (SELECT value FROM json_each(?1))
+
+-- name: retention_history_start
+-- The ledger's creation time, or the enqueue time of its first delivery if that was copied from an older ledger.
+SELECT least(l.created_at, coalesce((SELECT d.first_queued_at FROM {schema}.delivery d ORDER BY d.seq LIMIT 1), l.created_at))
+FROM {schema}.ledger l

@@ -55,6 +55,9 @@ class WaitCondition(enum.IntEnum):
     LATER = 6
 
 
+_WEBHOOKS: Final = Gate(GateKind.HANDLER, WEBHOOK)
+
+
 @dataclass(frozen=True, slots=True)
 class WaitGroup(Record):
     """A group of unfinished deliveries in the same condition."""
@@ -116,6 +119,8 @@ class Load(Record):
     """Estimated microseconds to clear the backlog. None if it never clears at this load or throughput is unknown."""
     over: bool
     """Whether the load exceeds maximum throughput both over the window and in the last minute."""
+    uses_webhook_slots: bool = False
+    """Whether ``slots`` counts the workers' separate webhook slots, because the waiting deliveries are webhooks."""
 
 
 def is_gate_closed(view: GateView, now: int) -> bool:
@@ -205,6 +210,12 @@ def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> WaitGroup 
 # --- load and maximum throughput ---------------------------------------------------------------------
 
 
+def webhook_slots(tx: Tx, now: int) -> list[int]:
+    """Return the number of webhooks that each live worker can send at once, or nothing if all use regular slots."""
+    workers = tx.rows(sql("figures_webhook_slots"), (now - LIVE_US, MAX_WORKERS, f'%"{WEBHOOK}"%'))
+    return [separate or regular for regular, separate in workers] if any(row[1] for row in workers) else []
+
+
 class LoadMeter:
     """Load measurement for several scopes in one transaction. Shared inputs are read once."""
 
@@ -273,6 +284,13 @@ class LoadMeter:
         """Compare a scope's load with its maximum throughput. ``waiting`` is queried if it is not given."""
         scopes, handler = self.enclosing_scopes(gate)
         worker_slots = [slots for handlers, slots in self.fleet if handler is None or handler in handlers]
+        if waiting is None:
+            waiting = self.count_due(gate)
+        # One destination is limited by the regular slots.
+        is_mixed = handler is None and gate.kind is not GateKind.DESTINATION
+        is_webhooks = gate == _WEBHOOKS or (is_mixed and waiting.count > 0 and self._busiest_handler == _WEBHOOKS)
+        separate_slots = webhook_slots(self.tx, self.now) if is_webhooks else []
+        worker_slots = separate_slots or worker_slots
         slots, attempt_us = sum(worker_slots), self.attempt_us
         if worker_slots and not slots:  # older releases do not report their slots
             slots, attempt_us = len(worker_slots), None
@@ -286,8 +304,6 @@ class LoadMeter:
         arrivals = self.arrival_rate(gate, self.window_us)
         recent_rate = self.arrival_rate(gate, MINUTE) * self.attempts_per_delivery
         offered_rate = arrivals * self.attempts_per_delivery
-        if waiting is None:
-            waiting = self.count_due(gate)
         is_overloaded = fairness.is_overloaded(capacity, offered_rate, recent_rate, waiting.count)
         bottleneck = {
             Bottleneck.RATE: rate_gate,
@@ -317,6 +333,7 @@ class LoadMeter:
             waiting=waiting,
             drain_us=fairness.drain_us(waiting.count, self.attempts_per_delivery, capacity.per_second, offered_rate),
             over=is_overloaded,
+            uses_webhook_slots=bool(separate_slots),
         )
 
     @cached_property

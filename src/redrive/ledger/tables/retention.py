@@ -191,6 +191,11 @@ class RetentionView(Record):
     """Total number of deliveries purged so far."""
 
 
+def history_start(tx: Tx) -> int:
+    """Return the time at which the ledger's history began."""
+    return int(tx.rows(sql("retention_history_start"))[0][0])
+
+
 def read_progress(tx: Tx) -> RetentionView:
     """Return the progress of ledger retention. Cheap at any ledger size."""
     ran_at, _, purged, _, _, oldest_at = tx.rows(sql("retention_state"))[0]
