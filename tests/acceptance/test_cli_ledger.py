@@ -22,7 +22,7 @@ from tests.services.postgres import PostgresServer
 from tests.wording import mentions
 
 from redrive import __version__
-from redrive.config.settings import Settings
+from redrive.config.settings import Settings, load
 from redrive.config.starter import STARTER
 from redrive.errors import ConfigError
 from redrive.ledger import checks, opening
@@ -105,7 +105,8 @@ def test_init_creates_the_schema_and_prints_the_next_step(ledger: str, folder: P
         "created": False,
         "config_written": None,
     }
-    assert [(path.name, path.read_text()) for path in folder.iterdir()] == [("redrive.toml", STARTER)]
+    starter = STARTER.format(since=load().default_retention_since)
+    assert [(path.name, path.read_text()) for path in folder.iterdir()] == [("redrive.toml", starter)]
 
 
 @pytest.mark.promise("postgres-migrations")
