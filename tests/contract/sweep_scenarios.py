@@ -311,7 +311,9 @@ class Scenario:
         kind, held, unheld = self._pick([(sa.Boolean, True, False), (self._time, FUTURE, PAST)])
         self._random_column(table, column, kind, [held, *[unheld, None] * 5])
         table.holds.append(lambda row: row[column] == held)
-        return {"column": column}
+        # A time column that holds no row is refused, unless the source confirms that it records when holds end.
+        is_ambiguous = held == FUTURE and all(row[column] != held for row in table.rows)
+        return {"column": column, "where": "true"} if is_ambiguous else {"column": column}
 
     def _hold_table(self, table: Table, by_tenant: bool = False) -> Options:
         """Add a table of cases. A case with a NULL object or tenant applies to every object or tenant."""

@@ -160,7 +160,7 @@ def test_sweep_with_an_unknown_policy_is_deferred_for_hours_then_dead_lettered(s
     assert 3 * HOUR < clock() - started_at < 5 * HOUR
     assert [(delivery.disposition, delivery.last_error) for delivery in dead_jobs] == [
         ("dead", "redrive.cleanup.cleaner.UnknownPolicy"),
-        ("dead", "redrive.cleanup_policies.RetentionNotSet"),
+        ("dead", "redrive.cleaning.RetentionNotSet"),
     ]
 
 
