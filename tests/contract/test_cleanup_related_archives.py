@@ -96,8 +96,8 @@ def test_nulled_foreign_keys_are_restored_whatever_the_order_of_restores(records
     with records.app(**POLICIES) as app:
         sweeps = {name: run_sweep(app, name) for name in ("authors", "notes")}
         for name in order:
-            assert app.sweeps.preview_restore(sweeps[name]).references_skipped == 0
-            report = app.sweeps.restore(sweeps[name], reason="mistake")
+            assert app.sweeps.preview_restore(sweeps[name], allow_cross_tenant=True).references_skipped == 0
+            report = app.sweeps.restore(sweeps[name], reason="mistake", allow_cross_tenant=True)
             assert (report.conflicted, report.references_skipped) == (0, 0)
     assert contents(records) == before
 
@@ -111,7 +111,7 @@ def test_restore_nulls_an_optional_foreign_key_only_if_its_parent_is_unrecoverab
         report = app.sweeps.restore(notes, reason="mistake")
         assert [(conflict.key, conflict.kind) for conflict in report.conflicts] == [("2", "parent_missing")]
         for sweep in (authors, notes):
-            app.sweeps.restore(sweep, reason="mistake")
+            app.sweeps.restore(sweep, reason="mistake", allow_cross_tenant=True)
     with records.engine.connect() as db:
         assert sorted(db.exec_driver_sql("SELECT id, author FROM line")) == [(10, None), (20, 8)]
 
@@ -126,7 +126,7 @@ def test_restore_report_names_the_sweeps_that_archived_parents_and_children(reco
         lines, notes = run_sweep(app, "lines"), run_sweep(app, "notes")
         assert [notes in conflict.detail for conflict in app.sweeps.preview_restore(lines).conflicts] == [True, True]
         assert app.sweeps.restore(notes, reason="mistake").related_sweeps == (lines,)
-        assert app.sweeps.restore(lines, reason="mistake").related_sweeps == ()
+        assert app.sweeps.restore(lines, reason="mistake", allow_cross_tenant=True).related_sweeps == ()
 
 
 @pytest.mark.full_except("postgres")
@@ -167,3 +167,15 @@ def test_restore_does_not_set_a_foreign_key_on_a_new_row_with_a_reused_key(recor
     assert (report.restored, report.references_skipped) == (2, int(earlier_row == "deleted"))
     with records.engine.connect() as db:
         assert sorted(db.exec_driver_sql("SELECT id, author FROM line")) == [(10, None), (20, 8)]
+
+
+@pytest.mark.parametrize("policy", ["lines", "authors"])
+@pytest.mark.full_except("sqlite-lines", "postgres-authors")
+def test_rows_without_a_tenant_are_linked_to_a_tenants_rows_only_on_request(records, policy):
+    before = contents(records)
+    with records.app(**POLICIES) as app:
+        sweep = run_sweep(app, policy)
+        report = app.sweeps.restore(sweep, reason="mistake")
+        assert (report.restored, set(conflict_kinds(report).values())) == (0, {"other_tenant"})
+        assert app.sweeps.restore(sweep, reason="checked", allow_cross_tenant=True).restored == 2
+    assert contents(records) == before

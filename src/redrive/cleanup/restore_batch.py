@@ -106,6 +106,7 @@ class BatchRestore:
             with self._db.begin_nested():
                 self._find_duplicates(parts)
                 self._find_replaced_parents(parts)
+                self._find_unverifiable_tenants(parts)
                 skipped_in_preview = self._find_orphans(self._filter_parts(parts, records))
                 relinked_count = self._write_parts(self._filter_parts(parts, set(records) - skipped_in_preview))
                 relinked_count += sum(
@@ -152,6 +153,19 @@ class BatchRestore:
                 for index, (kind, cause) in self._reused_keys(part, link).items():
                     detail = f"{', '.join(key.columns)} refers to a row of {key.to} {cause}"
                     self._record_conflict([part.records[index]], (link.table, kind, detail))
+
+    def _find_unverifiable_tenants(self, parts: Iterable[Part]) -> None:
+        """Reject records without a tenant that would be linked to a tenant's row, which may have reused its key."""
+        for part in parts if self._header.tenant == ALL_ROWS else ():
+            table, row_key = part.layout.table, part.layout.row_key
+            targets = [(key.to, key.referred, key.columns) for key in self._schema.other_parents(part.layout)]
+            if row_key is not None and set(row_key) <= set(self._schema.columns[table]):
+                targets.append((table, tuple(row_key), tuple(row_key)))
+            for target, referred, columns in targets:
+                if self._schema.tenant_paths.get(target) is not None:
+                    linked = self._select_indexes(part, columns, _exists_sql(target, referred, columns))
+                    detail = f"the policy has no tenant, so the tenant of the related row of {target} cannot be checked"
+                    self._record_conflict((part.records[i] for i in linked), (table, ConflictKind.OTHER_TENANT, detail))
 
     def _reused_keys(self, part: Part, link: TableLink) -> dict[int, tuple[ConflictKind, str]]:
         """Return the rows for which ``link`` now leads to a different row than it did, each with the evidence.

@@ -30,7 +30,7 @@ EXIT_CONFLICTS = 5
 """The exit status if a restore leaves records in the archive."""
 _HINTS = {
     "parent_missing": "restore the missing rows first, then repeat this restore before the archive expires",
-    "other_tenant": "the key may have been reused; pass --allow-cross-tenant only if your tenants share these rows",
+    "other_tenant": "the key may have been reused; pass --allow-cross-tenant only if these rows belong together",
     "column_dropped": "give renamed columns their old names for the restore, or add dropped ones again; "
     "--discard-dropped-columns loses their values permanently",
 }
