@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from redrive.domain.identity import UNIQUE
     from redrive.domain.policy import Jitter, OnUnknown, Policy
     from redrive.domain.signals import NoOp, Permanent, Retry, Signal, Snooze, Unknown
+    from redrive.endpoints.records import Endpoint
     from redrive.errors import (
         ConfigError,
         Conflict,
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
         NotFound,
         PayloadInvalid,
         PayloadTooLarge,
+        QuotaExceeded,
+        RateLimited,
         RedriveError,
         ResultError,
         ResultTimeout,
@@ -53,11 +56,13 @@ if TYPE_CHECKING:
     from redrive.tasks.job import TaskJob
     from redrive.tasks.task import Task
     from redrive.webhooks.destinations import Destination
+    from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.guard import AddressPolicy
     from redrive.webhooks.handler import UnconfirmedDelivery
     from redrive.webhooks.publish import Event
     from redrive.webhooks.sender.request import Timeouts
     from redrive.webhooks.settings import DestinationSettings, SigningSecret
+    from redrive.webhooks.signature_formats import OutgoingWebhook, SignatureFormat
     from redrive.worker.context import Context, LeaseLost, current_context
     from redrive.worker.settings import WorkerSettings
 
@@ -75,12 +80,15 @@ _EXPORTS_BY_MODULE = {
     "redrive.errors": "ConfigError Conflict EnvironmentMismatch Forbidden ForbiddenAddress InvalidInput LedgerBusy"
     " LedgerCorrupt LedgerError LedgerFull LedgerReadOnly LedgerUnavailable LedgerVersion MaybeDone NotALedger NotFound"
     " PayloadInvalid PayloadTooLarge RedriveError TooMuchWaiting Unauthenticated UnknownHandler"
-    " JobCancelled JobFailed ResultError ResultTimeout ResultUnavailable",
+    " QuotaExceeded RateLimited JobCancelled JobFailed ResultError ResultTimeout ResultUnavailable",
     "redrive.ledger.tables.retention": "RetentionRules",
     "redrive.producer.results": "Job Publication",
     "redrive.tasks.job": "TaskJob",
     "redrive.tasks.task": "Task",
     "redrive.webhooks.destinations": "Destination",
+    "redrive.endpoints.records": "Endpoint",
+    "redrive.webhooks.endpoint_template": "EndpointTemplate",
+    "redrive.webhooks.signature_formats": "OutgoingWebhook SignatureFormat",
     "redrive.webhooks.guard": "AddressPolicy",
     "redrive.webhooks.handler": "UnconfirmedDelivery",
     "redrive.webhooks.publish": "Event",
@@ -101,6 +109,8 @@ __all__ = [
     "Context",
     "Destination",
     "DestinationSettings",
+    "Endpoint",
+    "EndpointTemplate",
     "EnvironmentMismatch",
     "Event",
     "Forbidden",
@@ -124,11 +134,14 @@ __all__ = [
     "NotALedger",
     "NotFound",
     "OnUnknown",
+    "OutgoingWebhook",
     "PayloadInvalid",
     "PayloadTooLarge",
     "Permanent",
     "Policy",
     "Publication",
+    "QuotaExceeded",
+    "RateLimited",
     "Redrive",
     "RedriveError",
     "ResultError",
@@ -137,6 +150,7 @@ __all__ = [
     "RetentionRules",
     "Retry",
     "Signal",
+    "SignatureFormat",
     "SigningSecret",
     "Snooze",
     "Task",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -20,6 +20,7 @@ from redrive.producer.results import Job, Publication
 from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.queue_registry import QueueRegistry
 from redrive.runtime.task_registry import TaskRegistry
+from redrive.runtime.webhook_registry import WebhookRegistry
 from redrive.worker.context import Context
 from redrive.worker.settings import WorkerSettings
 
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.schedule import Schedule
+    from redrive.endpoints.service import Endpoints
     from redrive.insight.why import Insight
     from redrive.operations.audit import Audit
     from redrive.operations.history import History
@@ -46,17 +48,19 @@ if TYPE_CHECKING:
     from redrive.scheduling.schedules import Schedules
     from redrive.webhooks.catalog import DestinationCache
     from redrive.webhooks.destinations import Destinations
+    from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.guard import AddressPolicy
     from redrive.webhooks.publish import Event
 
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 
 
-class Redrive(TaskRegistry, QueueRegistry):
+class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
-    The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup`` and
-    ``queues`` take the same structure as their tables in ``redrive.toml``.
+    The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup``,
+    ``queues``, ``signature_formats`` and ``endpoint_template`` take the same structure as their tables in
+    ``redrive.toml``.
 
     Args:
         ledger: URL of the SQLite or PostgreSQL database.
@@ -80,6 +84,10 @@ class Redrive(TaskRegistry, QueueRegistry):
         random: Returns a random number in [0, 1). For tests.
         check_schemas: Reject events that fail their JSON Schema when they are published. By default they are accepted,
             and dead-lettered at delivery time.
+        secret_keys: Keys that encrypt customers' secrets in the ledger, such as ``["env:REDRIVE_SECRET_KEY"]``. Each is
+            a reference or any text of 32 or more characters. The first encrypts, and all of them decrypt.
+        signature_formats: Named HMAC schemes, such as ``{"legacy": {"header": "X-Signature", "algorithm": "sha1"}}``.
+        endpoint_template: Settings, quotas and event catalog of customers' endpoints, such as ``{"max_endpoints": 5}``.
 
     Raises:
         InvalidInput: A setting is invalid.
@@ -105,6 +113,9 @@ class Redrive(TaskRegistry, QueueRegistry):
         clock: Callable[[], int] | None = None,
         random: Callable[[], float] | None = None,
         check_schemas: bool = False,
+        secret_keys: str | Sequence[str] | None = None,
+        signature_formats: Mapping[str, Any] | None = None,
+        endpoint_template: EndpointTemplate | Mapping[str, Any] | None = None,
     ) -> None:
         super().__init__(
             ledger,
@@ -130,6 +141,9 @@ class Redrive(TaskRegistry, QueueRegistry):
             self.cleanup_policies.add(cleanup)
         if queues:
             self.add_queues(queues)
+        self.configure_webhooks(
+            secret_keys=secret_keys, signature_formats=signature_formats, endpoint_template=endpoint_template
+        )
 
     @property
     def retention(self) -> RetentionRules | None:
@@ -200,7 +214,21 @@ class Redrive(TaskRegistry, QueueRegistry):
         """The registry of webhook destinations."""
         from redrive.webhooks.destinations import Destinations
 
-        return Destinations(self.ledger, self.address_policy)
+        return Destinations(self.ledger, self.address_policy, self.signing)
+
+    def endpoints(self, tenant: str) -> Endpoints:
+        """Return the API with which one tenant manages its own webhook endpoints. It requires ``secret_keys``."""
+        from redrive.endpoints.base import EndpointsConfig
+        from redrive.endpoints.service import Endpoints
+
+        config = EndpointsConfig(
+            self.ledger,
+            self.address_policy,
+            self.signing,
+            self.endpoint_template,
+            lambda event: self._event_request([event], None),
+        )
+        return Endpoints(config, tenant)
 
     @property
     def limits(self) -> Limits:

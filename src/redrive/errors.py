@@ -11,6 +11,8 @@
     │   └── ForbiddenAddress      SSRF protection blocks the destination
     ├── Conflict                  the request conflicts with stored data
     ├── TooMuchWaiting            a queue depth limit was reached; nothing was accepted
+    ├── QuotaExceeded             a tenant has reached a quota; nothing was changed
+    │   └── RateLimited           a tenant has made too many calls; retry later
     ├── NotFound                  the name or ID does not exist
     ├── Forbidden                 the actor lacks permission; nothing was changed
     ├── Unauthenticated           the token is unknown, expired or revoked
@@ -132,6 +134,34 @@ class TooMuchWaiting(RedriveError):
     def retryable(self) -> bool:
         """Whether the same call can succeed later."""
         return self.retry_after_s is not None
+
+    def as_dict(self) -> dict[str, str | float | None]:
+        """Return the error in the format used by the REST API and ``-o json``."""
+        return {**super().as_dict(), "retry_after_s": self.retry_after_s}
+
+
+class QuotaExceeded(RedriveError):
+    """A tenant has reached a quota, such as its maximum number of endpoints. Nothing was changed."""
+
+    code = "quota_exceeded"
+    http_status = 409
+
+
+class RateLimited(QuotaExceeded):
+    """A tenant has made too many calls of one kind, such as resends. Nothing was changed.
+
+    Attributes:
+        retry_after_s: Seconds until the call is allowed.
+    """
+
+    code = "rate_limited"
+    http_status = 429
+
+    def __init__(
+        self, message: str, *, retry_after_s: float | None = None, param: str | None = None, hint: str | None = None
+    ) -> None:
+        super().__init__(message, param=param, hint=hint)
+        self.retry_after_s = retry_after_s
 
     def as_dict(self) -> dict[str, str | float | None]:
         """Return the error in the format used by the REST API and ``-o json``."""

@@ -45,7 +45,7 @@ BY_EVENT_TYPE: Final = AccessPartition.EVENT_TYPE
 
 
 @dataclass(frozen=True, slots=True)
-class Endpoint:
+class RouteDeclaration:
     """The REST route of a method whose arguments and result need no conversion of their own.
 
     Attributes:
@@ -66,8 +66,8 @@ class Endpoint:
     page_key: Callable[[Any], str] | None = None
 
 
-get: Final = functools.partial(Endpoint, "GET")
-post: Final = functools.partial(Endpoint, "POST")
+get: Final = functools.partial(RouteDeclaration, "GET")
+post: Final = functools.partial(RouteDeclaration, "POST")
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,13 +77,17 @@ class Operation:
     role: Role
     action: str
     partition: AccessPartition = AccessPartition.NONE
-    endpoint: Endpoint | None = None
+    endpoint: RouteDeclaration | None = None
+    customers: bool = False
+    """Whether the customer role may call it too."""
 
     def authorize(self, actor: str | None) -> None:
         """Raise :class:`Forbidden` unless the actor may call the operation. A plain name has full access."""
         if not isinstance(actor, Actor):
             return
-        require_permission(actor, self.role, self.action)
+        require_permission(
+            actor, Role.CUSTOMER if self.customers and actor.role is Role.CUSTOMER else self.role, self.action
+        )
         for kind, allowed, required_partition in (
             ("tenants", actor.tenants, BY_TENANT),
             ("event types", actor.event_types, BY_EVENT_TYPE),
@@ -97,10 +101,15 @@ class Operation:
 
 
 def operation(
-    role: Role, action: str, partition: AccessPartition = AccessPartition.NONE, endpoint: Endpoint | None = None
+    role: Role,
+    action: str,
+    partition: AccessPartition = AccessPartition.NONE,
+    endpoint: RouteDeclaration | None = None,
+    *,
+    customers: bool = False,
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument."""
-    declaration = Operation(role, action, partition, endpoint)
+    declaration = Operation(role, action, partition, endpoint, customers)
 
     def decorate(method: Callable[P, R]) -> Callable[P, R]:
         position = list(inspect.signature(method).parameters).index("actor")
@@ -124,8 +133,8 @@ def declaration_of(method: Callable[..., Any]) -> Operation:
 
 
 def operations_of(service: type) -> Iterator[Callable[..., Any]]:
-    """Yield the declared methods of a service class, in source order."""
-    for name, member in vars(service).items():
+    """Yield the declared methods of a service class, in source order and then those of its bases."""
+    for name, member in (item for base in service.__mro__ for item in vars(base).items()):
         if isinstance(getattr(member, "operation", None), Operation) and member.__name__ == name:  # not an alias
             yield member
 

@@ -13,7 +13,7 @@ from dataclasses import MISSING, field, make_dataclass
 from operator import attrgetter
 from typing import Annotated, Any, Final, get_args, get_origin, get_type_hints
 
-from redrive.access.declaration import Endpoint, declaration_of, operations_of, request_fields
+from redrive.access.declaration import RouteDeclaration, declaration_of, operations_of, request_fields
 from redrive.api.authorization import Caller, DeliveryId, DestinationName, DestinationOwner, RedriveId
 from redrive.api.descriptions import find_description
 from redrive.api.errors import non_idempotent_write
@@ -71,7 +71,7 @@ def derived_routes() -> Iterator[ApiRoute]:
                 yield service_route(endpoint.method, endpoint.path, _build_view(attribute, method, endpoint), method)
 
 
-def _build_view(attribute: str, method: Callable[..., Any], endpoint: Endpoint) -> Callable[[Caller, Any], Any]:
+def _build_view(attribute: str, method: Callable[..., Any], endpoint: RouteDeclaration) -> Callable[[Caller, Any], Any]:
     """Build a view function that forwards a request to the method."""
     parameters, service_of = request_fields(method), attrgetter(attribute)
     result_type = get_type_hints(method)["return"]
@@ -101,7 +101,7 @@ def _build_view(attribute: str, method: Callable[..., Any], endpoint: Endpoint) 
     return view
 
 
-def _request_type(method: Callable[..., Any], endpoint: Endpoint) -> type:
+def _request_type(method: Callable[..., Any], endpoint: RouteDeclaration) -> type:
     """Build the dataclass of a route's parameters."""
     hints, descriptions = get_type_hints(method), _argument_descriptions(method)
     specs = []
@@ -130,7 +130,7 @@ def _duration_text(default: Any) -> Any:
     return f"{default}us" if default % MINUTE else f"{default // MINUTE}m"
 
 
-def _response_type(hint: Any, endpoint: Endpoint) -> Any:
+def _response_type(hint: Any, endpoint: RouteDeclaration) -> Any:
     """Return the class that contains a method's result in the response, or None if the result is the response."""
     if endpoint.wrapper is not None:
         schema, _, name = endpoint.wrapper.partition(".")

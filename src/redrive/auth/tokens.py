@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from redrive.access.declaration import BY_TENANT, operation
-from redrive.domain.actor import Actor, Role, name_set, require_permission
+from redrive.domain.actor import Actor, Role, check_customer_scope, name_set, require_permission
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.identity import to_text
 from redrive.domain.units import HOUR
@@ -81,7 +81,7 @@ class Tokens:
 
         Args:
             name: Name under which the token's actions appear in the audit log.
-            role: Role to grant.
+            role: Role to grant. The customer role requires exactly one tenant.
             tenants: Tenants that the token may access. None means all tenants.
             event_types: Patterns such as ``order.**``. If set, the token cannot access other events or any jobs.
             lasts_us: Lifetime in microseconds. Defaults to 90 days.
@@ -104,6 +104,8 @@ class Tokens:
         if tenant_names == () or types == ():
             param = "tenants" if tenant_names == () else "event_types"
             raise InvalidInput(f"a token must allow at least one {param[:-1].replace('_', ' ')}", param=param)
+        if role is Role.CUSTOMER:
+            check_customer_scope(tenant_names, types)
         if lasts_us <= 0:
             raise InvalidInput("a token's lifetime must be greater than zero", param="lasts")
 
@@ -163,8 +165,17 @@ class Tokens:
             "operator",
         )
 
-    def sign_in(self, secret: str) -> str:
+    def create_portal_link(self, name: str, tenant: str, lasts_us: int) -> str:
+        """Return the secret for a single-use link that signs in a tenant's customer. This checks no permissions."""
+        grant = (check_label(name, "user"), Role.CUSTOMER, [tenant], None)
+        return self._ledger.transact_sync(
+            lambda tx, now: _insert_token(tx, now, "link", grant, now + lasts_us, name)[0], "operator"
+        )
+
+    def sign_in(self, secret: str, *, source: str = "console") -> str:
         """Exchange a token or a single-use link for a session secret, valid for up to 12 hours.
+
+        Only customers can sign in to the source ``portal``, and only staff to any other.
 
         Raises:
             Unauthenticated: The secret is unknown, expired, revoked or already used.
@@ -173,7 +184,7 @@ class Tokens:
         def write(tx: Tx, now: int) -> str:
             tx.run(sql("token_prune"), (now - SESSION_TTL_US,))
             row_id, kind, name, role, tenants, event_types, expires_at, _ = _get_valid_row(
-                tx, now, secret, ("token", "link")
+                tx, now, secret, source, ("token", "link")
             )
             if kind == "link" and not tx.run(sql("token_use"), (row_id, now, name)):
                 raise Unauthenticated(
@@ -188,7 +199,7 @@ class Tokens:
 
         estimated_now = self._ledger.estimate()
         self._ledger.peek_sync(
-            lambda tx: _get_valid_row(tx, estimated_now, secret, ("token", "link"))
+            lambda tx: _get_valid_row(tx, estimated_now, secret, source, ("token", "link"))
         )  # reject without a write
         return self._ledger.transact_sync(write, "operator")
 
@@ -207,7 +218,8 @@ class Tokens:
 
         Args:
             secret: Token or session secret.
-            source: ``api`` accepts only tokens. Any other value accepts only sessions.
+            source: ``api`` accepts only tokens. Any other value accepts only sessions: those of customers for
+                ``portal``, and otherwise those of staff.
 
         Raises:
             Unauthenticated: The secret is unknown, expired or revoked.
@@ -215,7 +227,7 @@ class Tokens:
         now = self._ledger.estimate()
         kinds = ("token",) if source == "api" else ("session",)
         _, _, name, role, *restrictions, _, _ = self._ledger.peek_sync(
-            lambda tx: _get_valid_row(tx, now, secret, kinds)
+            lambda tx: _get_valid_row(tx, now, secret, source, kinds)
         )
         tenants, event_types = (None if text is None else frozenset(json.loads(text)) for text in restrictions)
         return Actor(name, Role.read(role), source, tenants, event_types)
@@ -247,10 +259,11 @@ def _insert_token(
     return secret, token_id
 
 
-def _get_valid_row(tx: Tx, now: int, secret: str, kinds: Sequence[str]) -> Any:
+def _get_valid_row(tx: Tx, now: int, secret: str, source: str, kinds: Sequence[str]) -> Any:
     """Return the row for a currently valid secret, or raise :class:`Unauthenticated`."""
     rows = tx.rows(sql("token_find"), (_digest(secret),))
-    if not rows or rows[0][1] not in kinds:
+    is_valid_here = bool(rows) and (source == "api" or (rows[0][3] == Role.CUSTOMER.label) is (source == "portal"))
+    if not is_valid_here or rows[0][1] not in kinds:
         raise Unauthenticated(
             "unknown token", param="token", hint="create a token: redrive token create --role operator"
         )

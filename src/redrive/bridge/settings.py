@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import MISSING, dataclass, fields
+from dataclasses import MISSING, dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.options import boolean, errors_at, integer_in, one_of, option, options_of, read_table
-from redrive.domain.policy import JOBS, OnUnknown, Policy
+from redrive.domain.policy import JOBS, OnUnknown, Policy, policy_from_table
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import ConfigError, InvalidInput
 from redrive.webhooks.secrets import SecretUnavailable, looks_like_ref, parse_ref, resolve
@@ -79,16 +79,10 @@ def _read_bindings(raw: Any, key: str) -> tuple[tuple[str, str], ...]:
 
 
 def _read_policy(raw: Any, key: str) -> Policy:
-    names = [field.name for field in fields(Policy)]
-    if isinstance(raw, Mapping) and raw.keys() <= set(names):
-        # Policy reads numbers as microseconds, but in configuration they are seconds.
-        durations = raw.keys() & {"max_age", "base", "cap", "floor", "retry_after_cap"}
-        raw = Policy(**{**raw, **{name: f"{duration_us(raw[name], name)}us" for name in durations}})
-    if not isinstance(raw, Policy):
-        raise InvalidInput(f"policy must be a table with any of: {', '.join(names)}")
-    if raw.on_unknown is OnUnknown.CONFIRM:
+    policy = policy_from_table(raw, JOBS)
+    if policy.on_unknown is OnUnknown.CONFIRM:
         raise InvalidInput("policy on_unknown must be retry or hold, because a broker cannot confirm a past publish")
-    return raw
+    return policy
 
 
 @dataclass(frozen=True, slots=True)

@@ -155,6 +155,11 @@ class CliSession:
                 recovery=settings.recovery,
                 check_schemas=settings.check_schemas,
             )
+        app.configure_webhooks(
+            secret_keys=settings.secret_keys,
+            signature_formats=settings.signature_formats,
+            endpoint_template=settings.endpoint_template,
+        )
         if settings.default_retention is not None:
             since = settings.default_retention_since
             app.set_default_retention(settings.default_retention, datetime.fromisoformat(since) if since else None)

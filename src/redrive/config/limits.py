@@ -71,7 +71,7 @@ BREAKER_OPTIONS: Final = options_of(
     open_at_most=_duration("open_most_us", "Maximum time between probes while the breaker is open."),
     disable_after=_duration(
         "disable_us",
-        'Disable a destination that still fails after this long, or ``"never"``.',
+        'Disable a destination that fails for this long without a success, or ``"never"``.',
         optional(duration_us, "never"),
     ),
     probe_every=_duration(

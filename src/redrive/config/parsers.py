@@ -17,6 +17,7 @@ from redrive.ledger.opening import check_url
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.queues.url import check_mechanism, redacted
 from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.secrets import parse_ref
 from redrive.worker.settings import WorkerSettings
 
 __getattr__ = lazy_names(__name__, "redrive.config.settings", "READERS")
@@ -175,6 +176,10 @@ def _parse_networks(raw: Any, name: str) -> tuple[str, ...]:
     return networks
 
 
+def _parse_references(raw: Any, name: str) -> tuple[str, ...]:
+    return tuple(str(parse_ref(text, name)) for text in _strings(raw, name))
+
+
 def _parse_ports(raw: Any, name: str) -> tuple[int, ...]:
     ports = sorted({integer(item, name) for item in _list(raw)})
     AddressPolicy.build(allowed_ports=ports)
@@ -224,7 +229,7 @@ def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None)
     def display(value: Any) -> str | None:
         if value is None or summary is None:
             return None if value is None else format_table(value)
-        return "; ".join(f"{entry.name}: {getattr(entry, summary)}" for entry in value.values())
+        return "; ".join(f"{name}: {getattr(entry, summary)}" for name, entry in value.items())
 
     return ValueType(read, None, display=display, is_table=True)
 
@@ -249,6 +254,7 @@ PUBLIC_URL: Final = ValueType(_parse_public_url, "URL")
 RETENTION: Final = ValueType(
     lambda raw, name: RetentionRules.parse(raw), "RULES", display=lambda rules: rules and str(rules), is_table=True
 )
+SECRET_REFERENCES: Final = ValueType(_parse_references, "REF", _list_from_text, cli_type=list[str])
 SHARE: Final = ValueType(_parse_fraction, "N")
 SIZE: Final = ValueType(_parse_size, "SIZE")
 SLUG: Final = ValueType(check_slug, "NAME")

@@ -50,6 +50,8 @@ if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policy import RetentionPolicy
     from redrive.domain.schedule import Schedule
+    from redrive.webhooks.endpoint_template import EndpointTemplate
+    from redrive.webhooks.signature_formats import SignatureFormat
 
 FILE: Final = "redrive.toml"
 DEFAULT: Final = "default"
@@ -111,6 +113,18 @@ def _parse_queues(table: Mapping[str, Any]) -> Mapping[str, QueueSettings]:
     from redrive.bridge.settings import parse_queues
 
     return parse_queues(table)
+
+
+def _parse_formats(table: Mapping[str, Any]) -> Mapping[str, SignatureFormat]:
+    from redrive.webhooks.signature_formats import parse_formats
+
+    return parse_formats(table)
+
+
+def _parse_template(table: Mapping[str, Any]) -> EndpointTemplate:
+    from redrive.webhooks.endpoint_template import EndpointTemplate
+
+    return EndpointTemplate.parse(table)
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,6 +270,17 @@ class Settings:
     default_retention_since: str | None = setting(
         None, types.TIME, "Apply ``default_retention`` only to ledgers whose history began at this time or later."
     )
+    secret_keys: tuple[str, ...] | None = setting(
+        None,
+        types.SECRET_REFERENCES,
+        "References to the keys of stored secrets, such as ``env:REDRIVE_SECRET_KEY``. The first key encrypts.",
+    )
+    signature_formats: Mapping[str, SignatureFormat] | None = setting(
+        None, types.table(_parse_formats, "header"), "Named HMAC schemes for signing webhooks."
+    )
+    endpoint_template: EndpointTemplate | None = setting(
+        None, types.table(_parse_template), "Settings, quotas and event catalog of customers' endpoints."
+    )
 
     def origin(self, name: str) -> str:
         """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""
@@ -368,11 +393,11 @@ def env_var_name(name: str) -> str:
 def _environment_layer(env: Mapping[str, str]) -> _Layer:
     values = {}
     for variable in sorted(env):
-        if not variable.startswith(_PREFIX) or variable in _NON_SETTING_VARIABLES or "SECRET" in variable:
+        if not variable.startswith(_PREFIX) or variable in _NON_SETTING_VARIABLES:
             continue
         name = variable[len(_PREFIX) :].lower()
         if name not in NAMES:
-            if _KUBERNETES_VARIABLE.search(variable):
+            if "SECRET" in variable or _KUBERNETES_VARIABLE.search(variable):
                 continue
             _raise_unknown_setting(f"environment variable {variable}", name, env_var_name)
         if value := _read_variable(env, variable):

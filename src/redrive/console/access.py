@@ -19,7 +19,7 @@ from starlette.types import Message, Send
 from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
 from redrive.auth.tokens import SESSION_TTL_US
-from redrive.domain.actor import Actor, Role
+from redrive.domain.actor import Actor, Role, role_of
 from redrive.errors import Forbidden, InvalidInput, LedgerError, PayloadTooLarge, TooMuchWaiting, Unauthenticated
 from redrive.ledger import opening
 
@@ -78,7 +78,8 @@ class Access:
     async def actor(self, request: Request) -> Actor | None:
         """Return the authenticated user, or None."""
         if self._resolve_actor is not None:
-            return await resolve_actor(self._resolve_actor, request)
+            user = await resolve_actor(self._resolve_actor, request)
+            return None if user is not None and role_of(user) is Role.CUSTOMER else user
         secret = request.cookies.get(self.cookie)
         if secret is None:
             return None

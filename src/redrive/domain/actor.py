@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final, Self
 
 from redrive.domain.event_filter import EventFilter, filter_matches
@@ -21,8 +21,10 @@ DEFAULT_TENANT: Final[str] = _Omitted("default")
 
 
 class Role(enum.IntEnum):
-    """An access level. Each role includes the permissions of the roles before it."""
+    """An access level. From viewer to admin, each role includes the permissions of the roles before it."""
 
+    CUSTOMER = -1
+    """Can manage one tenant's endpoints, and nothing else."""
     VIEWER = 0
     """Read-only access."""
     OPERATOR = 1
@@ -89,6 +91,8 @@ class Actor(str):
         actor.tenants = name_set(tenants, "tenants")
         actor.event_types = name_set(event_types, "event_types")
         actor.selected_tenant = None
+        if role is Role.CUSTOMER:
+            check_customer_scope(actor.tenants, actor.event_types)
         for text in actor.event_types or ():
             EventFilter.parse(text)
         return actor
@@ -135,6 +139,14 @@ def name_set(names: Iterable[str] | None, param: str) -> frozenset[str] | None:
     if isinstance(names, str):
         raise InvalidInput(f"{param} must be a collection, not a string", param=param, hint=f"use [{names!r}]")
     return None if names is None else frozenset(names)
+
+
+def check_customer_scope(tenants: Collection[str] | None, event_types: Collection[str] | None) -> None:
+    """Raise :class:`~redrive.errors.InvalidInput` unless a customer is restricted to exactly one whole tenant."""
+    if tenants is None or len(tenants) != 1:
+        raise InvalidInput("the customer role requires exactly one tenant", param="tenants")
+    if event_types is not None:
+        raise InvalidInput("the customer role cannot be limited to event types", param="event_types")
 
 
 def role_of(actor: str) -> Role:

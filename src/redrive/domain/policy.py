@@ -8,7 +8,8 @@ from __future__ import annotations
 import enum
 import hashlib
 import json
-from dataclasses import asdict, dataclass
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, fields, replace
 from datetime import timedelta
 from typing import Any, Final
 from warnings import warn
@@ -22,6 +23,7 @@ from redrive.domain.values import duration_us
 from redrive.errors import ConfigError, InvalidInput
 
 MAX_ATTEMPTS: Final = 1000
+DURATION_FIELDS: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
 _EXPONENT_LIMIT: Final = 1000
 
 
@@ -227,6 +229,17 @@ def _parse_duration(value: object, name: str) -> int:
         suggestion = f'write {name}="{value}s" for seconds, or "{value}us" for microseconds'
         warn(f"policy {name}={value} is {value} microseconds: {suggestion}", UnitWarning, stacklevel=3)
     return Microseconds(value)  # copies of this policy do not warn again
+
+
+def policy_from_table(table: object, base: Policy) -> Policy:
+    """Return ``base`` with the values of a configuration table, where numbers are seconds. Also accepts a policy."""
+    if isinstance(table, Policy):
+        return table
+    names = [field.name for field in fields(Policy)]
+    if not isinstance(table, Mapping) or not table.keys() <= set(names):
+        raise InvalidInput(f"policy must be a table with any of: {', '.join(names)}")
+    durations = {name: duration_us(table[name], name) for name in table.keys() & set(DURATION_FIELDS)}
+    return replace(base, **{**table, **durations})
 
 
 JOBS: Final = Policy()

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
@@ -26,7 +27,7 @@ from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
 from redrive.process.running_job import running_job
-from redrive.process.threads import call_within
+from redrive.process.threads import call_within, to_daemon_thread
 from redrive.producer.hooks import Hooks
 from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
@@ -383,6 +384,7 @@ class Producer:
         content_type: str = "application/json",
         occurred_at: datetime | None = None,
         connection: Any = None,
+        destination: str | None = None,
     ) -> Publication:
         """Publish an event, creating a webhook delivery for each of the tenant's destinations that subscribes to it.
 
@@ -399,17 +401,20 @@ class Producer:
             occurred_at: When the event happened, as a timezone-aware datetime.
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction (the outbox pattern).
+            destination: Name or ID of the only destination or endpoint that gets the event, if it subscribes to the
+                event type. To send an event to several destinations one by one, use a different ``event_id`` for each.
 
         Returns:
             The event ID, the delivery IDs, and whether this call created the event.
 
         Raises:
-            Conflict: ``event_id`` was already used with a different type or payload.
+            Conflict: ``event_id`` was already used with a different type, payload or destination.
+            NotFound: The tenant has no such ``destination``.
             TooMuchWaiting: A queue depth limit was reached.
             InvalidInput: An argument is invalid, or the payload is too large.
             LedgerError: The database cannot be used.
         """
-        event = _webhooks().Event(event_type, payload, event_id, tenant, scope, content_type, occurred_at)
+        event = _webhooks().Event(event_type, payload, event_id, tenant, scope, content_type, occurred_at, destination)
         return self.publish_many([event], connection=connection)[0]
 
     def publish_many(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
@@ -426,9 +431,11 @@ class Producer:
         request = self._event_request(events, connection)
         return to_publications(request.events, self._submit(request, connection))
 
-    def publish_system_event(self, event_type: str, payload: Any, event_id: Any, tenant: str) -> Publication:
+    def publish_system_event(
+        self, event_type: str, payload: Any, event_id: Any, tenant: str, destination: str | None = None
+    ) -> Publication:
         """Publish one of redrive's own events, bypassing queue depth limits."""
-        event = _webhooks().Event(event_type, payload, tuple(event_id), tenant)
+        event = _webhooks().Event(event_type, payload, tuple(event_id), tenant, destination=destination)
         request = replace(self._event_request([event], None), path=ENGINES_PATH)
         return to_publications(request.events, self._submit(request, None))[0]
 
@@ -441,7 +448,11 @@ class Producer:
 
     async def publish_many_async(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
         """Publish several events atomically without blocking the event loop. See :meth:`publish_many`."""
-        request = self._event_request(events, connection)
+        events = list(events)
+        if any(event.destination is not None for event in events):  # looking it up blocks
+            request = await to_daemon_thread(self._event_request, events, connection)
+        else:
+            request = self._event_request(events, connection)
         return to_publications(request.events, await self._submit_async(request, connection))
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
@@ -450,6 +461,9 @@ class Producer:
         prepared = self.rejections.count_error(
             lambda: [publish.prepare_event(event, self.max_payload_bytes) for event in events]
         )
+        if any(event.destination is not None for event in prepared):
+            resolve = partial(publish.resolve_destinations, events=prepared)
+            prepared = self.rejections.count_error(lambda: self.ledger.read_sync(resolve))
         return PublishRequest(self._path_of(connection), self.producer, prepared, fan_out)
 
     def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:

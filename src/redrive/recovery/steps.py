@@ -22,7 +22,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations, redrives
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import load_policy
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery import obstacles, resend
 from redrive.recovery.obstacles import ReleaseCandidate, Scanner
@@ -174,9 +174,7 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate
         if destination_row is not None and destination_row.removed
     }
     letters_by_reason: dict[str | None, list[int]] = {}
-    generations = []
-    replays: list[tuple[bytes, int, str]] = []
-    reopened: dict[tuple[int, int, int], list[int]] = {}
+    eligible: list[DeadLetterStatus] = []
     for letter_number, seq, was_in_doubt, _, destination, *_ in rows:
         dead_letter = states_by_item.get((letter_number, seq))
         skip_reason = find_skip_reason(dead_letter) or (
@@ -185,32 +183,40 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate
         if destination in removed_ids:
             skip_reason = ExclusionReason.DESTINATION_REMOVED.value
         letters_by_reason.setdefault(skip_reason, []).append(letter_number)
-        if skip_reason is not None or dead_letter is None:
-            continue
-        delivery_id, generation, version = (
-            bytes(dead_letter.delivery_id),
-            dead_letter.generation,
-            dead_letter.policy_version,
-        )
-        attempts, deadline = replay_budget(load_policy(tx, version), now, view.attempts)
-        next_generation = generation + 1
-        replay = replay_id(delivery_id, next_generation)
-        replays.append((delivery_id, next_generation, dead_letter.handler))
-        generations.append((seq, next_generation, replay, generation, attempts, deadline, version, now, view.number))
-        reopened.setdefault((attempts, deadline, int(bool(dead_letter.ambiguous or was_in_doubt))), []).append(seq)
-    requeued = letters_by_reason.get(None, [])
-    if requeued:
-        tx.run(sql("redrive_letters"), (int_array(tx, requeued), DeadLetterState.REDRIVEN.value))
-        tx.many(sql("redrive_generation"), sorted(generations))
-        if tracing.active is not None:
-            tx.after_commit.append(partial(tracing.active.replayed, replays))
-    for (attempts, deadline, in_doubt), seqs in reopened.items():
-        tx.run(sql("redrive_reopen"), (int_array(tx, seqs), attempts, deadline, now, in_doubt))
+        if skip_reason is None and dead_letter is not None:
+            eligible.append(dead_letter._replace(ambiguous=dead_letter.ambiguous or was_in_doubt))
+    requeue(tx, now, eligible, view.attempts, view.number)
     at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
     for skip_reason, letter_numbers in letters_by_reason.items():
         state = "under_way" if skip_reason is None else "skipped"
         tx.run(sql("redrive_items_set"), (view.number, int_array(tx, letter_numbers), state, skip_reason, at))
-    return len(requeued)
+    return len(eligible)
+
+
+def requeue(
+    tx: Tx, now: int, dead_letters: Sequence[DeadLetterStatus], max_attempts: int, replay_number: int | None
+) -> None:
+    """Give locked, open dead letters a new generation and retry budget. A customer's resend has no replay number."""
+    generations = []
+    replays: list[tuple[bytes, int, str]] = []
+    seqs_by_budget: dict[tuple[int, int, int], list[int]] = {}
+    for dead_letter in dead_letters:
+        seq, delivery_id, version = dead_letter.seq, bytes(dead_letter.delivery_id), dead_letter.policy_version
+        attempts, deadline = replay_budget(load_policy(tx, version), now, max_attempts)
+        generation = dead_letter.generation
+        next_generation = generation + 1
+        replay = replay_id(delivery_id, next_generation)
+        replays.append((delivery_id, next_generation, dead_letter.handler))
+        generations.append((seq, next_generation, replay, generation, attempts, deadline, version, now, replay_number))
+        seqs_by_budget.setdefault((attempts, deadline, int(bool(dead_letter.ambiguous))), []).append(seq)
+    if dead_letters:
+        numbers = int_array(tx, (dead_letter.letter for dead_letter in dead_letters))
+        tx.run(sql("redrive_letters"), (numbers, DeadLetterState.REDRIVEN.value))
+        tx.many(sql("redrive_generation"), sorted(generations))
+        if tracing.active is not None:
+            tx.after_commit.append(partial(tracing.active.replayed, replays))
+    for (attempts, deadline, in_doubt), seqs in seqs_by_budget.items():
+        tx.run(sql("redrive_reopen"), (int_array(tx, seqs), attempts, deadline, now, in_doubt))
 
 
 def _count_unstarted(tx: Tx, view: RedriveView) -> tuple[int, int]:

@@ -137,7 +137,7 @@ def _maintenance_jobs(
         ledger,
         app.destinations,
         app.publish_system_event,
-        after_us=breaker_rules.disable_us,
+        after_us=breaker_rules.disable_us if breaker_rules.enabled else None,
         probe_us=breaker_rules.probe_us,
     )
     jobs = [MaintenanceTask("reaping", app.worker_settings.reap_s, reap_and_report), *shared_jobs(app, auto_disabler)]

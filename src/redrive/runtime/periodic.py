@@ -53,7 +53,11 @@ def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTa
     """Return the maintenance tasks that any one process can run for all workers."""
     jobs = [
         MaintenanceTask("cleaning up pauses and limits", CLEANUP_INTERVAL_S, in_thread(partial(clean_up, app.ledger))),
-        MaintenanceTask("checking disabled destinations", AUTO_DISABLE_INTERVAL_S, in_thread(disabling.run_once)),
+        MaintenanceTask(
+            "checking disabled destinations",
+            AUTO_DISABLE_INTERVAL_S,
+            in_thread(partial(_check_destinations, app, disabling)),
+        ),
         MaintenanceTask("reconciling held deliveries", RECONCILE_INTERVAL_S, in_thread(app.destinations.reconcile)),
         MaintenanceTask("running replays", REPLAY_INTERVAL_S, in_thread(partial(_advance_replays, app))),
     ]
@@ -90,6 +94,38 @@ def check_schedules(app: Application) -> None:
             param="retention",
             hint='for example, in redrive.toml: [retention] with delivered = "90d"',
         )
+
+
+def _check_destinations(app: Application, disabling: AutoDisabler, stop: threading.Event) -> bool:
+    """Disable and probe failing destinations, then look after endpoints. Return whether that enqueued a notice."""
+    disabling.run_once(stop)
+    if not _has_endpoints(app):
+        return False
+    from redrive.endpoints.upkeep import maintain
+
+    return maintain(app.ledger, app.job_handlers, stop)
+
+
+def _has_endpoints(app: Application) -> bool:
+    return bool(app.ledger.peek_sync(lambda tx: tx.rows(sql("endpoint_any"))))
+
+
+def finishing_endpoints(
+    app: Application,
+    disabling: AutoDisabler,
+    report: Callable[[], Awaitable[None]],
+    more: Callable[[], Awaitable[bool]] | None,
+) -> Callable[[], Awaitable[bool]]:
+    """Extend an idle worker's final check for work, so that a short run also enqueues its endpoints' health notices."""
+
+    async def check() -> bool:
+        if await in_thread(lambda stop: _has_endpoints(app))():
+            await report()
+            if await in_thread(partial(_check_destinations, app, disabling))():
+                return True
+        return more is not None and await more()
+
+    return check
 
 
 def _advance_replays(app: Application, stop: threading.Event) -> None:

@@ -39,7 +39,13 @@ from redrive.runtime.gc_tuning import reduce_gc_frequency
 from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.isolated_jobs import isolated_handlers
 from redrive.runtime.job_process import inherited_channel, serve
-from redrive.runtime.periodic import background_jobs, check_schedules, finishing_replays, finishing_sweeps
+from redrive.runtime.periodic import (
+    background_jobs,
+    check_schedules,
+    finishing_endpoints,
+    finishing_replays,
+    finishing_sweeps,
+)
 from redrive.runtime.selection import select_handlers
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
@@ -236,7 +242,7 @@ async def _work(
         await prepare()
     settings = app.worker_settings if parent_fd is None else replace(app.worker_settings, slots=1, threads=None)
     webhook_slots = open_files.webhook_slots(settings) if parent_fd is None else 0
-    destination_cache = DestinationCache(ledger, app.address_policy)
+    destination_cache = DestinationCache(ledger, app.address_policy, signing=app.signing)
     ticket_worker = (
         TicketWorker(app, temporary=burst or until_idle) if parent_fd is None and app.mechanism != DATABASE else None
     )
@@ -260,7 +266,7 @@ async def _work(
         ledger,
         app.destinations,
         app.publish_system_event,
-        after_us=breaker_rules.disable_us,
+        after_us=breaker_rules.disable_us if breaker_rules.enabled else None,
         probe_us=breaker_rules.probe_us,
     )
     async with (
@@ -276,6 +282,8 @@ async def _work(
             finishing_replays(app, check_schedules_due) if until_idle and parent_fd is None else check_schedules_due
         )
         has_more_work = finishing_sweeps(app, has_more_work) if parent_fd is None else has_more_work
+        if parent_fd is None:
+            has_more_work = finishing_endpoints(app, auto_disabler, lambda: worker.report(), has_more_work)
         has_more_work = partial(hooks.has_more, has_more_work)
         consumers = Consumers(
             app, app.queues.values() if parent_fd is None else (), has_more_work, bounded=burst or until_idle
@@ -354,11 +362,16 @@ def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool)
 
 
 async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
-    """Finish interrupted enabling or disabling of destinations, and apply the configured limits."""
+    """Finish interrupted enabling or disabling of destinations, and apply the configured limits and template."""
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
         await run_unless_stopped(stopping, to_daemon_thread(app.destinations.reconcile))
     if app.configured_limits is not None:
         await run_unless_stopped(stopping, to_daemon_thread(app.limits.apply))
+    if app.endpoint_template is not None:
+        from redrive.endpoints import upkeep
+
+        upkeep.check_template(app.endpoint_template, app.signing.schemes, app.job_handlers)
+        await run_unless_stopped(stopping, to_daemon_thread(upkeep.adopt_template, app.ledger, app.endpoint_template))
 
 
 def _webhook_handler(

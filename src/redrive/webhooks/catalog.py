@@ -27,6 +27,7 @@ from redrive.webhooks.model import DestinationRecord, read_records
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.secrets import SecretCache
 from redrive.webhooks.settings import filters_of, policy_of
+from redrive.webhooks.signing_config import SigningConfig
 
 MAX_CACHED: Final = 20_000
 """Number of destinations that a worker keeps in memory, at about 5 KB each."""
@@ -116,7 +117,9 @@ class DestinationCache:
         clock: Callable[[], float] = time.monotonic,
         *,
         limit: int = MAX_CACHED,
+        signing: SigningConfig | None = None,
     ) -> None:
+        self._signing = signing or SigningConfig()
         self._ledger = ledger
         self._address_policy = guard
         self._clock = clock
@@ -194,7 +197,13 @@ class DestinationCache:
     def _compile(self, entry: _CacheEntry) -> CompiledDestination | None:
         """Compile an entry on first use, so that unreadable settings fail only their own destination's deliveries."""
         if entry.compiled is None and entry.record is not None:
-            entry.compiled = CompiledDestination(entry.record.parse(), self._address_policy, self._secrets)
+            entry.compiled = CompiledDestination(
+                entry.record.parse(),
+                self._address_policy,
+                self._secrets,
+                schemes=self._signing.schemes,
+                stored=entry.record.stored_secrets(self._signing.keys) if entry.record.ciphertexts else None,
+            )
         return entry.compiled
 
     async def _serve_waiters(self) -> None:

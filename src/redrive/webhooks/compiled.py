@@ -3,22 +3,34 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from functools import lru_cache
 from typing import Final
 
 from redrive import tracing
+from redrive.domain.event_filter import filter_matches
 from redrive.domain.policy import OnUnknown
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.secret_expiry import rotation_hint
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import resolve_headers
 from redrive.webhooks.model import Destination
+from redrive.webhooks.observation import Response
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, parse_ref
 from redrive.webhooks.sender.request import Guard, HttpEndpoint, RequestTemplate
 from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.signature_formats import (
+    PRESETS,
+    STANDARD,
+    OutgoingWebhook,
+    Scheme,
+    check_known,
+    signature_headers,
+)
 from redrive.webhooks.signing import Signer
+from redrive.webhooks.stored_secrets import StoredSecrets
 from redrive.webhooks.url import parse_url
 
 CACHE_TTL_S: Final = 0.25
@@ -35,6 +47,9 @@ PER_REQUEST_HEADERS: Final = (
 )
 """Per-request headers, in order. :data:`SIGNATURE` is appended if the destination has signing secrets."""
 SIGNATURE: Final = b"Webhook-Signature"
+STANDARD_HEADERS: Final = slice(1, 3)
+"""The position of the Standard Webhooks headers, which are omitted if the destination uses only other formats."""
+_WITHOUT_STANDARD: Final = PER_REQUEST_HEADERS[: STANDARD_HEADERS.start] + PER_REQUEST_HEADERS[STANDARD_HEADERS.stop :]
 
 
 @lru_cache(maxsize=256)
@@ -52,6 +67,9 @@ class CompiledDestination:
         guard: AddressPolicy,
         secrets: SecretCache,
         clock: Callable[[], float] = time.monotonic,
+        *,
+        schemes: Mapping[str, Scheme] = PRESETS,
+        stored: StoredSecrets | None = None,
     ) -> None:
         settings = destination.settings
         self.destination = destination
@@ -61,6 +79,10 @@ class CompiledDestination:
         self.fresh = settings.policy.on_unknown is OnUnknown.HOLD
         """Whether to use a new connection per request. A stale one could cause an unknown outcome and a manual review.
         """
+        self.uses_standard = STANDARD in settings.signatures
+        self.uses_other_schemes = settings.signatures != (STANDARD,)
+        self._schemes = schemes
+        self._stored = stored
         self._secrets = secrets
         self._clock = clock
         self._address_policy = settings.address_policy(guard)
@@ -100,12 +122,45 @@ class CompiledDestination:
             self._prepared_until = now + CACHE_TTL_S
         return self._prepared
 
+    def subscribes_to(self, event_type: str) -> bool:
+        """Return whether the destination's current filters match an event type."""
+        filters = self.settings.event_types
+        return not filters or any(filter_matches(event_filter, event_type) for event_filter in filters)
+
+    def secret_texts(self, now_us: int) -> tuple[str, ...]:
+        """Return the unexpired signing secrets, newest first, or raise ``SecretUnavailable``."""
+        return tuple(
+            self._resolve(ref).reveal().decode("utf-8", "surrogateescape") for ref in self._current_refs(now_us)
+        )
+
+    async def signature_headers(self, webhook: OutgoingWebhook) -> list[tuple[bytes, bytes]]:
+        """Return the headers of the schemes other than Standard Webhooks, or raise ``SecretUnavailable``."""
+        names = [name for name in self.settings.signatures if name != STANDARD]
+        try:
+            check_known(names, self._schemes)
+            schemes = [self._schemes[name] for name in names]
+            return await signature_headers(
+                schemes, webhook, self.settings.timeouts.total, with_standard=self.uses_standard
+            )
+        except Exception as exc:
+            problem = exc.message if isinstance(exc, InvalidInput) else f"it raised {type(exc).__name__}"
+            raise SecretUnavailable(f"cannot sign with {', '.join(names)}: {problem}", param="signatures") from None
+
+    def without_secrets(self, response: Response) -> Response:
+        """Mask the destination's stored secrets in a response's body, because error pages often echo the request."""
+        return response if self._stored is None else replace(response, body=self._stored.mask(response.body))
+
+    def _resolve(self, ref: SecretRef) -> Secret:
+        if ref.kind == "stored" and self._stored is not None:
+            return self._stored.resolve(str(ref))
+        return self._secrets.resolve(ref)
+
     def _build_template(self, *, signed: bool) -> RequestTemplate:
         settings = self.settings
         authorization = None
         if settings.proxy_authorization is not None:
-            authorization = self._secrets.resolve(parse_ref(settings.proxy_authorization)).reveal()
-        headers = tuple(resolve_headers(settings.headers, self._secrets.resolve))
+            authorization = self._resolve(parse_ref(settings.proxy_authorization)).reveal()
+        headers = tuple(resolve_headers(settings.headers, self._resolve))
         self.traced = tracing.active is not None and not any(name.lower() == b"traceparent" for name, _ in headers)
         cache_key = (authorization, headers, signed, self.traced)
         if self._cached_template is None or self._cached_template[0] != cache_key:
@@ -125,7 +180,9 @@ class CompiledDestination:
             template = RequestTemplate(
                 endpoint,
                 self.path,
-                PER_REQUEST_HEADERS + ((SIGNATURE,) if signed else ()) + ((tracing.HEADER,) if self.traced else ()),
+                (PER_REQUEST_HEADERS if self.uses_standard else _WITHOUT_STANDARD)
+                + ((SIGNATURE,) if signed else ())
+                + ((tracing.HEADER,) if self.traced else ()),
                 cache_key[1],
                 settings.timeouts,
                 fresh=self.fresh,
@@ -134,31 +191,38 @@ class CompiledDestination:
             self._cached_template = (cache_key, template)
         return self._cached_template[1]
 
-    def _current_signer(self, now_us: int) -> Signer | None:
-        """Return a signer for all unexpired secrets, or None if the destination is configured without secrets."""
-        if not self._secret_refs:
-            return None
+    def _current_refs(self, now_us: int) -> list[SecretRef]:
+        """Return the references of the unexpired signing secrets. Raises ``SecretUnavailable`` if all have expired."""
         refs = [ref for ref, until in self._secret_refs if until is None or until > now_us]
-        if not refs:
+        if self._secret_refs and not refs:
             raise SecretUnavailable(
                 "every signing secret has expired, and requests are never sent unsigned",
                 param="secrets",
                 hint=rotation_hint(self.destination.tenant, self.destination.name),
             )
-        current_secrets = [self._secrets.resolve(ref) for ref in refs]
+        return refs
+
+    def _current_signer(self, now_us: int) -> Signer | None:
+        """Return a Standard Webhooks signer for all unexpired secrets, or None if the destination needs none."""
+        if not self._secret_refs or not self.uses_standard:
+            return None
+        refs = self._current_refs(now_us)
+        current_secrets = [self._resolve(ref) for ref in refs]
         if self._signer is None or self._signer[0] != current_secrets:
+            text_keys = self.settings.allows_text_keys
             try:
-                self._signer = (current_secrets, Signer(current_secrets, self.destination.destination_id))
+                signer = Signer(current_secrets, self.destination.destination_id, text_keys=text_keys)
             except InvalidInput:
                 for ref, secret in zip(refs, current_secrets, strict=True):
-                    _check_signing_secret(ref, secret)
+                    _check_signing_secret(ref, secret, text_keys=text_keys)
                 raise
+            self._signer = (current_secrets, signer)
         return self._signer[1]
 
 
-def _check_signing_secret(ref: SecretRef, secret: Secret) -> None:
+def _check_signing_secret(ref: SecretRef, secret: Secret, *, text_keys: bool) -> None:
     """Raise ``SecretUnavailable`` for a malformed secret, which is a local configuration error like a missing one."""
     try:
-        Signer([secret])
+        Signer([secret], text_keys=text_keys)
     except InvalidInput as exc:
         raise SecretUnavailable(f"the secret {ref} cannot be used: {exc.message}", param="secrets") from None

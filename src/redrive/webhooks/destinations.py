@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import secrets
 import threading
 from collections.abc import Callable
 from dataclasses import replace
@@ -12,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 from redrive.access import declaration, lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
 from redrive.domain.actor import DEFAULT_TENANT, Role, event_types_of
-from redrive.domain.identity import to_text
 from redrive.domain.values import check_event_type, check_label, check_reason, check_slug
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
@@ -23,7 +21,6 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 from redrive.webhooks import removal, switching
-from redrive.webhooks.differences import describe_new_destination, differences
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.masking import check_source, incomplete_url, is_masked, mask
 from redrive.webhooks.model import Destination as Destination
@@ -31,9 +28,12 @@ from redrive.webhooks.model import DestinationRecord, read_records
 from redrive.webhooks.model import load as load
 from redrive.webhooks.privileged_settings import may_set_all, permit_settings
 from redrive.webhooks.removal import RemovalImpact
+from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.secret_checks import refuse_malformed_secrets
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
+from redrive.webhooks.signing_config import SigningConfig
+from redrive.webhooks.stored_secrets import RekeyResult, rekey
 from redrive.webhooks.switching import CHUNK_SIZE as CHUNK_SIZE
 from redrive.webhooks.switching import GONE as GONE
 from redrive.webhooks.switching import SYSTEM_ACTOR as SYSTEM_ACTOR
@@ -82,9 +82,11 @@ class Destinations:
     Args:
         ledger: Ledger that stores the destinations.
         guard: SSRF policy. URLs are checked when they are saved and again for every new connection.
+        signing: The application's secret keys and signature formats.
     """
 
-    def __init__(self, ledger: Ledger, guard: AddressPolicy) -> None:
+    def __init__(self, ledger: Ledger, guard: AddressPolicy, signing: SigningConfig | None = None) -> None:
+        self._signing = signing or SigningConfig()
         self._ledger = ledger
         self._guard = guard
 
@@ -119,33 +121,15 @@ class Destinations:
         permit_settings(actor, DestinationSettings(settings.url), settings)
         settings.target(self._guard)
         refuse_malformed_secrets(settings)
-        destination_id = to_text("dst", secrets.token_bytes(16))
+        destination_id = new_destination_id()
 
         def write(tx: Tx, now: int) -> Destination:
-            row = DestinationRow(
-                destination_id,
-                tenant,
-                name,
-                settings.scope,
-                settings.url,
-                1,
-                settings.to_json(),
-                None,
-                None,
-                now,
-                now,
+            return load(
+                tx,
+                insert_destination(
+                    tx, now, destination_id, settings, tenant=tenant, name=name, actor=actor, reason=reason
+                ),
             )
-            if not destinations_table.insert(tx, row, settings.event_types, settings.policy):
-                raise Conflict(
-                    f"tenant {tenant!r} already has a destination {name!r}",
-                    param="name",
-                    hint="choose another name, or change the existing one",
-                )
-            destinations_table.set_credential(tx, destination_id, settings.credential_scope)
-            append_audit(
-                tx, now, actor, "destination.add", destination_id, reason, None, describe_new_destination(settings)
-            )
-            return load(tx, row)
 
         return self._ledger.transact_sync(write, "operator")
 
@@ -215,13 +199,8 @@ class Destinations:
         """
 
         def edit(tx: Tx, now: int, row: DestinationRow) -> DestinationSettings:
-            settings, until = load(tx, row).settings, now + overlap_us
-            expiring_secrets = (
-                replace(secret, until=min(secret.until or until, until))
-                for secret in settings.secrets
-                if secret.until is None or secret.until > now
-            )
-            return replace(settings, secrets=(SigningSecret(ref), *expiring_secrets))
+            settings = load(tx, row).settings
+            return replace(settings, secrets=(SigningSecret(ref), *settings.expiring_secrets(now, now + overlap_us)))
 
         return self._update(name, tenant, actor, reason, edit)
 
@@ -238,21 +217,19 @@ class Destinations:
         def update(tx: Tx, now: int) -> Destination:
             row = _lock_destination(tx, actor, name, tenant)
             _check_not_removed(row)
+            if destinations_table.is_endpoint(tx, row.destination_id):
+                raise Conflict(
+                    f"destination {row.name} is an endpoint that its customer manages",
+                    param="name",
+                    hint="change it with app.endpoints(tenant).update(), or change the endpoint_template setting",
+                )
             settings = edit(tx, now, row)
             if not may_set_all(actor):  # only an admin can replace settings that this version cannot read
                 permit_settings(actor, load(tx, row).settings, settings)
             settings.target(self._guard)
             previous = _readable_settings(tx, row)
             refuse_malformed_secrets(settings, previous)  # after the privilege check, because it reads the secrets
-            before, after = (
-                (None, describe_new_destination(settings)) if previous is None else differences(previous, settings)
-            )
-            updated_row = row._replace(
-                scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now
-            )
-            destinations_table.update(tx, updated_row, settings.event_types, settings.policy)
-            destinations_table.set_credential(tx, row.destination_id, settings.credential_scope)
-            append_audit(tx, now, actor, "destination.change", row.destination_id, reason, before, after)
+            updated_row = update_destination(tx, now, row, previous, settings, actor=actor, reason=reason)
             return load(tx, updated_row)
 
         return self._ledger.transact_sync(update, "operator")
@@ -466,7 +443,22 @@ class Destinations:
 
         destination = self.get(name, tenant=tenant, actor=actor)
         _check_not_removed(destination)
-        return test(self._ledger, self._guard, destination, actor, reason)
+        return test(self._ledger, self._guard, destination, actor, reason, signing=self._signing)
+
+    @operation(Role.ADMIN, "encrypt stored secrets")
+    def rekey(self, *, actor: str = "library", reason: str | None = None) -> RekeyResult:
+        """Encrypt every stored secret with the first of ``secret_keys``, so that the others can be removed.
+
+        It is safe to run while workers are sending, provided that they have the new key, and to repeat.
+
+        Args:
+            actor: Name recorded in the audit log.
+            reason: Reason recorded in the audit log.
+
+        Raises:
+            SecretUnavailable: The first key cannot be read.
+        """
+        return rekey(self._ledger, self._signing.keys, actor, reason)
 
     @operation(Role.OPERATOR, "set schemas")
     def set_schema(

@@ -1,8 +1,8 @@
 """Automatic disabling and re-enabling of destinations.
 
-A destination is disabled when it returns 410 Gone, or when a probe fails after its circuit breaker has been open for
-the configured time. Its pending deliveries are held until they reach their maximum age, and exactly one
-:data:`DISABLED` event is published in its tenant. Periodically one held delivery is sent as a probe. If it succeeds,
+A destination is disabled when it returns 410 Gone, or when it has failed for the configured time without a success. Its
+pending deliveries are held until they reach their maximum age, and a :data:`DISABLED` event is published once to its
+tenant's destinations, except customers' endpoints. Periodically one held delivery is sent as a probe. If it succeeds,
 the destination is re-enabled.
 """
 
@@ -12,9 +12,10 @@ import logging
 import threading
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.values import duration_us
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.close import record_transition
@@ -23,16 +24,21 @@ from redrive.ledger.limits.destination_state import FIRST_PROBE_US
 from redrive.ledger.records import format_iso, format_span
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as destinations_table
+from redrive.ledger.tables.failure_streaks import MIN_FAILURES
 from redrive.ledger.tx import Row, Tx
 from redrive.webhooks.destinations import SYSTEM_ACTOR, Destinations
+from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, stored_template
+from redrive.webhooks.model import read_records
 
 DISABLED: Final = "redrive.destination.disabled"
 """Type of the event published when a destination is disabled automatically."""
 LAST_PROBE_US: Final = 86_400_000_000
 BATCH_SIZE: Final = 100
 _log = logging.getLogger("redrive.webhooks")
-Publish = Callable[[str, dict[str, Any], list[Any], str], object]
-"""Durably publishes an event, once per event ID. Arguments: event type, payload, event ID, tenant."""
+Publish = Callable[..., object]
+"""Durably publishes an event, once per event ID. Arguments: event type, payload, event ID, tenant, and optionally the
+only destination.
+"""
 
 
 class _DisabledRow(NamedTuple):
@@ -72,12 +78,10 @@ class AutoDisabler:
         """
         stop = threading.Event() if stop is None else stop
         now = self._ledger.estimate()
-        for destination_id, opened_at in self._ledger.peek_sync(self._overdue_destinations):
+        for destination_id, first_at, last_at in self._ledger.peek_sync(self._overdue_destinations):
             if stop.is_set():
                 return
-            reason = (
-                f"circuit breaker open for {format_span(self._disable_after_us or 0)}, since {format_iso(opened_at)}"
-            )
+            reason = f"failed for {format_span(last_at - first_at)} without a success, since {format_iso(first_at)}"
             is_still_overdue = partial(self._overdue_destinations, destination_id=destination_id)
             self._destinations.disable_automatically(destination_id, reason, self._probe_us, is_still_overdue, stop)
         rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, BATCH_SIZE)))
@@ -90,13 +94,13 @@ class AutoDisabler:
                 self._run_step(self._probe, row, "probed")
 
     def _overdue_destinations(self, tx: Tx, destination_id: str | None = None) -> list[Row]:
-        """Return (destination ID, time its breaker opened) for the destinations to disable.
+        """Return (destination ID, time of first failure, time of last failure) for the destinations to disable.
 
-        A destination without a recent attempt is excluded, because it may have recovered.
+        Only the time between failures counts, because a destination without a recent attempt may have recovered.
         """
-        if self._disable_after_us is None:
-            return []
-        return tx.rows(sql("breakers_overdue"), (self._disable_after_us, BATCH_SIZE, destination_id))
+        endpoint_after = (stored_template(tx) or DEFAULT_TEMPLATE).disable_after
+        periods = (None if endpoint_after is None else duration_us(endpoint_after), self._disable_after_us)
+        return tx.rows(sql("failure_streaks_overdue"), (*periods, MIN_FAILURES, BATCH_SIZE, destination_id))
 
     def _run_step(self, step: Callable[[_DisabledRow], None], row: _DisabledRow, verb: str) -> None:
         """Run a step and log any failure, so that the other steps still run. The next pass retries it."""
@@ -114,7 +118,12 @@ class AutoDisabler:
             "reason": row.why,
         }
         # The event ID identifies this disabling, so publishing it again is idempotent.
-        self._publish(DISABLED, payload, [DISABLED, row.destination_id, row.disabled_at], row.tenant)
+        event_id = [DISABLED, row.destination_id, row.disabled_at]
+        recipients = self._ledger.read_sync(partial(_staff_recipients, tenant=row.tenant))
+        if recipients is None:
+            self._publish(DISABLED, payload, event_id, row.tenant)
+        for recipient in recipients or ():
+            self._publish(DISABLED, payload, [*event_id, recipient], row.tenant, recipient)
         params = (row.destination_id, row.disabled_at)
         self._ledger.transact_sync(lambda tx, now: tx.run(sql("destination_announced"), params))
 
@@ -165,3 +174,12 @@ class AutoDisabler:
             _log.warning(
                 "destination %s has recovered and is enabled; deliveries released: %d", destination_id, released
             )
+
+
+def _staff_recipients(tx: Tx, tenant: str) -> list[str] | None:
+    """Return the tenant's destinations that may get redrive's own events, or None if all may. Endpoints may not."""
+    destination_ids = [
+        row.destination_id for row in destinations_table.list_destinations(tx, tenant) if not row.removed
+    ]
+    recipients = [key for key, record in read_records(tx, destination_ids).items() if not record.is_endpoint]
+    return None if len(recipients) == len(destination_ids) else recipients

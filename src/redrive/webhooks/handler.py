@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -26,15 +26,18 @@ from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.errors import InvalidInput
 from redrive.process.failpoint import hit
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
-from redrive.webhooks.observation import Fault, TransportFailure
+from redrive.webhooks.compiled import STANDARD_HEADERS
+from redrive.webhooks.observation import Fault, Response, TransportFailure
 from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.sender import PreparedRequest, Sender
+from redrive.webhooks.signature_formats import OutgoingWebhook
 from redrive.worker.outcomes import confirm_effect
 
 _log = logging.getLogger("redrive.webhooks")
 _DISABLED: Final = Outcome(OutcomeKind.DEFERRED, Category.DESTINATION_DISABLED)
 _FORBIDDEN: Final = Outcome(OutcomeKind.PERMANENT, Category.FORBIDDEN_ADDRESS)
 _NO_DESTINATION: Final = Outcome(OutcomeKind.PERMANENT, Category.POLICY)
+_UNSUBSCRIBED: Final = Outcome(OutcomeKind.PERMANENT, Category.POLICY)
 _UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 _UNREADABLE: Final = Outcome(OutcomeKind.DEFERRED, Category.UNDECODABLE)
 _PAYLOAD_INVALID: Final = Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
@@ -132,6 +135,8 @@ class WebhookHandler:
             is_probe = True
         if destination.forbidden:
             return _FORBIDDEN
+        if destination.destination.is_endpoint and not destination.subscribes_to(lease.event_type or ""):
+            return _UNSUBSCRIBED  # unsubscribing cancels deliveries, but may have missed this one
         try:
             body: bytes = self._decoders.decode(
                 lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash
@@ -151,7 +156,11 @@ class WebhookHandler:
                     return verdict
                 was_confirm_called = True
             request_span = None if tracing.active is None else tracing.active.call(*destination.address)
-            request = self.request(lease, destination, body, guard, request_span)
+            request = (
+                await self.signed_request(lease, destination, body, guard, request_span)
+                if destination.uses_other_schemes
+                else self.request(lease, destination, body, guard, request_span)
+            )
         except SecretUnavailable as exc:
             _log.error("destination %s: %s", lease.destination, exc)
             return mark_no_effect(OWN_FAULT) if was_confirm_called else OWN_FAULT
@@ -192,6 +201,8 @@ class WebhookHandler:
         except (_LeaseGone, Withdrawn):
             return None
         hit("send.after")
+        if destination.settings.excerpt and isinstance(observation, Response) and observation.body:
+            observation = destination.without_secrets(observation)
         outcome = destination.table.classify(observation, self._clock(), destination.settings.excerpt)
         if isinstance(observation, TransportFailure):
             if observation.fault is Fault.OURS:
@@ -219,6 +230,30 @@ class WebhookHandler:
                 _log.exception("destination %s returned 410 Gone and could not be disabled", lease.destination)
         return outcome
 
+    async def signed_request(
+        self,
+        lease: Lease,
+        destination: CompiledDestination,
+        body: bytes,
+        guard: LeaseGuard,
+        span: tracing.RequestSpan | None = None,
+    ) -> PreparedRequest:
+        """Build the request with the headers of all its signature schemes. Raises :class:`SecretUnavailable`."""
+        now_us = self._clock()
+        webhook = OutgoingWebhook(
+            to_text("dlv", lease.delivery_id),
+            now_us // 1_000_000,
+            to_text("evt", lease.event_id or b""),
+            lease.event_type or "",
+            lease.tenant,
+            lease.destination,
+            lease.attempt,
+            destination.settings.url,
+            body,
+            destination.secret_texts(now_us),
+        )
+        return self.request(lease, destination, body, guard, span, await destination.signature_headers(webhook))
+
     def request(
         self,
         lease: Lease,
@@ -226,8 +261,9 @@ class WebhookHandler:
         body: bytes,
         guard: LeaseGuard,
         call: tracing.RequestSpan | None = None,
+        extra_headers: Sequence[tuple[bytes, bytes]] = (),
     ) -> PreparedRequest:
-        """Build and sign the request for this attempt. Raises :class:`SecretUnavailable`."""
+        """Build the request for this attempt, with its standard signature. Raises :class:`SecretUnavailable`."""
         now_us = self._clock()
         timestamp = now_us // 1_000_000
         template, signer = destination.ready(now_us)
@@ -243,11 +279,13 @@ class WebhookHandler:
             b"%d.%d" % (lease.generation, lease.attempt),
             to_text("att", attempt_id(lease.delivery_id, lease.fence)).encode(),
         ]
+        if not destination.uses_standard:
+            del values[STANDARD_HEADERS]
         if signer is not None:
             values.append(signer.sign(delivery_id, timestamp, body).encode())
         if destination.traced:
             values.append(b"" if call is None else call.header)
-        return template.request(values, body, partial(_before_write, guard), _HEAD_POINT)
+        return template.request(values, body, partial(_before_write, guard), _HEAD_POINT, extra_headers)
 
     async def _confirm(
         self, lease: Lease, destination: CompiledDestination, body: bytes, guard: LeaseGuard

@@ -90,11 +90,12 @@ def is_reserved(name: str) -> bool:
     return received_name(name) in RESERVED or name.lower().startswith(RESERVED_PREFIXES)
 
 
-def check_headers(headers: Mapping[str, str] | Iterable[tuple[str, str]]) -> Headers:
+def check_headers(headers: Mapping[str, str] | Iterable[tuple[str, str]], *, literal: bool = False) -> Headers:
     """Validate headers and return them in order. Raises :class:`InvalidInput`, which never includes a value.
 
     Names must be RFC 9110 tokens, unique ignoring case, and not reserved. Values must be strings of visible ASCII,
-    spaces and tabs, without leading or trailing whitespace. Sensitive headers must use a valid secret reference.
+    spaces and tabs, without leading or trailing whitespace. Sensitive headers must use a valid secret reference,
+    unless the values are ``literal`` text that will be encrypted.
     """
     items = headers.items() if isinstance(headers, Mapping) else headers
     valid_headers: list[tuple[str, str]] = []
@@ -106,6 +107,8 @@ def check_headers(headers: Mapping[str, str] | Iterable[tuple[str, str]]) -> Hea
             raise _invalid_header_error(f"the header {lower_name} is given twice")
         seen_names.add(lower_name)
         _check_value(lower_name, value)
+        if not literal:
+            _check_credential(lower_name, value)
         total += len(name) + len(value)
         valid_headers.append((str(name), str(value)))
         if len(valid_headers) > MAX_HEADERS:
@@ -113,6 +116,12 @@ def check_headers(headers: Mapping[str, str] | Iterable[tuple[str, str]]) -> Hea
     if total > MAX_TOTAL:
         raise _invalid_header_error(f"the headers are longer than {MAX_TOTAL} characters in total")
     return tuple(valid_headers)
+
+
+def check_signature_header(name: object, value: object, *, with_standard: bool = False) -> None:
+    """Validate a header of a signature format. It may be ``webhook-*`` if the standard headers are not sent."""
+    is_freed = isinstance(name, str) and not with_standard and name.lower().startswith("webhook-")
+    _check_value(_check_name(f"x-{name}" if is_freed else name), value)
 
 
 def is_header_value(raw: bytes) -> bool:
@@ -175,7 +184,7 @@ def _check_name(name: object) -> str:
     if not _TOKEN.fullmatch(name):
         raise _invalid_header_error("a header name must be letters, digits and ! # $ % & ' * + - . ^ _ ` | ~")
     if is_reserved(name):
-        raise _invalid_header_error(f"the header {received_name(name)} is reserved for redrive")
+        raise _invalid_header_error(f"the header {received_name(name)} is reserved, and cannot be set")
     return lower
 
 
@@ -189,6 +198,9 @@ def _check_value(name: str, value: object) -> None:
             f"the value of the header {name} must be visible ASCII, without control characters and without "
             "white space at its ends"
         )
+
+
+def _check_credential(name: str, value: str) -> None:
     if looks_like_ref(value):
         parse_ref(value, "headers")
     elif is_sensitive(name) or looks_like_literal(value):

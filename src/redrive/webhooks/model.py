@@ -13,7 +13,9 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
 from redrive.webhooks.masking import etag_of
+from redrive.webhooks.secret_keys import SecretKeys
 from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.stored_secrets import StoredSecrets
 from redrive.webhooks.url import parse_url
 
 
@@ -44,6 +46,8 @@ class Destination:
     receiver_duplicates: int = 0
     probe_seq: int | None = None
     """Sequence number of the delivery that is probing the destination while it is disabled."""
+    is_endpoint: bool = False
+    """Whether a customer manages the destination, through ``app.endpoints``."""
 
     @property
     def removed(self) -> bool:
@@ -79,6 +83,15 @@ class DestinationRecord(NamedTuple):
     row: DestinationRow
     event_types: tuple[str, ...]
     receiver_duplicates: int
+    is_endpoint: bool = False
+    ciphertexts: str = ""
+    """The stored secrets as ``NUMBER:CIPHERTEXT``, separated by spaces."""
+
+    def stored_secrets(self, keys: SecretKeys) -> StoredSecrets:
+        """Return the destination's stored secrets."""
+        pairs = (item.split(":") for item in self.ciphertexts.split())
+        rows = [(int(number), ciphertext) for number, ciphertext in pairs]
+        return StoredSecrets(keys, self.row.tenant, self.row.destination_id, rows)
 
     def parse(self) -> Destination:
         """Build the destination. Raises :class:`InvalidInput` if this version cannot read its settings."""
@@ -94,13 +107,15 @@ class DestinationRecord(NamedTuple):
             row.created_at,
             self.receiver_duplicates,
             row.probe_seq,
+            self.is_endpoint,
         )
 
 
 def load(tx: Tx, row: DestinationRow) -> Destination:
     """Build a destination from its database row. For many destinations, use :func:`read_records`."""
     event_types = tuple(destinations.filters_of(tx, row.destination_id))
-    return DestinationRecord(row, event_types, destinations.receiver_duplicates(tx, row.destination_id)).parse()
+    duplicates = destinations.receiver_duplicates(tx, row.destination_id)
+    return DestinationRecord(row, event_types, duplicates, destinations.is_endpoint(tx, row.destination_id)).parse()
 
 
 def read_records(tx: Tx, destination_ids: Sequence[str]) -> dict[str, DestinationRecord]:
@@ -110,9 +125,15 @@ def read_records(tx: Tx, destination_ids: Sequence[str]) -> dict[str, Destinatio
     prefer_index_scans(tx)
     return {
         columns[0]: DestinationRecord(
-            DestinationRow._make(columns), tuple(sorted(filters.split())) if filters else (), duplicates or 0
+            DestinationRow._make(columns),
+            tuple(sorted(filters.split())) if filters else (),
+            duplicates or 0,
+            bool(is_endpoint),
+            ciphertexts or "",
         )
-        for *columns, filters, duplicates in tx.rows(sql("destination_records"), (json.dumps(destination_ids),))
+        for *columns, filters, duplicates, is_endpoint, ciphertexts in tx.rows(
+            sql("destination_records"), (json.dumps(destination_ids),)
+        )
     }
 
 

@@ -12,10 +12,11 @@ from typing import Final
 from redrive.domain.actor import Role, is_unrestricted_actor, role_of
 from redrive.errors import Forbidden
 from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.signature_formats import PRESETS, STANDARD
 
 _ADMIN_ONLY_SETTINGS: Final = (
     *("secrets", "headers", "ca_file", "client_cert_file", "client_key_file"),
-    *("proxy", "proxy_authorization", "confirm", "allow_http", "credential_scope"),
+    *("proxy", "proxy_authorization", "confirm", "allow_http", "credential_scope", "signatures"),
 )
 """Settings that refer to server files or variables, weaken transport security, or affect other tenants."""
 _CREDENTIAL_SETTINGS: Final = ("headers", "client_cert_file", "proxy_authorization")
@@ -34,7 +35,8 @@ def permit_settings(actor: str, old: DestinationSettings, new: DestinationSettin
     for name in _ADMIN_ONLY_SETTINGS:
         if getattr(new, name) != getattr(old, name):
             raise Forbidden(f"only an admin of all tenants may set {name}", param=name)
-    if new.url != old.url and any(getattr(old, name) for name in _CREDENTIAL_SETTINGS):
+    may_send_token = not {STANDARD, *PRESETS}.issuperset(old.signatures)  # a function can add any header
+    if new.url != old.url and (may_send_token or any(getattr(old, name) for name in _CREDENTIAL_SETTINGS)):
         raise Forbidden(
             "only an admin of all tenants may change the URL of a destination with custom headers or credentials",
             param="url",

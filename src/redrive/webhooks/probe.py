@@ -24,6 +24,7 @@ from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import WebhookHandler
 from redrive.webhooks.observation import Observation, TransportFailure
 from redrive.webhooks.sender import Sender
+from redrive.webhooks.signing_config import SigningConfig
 
 if TYPE_CHECKING:
     from redrive.webhooks.model import Destination
@@ -88,6 +89,7 @@ def test(
     actor: str,
     reason: str | None,
     lease: Lease | None = None,  # noqa: PT028 - not a pytest test
+    signing: SigningConfig | None = None,  # noqa: PT028
 ) -> ProbeResult:
     """Send the test event and record the result in the audit log. Raises the same errors as :func:`send`."""
 
@@ -96,7 +98,7 @@ def test(
         ledger.transact_sync(lambda tx, now: append_audit(tx, now, actor, TESTED, target, reason, None, after))
 
     try:
-        probe_result = send(ledger, guard, destination, lease)
+        probe_result = send(ledger, guard, destination, lease, signing)
     except RedriveError as exc:
         record(ok=False, status=None, error=exc.code)
         raise
@@ -110,9 +112,15 @@ def test(
     return probe_result
 
 
-def send(ledger: Ledger, guard: AddressPolicy, destination: Destination, lease: Lease | None = None) -> ProbeResult:
+def send(
+    ledger: Ledger,
+    guard: AddressPolicy,
+    destination: Destination,
+    lease: Lease | None = None,
+    signing: SigningConfig | None = None,
+) -> ProbeResult:
     """Send a new test event, or the one in ``lease``. Blocks. Raises ``ForbiddenAddress`` and ``SecretUnavailable``."""
-    catalog = DestinationCache(ledger, guard)
+    catalog = DestinationCache(ledger, guard, signing=signing)
     compiled = catalog.destination(destination.destination_id)
     assert compiled is not None
     if compiled.forbidden:
@@ -128,7 +136,7 @@ async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledD
     sender = Sender()
     try:
         handler = WebhookHandler(catalog, sender, {}, ignore_gone)
-        request = handler.request(lease, compiled, lease.payload, _NoLease())
+        request = await handler.signed_request(lease, compiled, lease.payload, _NoLease())
         started_at = time.monotonic()
         observation = await sender.send(request)
         duration_us = int((time.monotonic() - started_at) * 1e6)

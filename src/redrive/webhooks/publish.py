@@ -10,6 +10,7 @@ from datetime import datetime
 from functools import lru_cache
 from typing import Any, Final
 
+from redrive.access import lookup
 from redrive.domain import identity, keyless
 from redrive.domain.delivery import EventToInsert, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
@@ -38,6 +39,7 @@ class Event:
         scope: Scope within the tenant. Defaults to each destination's scope.
         content_type: Value of the Content-Type header.
         occurred_at: When the event happened, as a timezone-aware datetime.
+        destination: Name or ID of the only destination that gets the event, if it subscribes to the event type.
     """
 
     event_type: str
@@ -47,6 +49,7 @@ class Event:
     scope: str | None = None
     content_type: str = "application/json"
     occurred_at: datetime | None = None
+    destination: str | None = None
 
 
 def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
@@ -76,7 +79,18 @@ def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
         event.scope,
         CURRENT_VERSION,
         None if event.occurred_at is None else utc_us(event.occurred_at, "occurred_at"),
+        None if event.destination is None else check_label(event.destination, "destination"),
     )
+
+
+def resolve_destinations(tx: Tx, events: Sequence[EventToInsert]) -> list[EventToInsert]:
+    """Replace each event's destination with its ID. Raises :class:`NotFound` unless the event's tenant owns it."""
+    ids = {
+        (tenant, name): lookup.resolve_destination(tx, "library", name, str(tenant)).destination_id
+        for tenant, name in {(event.tenant, event.destination) for event in events}
+        if name is not None
+    }
+    return [event._replace(destination=ids.get((event.tenant, event.destination or ""))) for event in events]
 
 
 def _identify(event: Event) -> tuple[bytes, Key]:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import json
 import threading
+from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from redrive.domain.delivery import Disposition
@@ -49,8 +51,25 @@ def mark_removed(tx: Tx, now: int, row: DestinationRow, actor: str, reason: str)
     """Stop fan-out to a locked destination, and free its name."""
     new_name = destinations.remove(tx, now, row, reason)
     destination_state.close_breaker(tx, now, row.destination_id)
+    tx.run(sql("failure_streak_end"), (row.destination_id,))
     before, after = (json.dumps({"name": audited_name}) for audited_name in (row.name, new_name))
     append_audit(tx, now, actor, "destination.remove", row.destination_id, reason, before, after)
+
+
+def cancel_deliveries(tx: Tx, now: int, seqs: Iterable[int], actor: str, reason: str) -> tuple[int, int]:
+    """Cancel those deliveries that are waiting, and request it of the running ones. Return both counts."""
+    cancelled = requested = 0
+    cause = (None, str(actor), reason)
+    for seq in seqs:
+        for disposition, generation, fence in tx.rows(sql("standing"), (seq,)):
+            if disposition == Disposition.WAITING:
+                tx.post(sql("cancel_waiting"), (seq,))
+                tx.post(sql("transition_insert"), (seq, now, "cancelled", generation, fence, *cause))
+                cancelled += 1
+            elif tx.run(sql("cancel_request"), (seq,)):
+                tx.post(sql("transition_insert"), (seq, now, "cancel_requested", generation, fence, *cause))
+                requested += 1
+    return cancelled, requested
 
 
 def cancel_pending(
@@ -58,26 +77,13 @@ def cancel_pending(
 ) -> tuple[int, int]:
     """Cancel a removed destination's deliveries in batches, then end its pause. Return (waiting, running) counts."""
     last_seq = waiting = running = 0
-    cause = (None, str(actor), f"destination removed: {reason}")
 
     def read_pending_batch(tx: Tx) -> list[int]:
         prefer_index_scans(tx, sort=False)
         return [row[0] for row in tx.rows(sql("removal_pending"), (destination_id, last_seq, _BATCH))]
 
-    def cancel(tx: Tx, now: int) -> tuple[int, int]:
-        cancelled = requested = 0
-        for seq in seqs:
-            for disposition, generation, fence in tx.rows(sql("standing"), (seq,)):
-                if disposition == Disposition.WAITING:
-                    tx.post(sql("cancel_waiting"), (seq,))
-                    tx.post(sql("transition_insert"), (seq, now, "cancelled", generation, fence, *cause))
-                    cancelled += 1
-                elif tx.run(sql("cancel_request"), (seq,)):
-                    tx.post(sql("transition_insert"), (seq, now, "cancel_requested", generation, fence, *cause))
-                    requested += 1
-        return cancelled, requested
-
     while seqs := ledger.read_sync(read_pending_batch):
+        cancel = partial(cancel_deliveries, seqs=seqs, actor=actor, reason=f"destination removed: {reason}")
         cancelled, requested = ledger.transact_sync(cancel, "operator")
         last_seq, waiting, running = seqs[-1], waiting + cancelled, running + requested
         if stop is not None and stop.is_set():

@@ -14,8 +14,9 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.secret_expiry import expired_at, rotation_hint
 from redrive.ledger.tx import Tx
 from redrive.webhooks.headers import is_header_value
-from redrive.webhooks.secrets import Secret, SecretUnavailable, looks_like_ref, parse_ref, read_value
+from redrive.webhooks.secrets import Secret, SecretUnavailable, is_stored_ref, looks_like_ref, parse_ref, read_value
 from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.signature_formats import PRESETS, STANDARD
 from redrive.webhooks.signing import Signer
 
 _MAX_LISTED: Final = 5
@@ -31,12 +32,19 @@ def refuse_malformed_secrets(settings: DestinationSettings, previous: Destinatio
     This reads the host's environment and files, so authorize the caller first.
     """
     unchanged = set() if previous is None else set(_references(previous))
+    if not settings.secrets and not PRESETS.keys().isdisjoint(settings.signatures):
+        raise InvalidInput("a signature format requires a signing secret", param="secrets")
     for param, ref in _references(settings):
+        if is_stored_ref(ref):
+            raise InvalidInput(
+                f"the secret {ref} belongs to an endpoint", param=param, hint="use env:NAME or file:/absolute/path"
+            )
         if (param, ref) in unchanged or (secret := _read_secret(ref)) is None:
             continue
         if param == "secrets":
             try:
-                Signer([secret])
+                if STANDARD in settings.signatures:
+                    Signer([secret], text_keys=settings.allows_text_keys)
             except InvalidInput as exc:
                 hint = exc.hint or "--generate-secret FILE creates a valid secret"
                 raise InvalidInput(f"the secret {ref} cannot be used: {exc.message}", param=param, hint=hint) from None

@@ -1,6 +1,6 @@
-"""Secret references: ``env:NAME`` or ``file:/absolute/path``.
+"""Secret references: ``env:NAME``, ``file:/absolute/path``, or ``stored:secret-NUMBER`` for an encrypted value.
 
-The ledger, logs, errors and console only ever contain the reference. The value is read on demand and wrapped in
+Settings, logs, errors and the console only ever contain the reference. The value is read on demand and wrapped in
 :class:`Secret`, which masks it when printed.
 """
 
@@ -26,6 +26,7 @@ TTL_S = 1.0
 """Seconds for which a secret is cached. A rotated secret takes effect within this time."""
 
 _ENV_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
+_STORED = re.compile(r"stored:secret-[1-9][0-9]{0,8}")
 _LITERAL = re.compile(r"whs(?:ec|k)_|-----BEGIN|^(?:bearer|basic) +[A-Za-z0-9._~+/=-]{16,}", re.IGNORECASE)
 _UNPRINTABLE = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 _MAX_CACHED = 4096
@@ -43,7 +44,7 @@ class SecretUnavailable(RedriveError):
 class SecretRef:
     """The location of a secret, safe to store and print. ``str(ref)`` is the inverse of :func:`parse_ref`."""
 
-    kind: Literal["env", "file"]
+    kind: Literal["env", "file", "stored"]
     name: str
 
     def __str__(self) -> str:
@@ -73,8 +74,18 @@ class Secret:
 
 
 def looks_like_ref(text: str) -> bool:
-    """Return whether the text starts with ``env:`` or ``file:``."""
-    return text.startswith(("env:", "file:"))
+    """Return whether the text starts with ``env:`` or ``file:``, or refers to a stored secret."""
+    return text.startswith(("env:", "file:")) or is_stored_ref(text)
+
+
+def is_stored_ref(text: str) -> bool:
+    """Return whether the text refers to a secret that is stored, encrypted, in the ledger."""
+    return _STORED.fullmatch(text) is not None
+
+
+def stored_ref(number: int) -> str:
+    """Return the reference to one of a destination's stored secrets."""
+    return f"stored:secret-{number}"
 
 
 def looks_like_literal(text: str) -> bool:
@@ -91,6 +102,8 @@ def parse_ref(text: str, param: str = "secret") -> SecretRef:
     if not isinstance(text, str):
         raise InvalidInput(f"a secret reference must be text, not {type(text).__name__}", param=param)
     kind, _, name = text.partition(":")
+    if kind == "stored" and is_stored_ref(text):
+        return SecretRef("stored", name)
     if looks_like_literal(text):
         raise InvalidInput("this looks like a secret, not a reference to one", param=param, hint=_HINT)
     if kind == "env":
@@ -129,6 +142,8 @@ def read_value(ref: SecretRef, environ: Mapping[str, str] | None = None) -> byte
     Surrounding whitespace and a file's byte-order mark are removed, since editors and shells add them. A file must be a
     regular file, because a pipe would block.
     """
+    if ref.kind == "stored":
+        raise _unavailable_error(ref, "can be used only by the endpoint that stores it")
     if ref.kind == "env":
         text = (os.environ if environ is None else environ).get(ref.name)
         if text is None:

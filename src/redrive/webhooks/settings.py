@@ -1,6 +1,6 @@
 """Destination settings, validated on creation and stored as JSON.
 
-Secrets and sensitive headers are stored only as references (``env:NAME``, ``file:PATH``).
+Secrets and sensitive headers are stored only as references (``env:NAME``, ``file:PATH``, ``stored:NAME``).
 """
 
 from __future__ import annotations
@@ -21,14 +21,16 @@ from redrive.errors import InvalidInput
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import check_headers, is_reserved
 from redrive.webhooks.outcomes import DUPLICATE_HEADER, OutcomeTable
-from redrive.webhooks.secrets import parse_ref
+from redrive.webhooks.secrets import is_stored_ref, parse_ref
 from redrive.webhooks.sender.request import Proxy, Timeouts, Tls
+from redrive.webhooks.signature_formats import STANDARD, read_signatures
 from redrive.webhooks.signing import MAX_SECRETS
 from redrive.webhooks.url import ParsedUrl, parse_url
 
 MAX_EXCERPT_CHARS: Final = 1000
 MAX_FILTERS: Final = 64
 _MAX_SHARED: Final = 256
+_STANDARD_ONLY: Final = (STANDARD,)
 _DECODER: Final = json.JSONDecoder()
 
 
@@ -78,6 +80,8 @@ class DestinationSettings:
         max_response_body: Maximum bytes of a response body to read, up to 16 MiB.
         credential_scope: Name shared by destinations that use one account at the receiver and are rate limited
             together.
+        signatures: Names of the signature formats and functions that sign each request, such as ``standard``,
+            ``github``, ``stripe`` or ``svix``.
 
     Raises:
         InvalidInput: A setting is invalid.
@@ -105,6 +109,7 @@ class DestinationSettings:
     excerpt: int = 0
     max_response_body: int = 65_536
     credential_scope: str | None = None
+    signatures: tuple[str, ...] = _STANDARD_ONLY
 
     def __post_init__(self) -> None:
         parse_url(self.url)
@@ -121,6 +126,8 @@ class DestinationSettings:
             raise InvalidInput(f"a destination can have at most {MAX_SECRETS} secrets", param="secrets")
         for secret in self.secrets:
             parse_ref(secret.ref, "secrets")
+        if self.signatures != _STANDARD_ONLY:
+            object.__setattr__(self, "signatures", read_signatures(self.signatures))
         self.table()
         if self.policy.on_unknown is OnUnknown.CONFIRM and self.confirm is None:
             raise InvalidInput(
@@ -147,6 +154,16 @@ class DestinationSettings:
     def filters(self) -> tuple[EventFilter, ...]:
         """Return the parsed event type filters. The default matches all events."""
         return filters_of(self.event_types)
+
+    @property
+    def allows_text_keys(self) -> bool:
+        """Whether a signing secret can be any text. Otherwise, one without a known prefix is probably a mistake."""
+        return self.signatures != _STANDARD_ONLY or all(is_stored_ref(secret.ref) for secret in self.secrets)
+
+    def expiring_secrets(self, now: int, until: int) -> tuple[SigningSecret, ...]:
+        """Return the secrets that have not expired by ``now``, set to expire no later than ``until``."""
+        unexpired = (secret for secret in self.secrets if secret.until is None or secret.until > now)
+        return tuple(replace(secret, until=min(secret.until or until, until)) for secret in unexpired)
 
     def table(self) -> OutcomeTable:
         """Return the table that maps responses to outcomes. Destinations with equal rules share one table."""
@@ -186,6 +203,8 @@ class DestinationSettings:
             del data[name]
         if self.credential_scope is None:
             del data["credential_scope"]  # keeps the destination readable by older versions
+        if self.signatures == _STANDARD_ONLY:
+            del data["signatures"]
         data["policy"] = json.loads(self.policy.spec())
         return json.dumps(data, sort_keys=True, separators=(",", ":"))
 

@@ -80,6 +80,7 @@ class Signer:
         newest_first: ``whsec_`` secrets or ``whsk_`` private keys.
         endpoint_id: The receiver's ID, without dots. Required for ``v2a`` signatures, which are valid only for that
             receiver.
+        text_keys: Use a secret without one of those prefixes as it is, instead of refusing it.
 
     Raises:
         InvalidInput: A secret is invalid. The error never includes the secret.
@@ -87,11 +88,18 @@ class Signer:
 
     __slots__ = ("_sign_functions",)
 
-    def __init__(self, newest_first: Sequence[Secret | str], endpoint_id: str | None = None) -> None:
+    def __init__(
+        self, newest_first: Sequence[Secret | str], endpoint_id: str | None = None, *, text_keys: bool = False
+    ) -> None:
         if not 1 <= len(newest_first) <= MAX_SECRETS:
             raise InvalidInput(f"a signer requires 1 to {MAX_SECRETS} secrets", param="secret")
         endpoint = None if endpoint_id is None else _endpoint_prefix(endpoint_id)
-        self._sign_functions = [_signature_maker(_secret_text(secret), endpoint) for secret in newest_first]
+        self._sign_functions = [
+            _hmac_signature_maker(raw)
+            if text_keys and not (raw := _secret_bytes(secret)).startswith(_PREFIX_BYTES)
+            else _signature_maker(_secret_text(secret), endpoint)
+            for secret in newest_first
+        ]
 
     def sign(self, webhook_id: str, timestamp: int, body: bytes) -> str:
         """Return the value of the ``webhook-signature`` header.
@@ -199,6 +207,15 @@ def public_key(secret: Secret | str) -> str:
     return PUBLIC_PREFIX + _b64(_private_key(text).public_key().public_bytes_raw())
 
 
+def hmac_key(secret: str) -> bytes:
+    """Return the bytes that a ``whsec_`` secret encodes, or any other secret as it is."""
+    return _hmac_key(secret) if secret.startswith(HMAC_PREFIX) else _secret_bytes(secret)
+
+
+def _secret_bytes(secret: Secret | str) -> bytes:
+    return secret.reveal() if isinstance(secret, Secret) else secret.encode("utf-8", "surrogateescape")
+
+
 def _endpoint_prefix(endpoint_id: str) -> bytes:
     """Encode an endpoint ID as the prefix of the signed content."""
     if not _ID_PATTERN.fullmatch(endpoint_id):
@@ -206,22 +223,26 @@ def _endpoint_prefix(endpoint_id: str) -> bytes:
     return endpoint_id.encode("ascii") + b"."
 
 
+def _hmac_signature_maker(key: bytes) -> Callable[[bytes], str]:
+    key = key if len(key) <= 64 else hashlib.sha256(key).digest()
+    encode = b2a_base64
+    # HMAC (RFC 2104) with both keyed states precomputed. hmac.digest releases the GIL on every call, and
+    # reacquiring it from a busy writer thread costs several times as much as the hash.
+    inner, outer = (hashlib.sha256(key.ljust(64, b"\0").translate(pad)) for pad in _HMAC_PADS)
+
+    def v1(signed_content: bytes) -> str:
+        inner_hash = inner.copy()
+        inner_hash.update(signed_content)
+        outer_hash = outer.copy()
+        outer_hash.update(inner_hash.digest())
+        return "v1," + encode(outer_hash.digest(), newline=False).decode("ascii")
+
+    return v1
+
+
 def _signature_maker(text: str, endpoint: bytes | None) -> Callable[[bytes], str]:
     if text.startswith(HMAC_PREFIX):
-        key = _hmac_key(text)
-        encode = b2a_base64
-        # HMAC (RFC 2104) with both keyed states precomputed. hmac.digest releases the GIL on every call, and
-        # reacquiring it from a busy writer thread costs several times as much as the hash.
-        inner, outer = (hashlib.sha256(key.ljust(64, b"\0").translate(pad)) for pad in _HMAC_PADS)
-
-        def v1(signed_content: bytes) -> str:
-            inner_hash = inner.copy()
-            inner_hash.update(signed_content)
-            outer_hash = outer.copy()
-            outer_hash.update(inner_hash.digest())
-            return "v1," + encode(outer_hash.digest(), newline=False).decode("ascii")
-
-        return v1
+        return _hmac_signature_maker(_hmac_key(text))
     if text.startswith(PRIVATE_PREFIX):
         sign = _private_key(text).sign
 

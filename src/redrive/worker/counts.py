@@ -39,6 +39,8 @@ class _Health:
     refused: int = 0
     throttled: int = 0
     longest_us: int = 0
+    rejected: int = 0
+    turned_away: int = 0
 
 
 class AttemptCounters:
@@ -81,12 +83,14 @@ class AttemptCounters:
         for (_, destination, *_), (outcome, times) in self._groups.items():
             is_healthy = health_signal(outcome)
             throttled = outcome.category is Category.HTTP_429 and not outcome.retry_after_us
-            if not destination or (is_healthy is None and not throttled):
+            turned_away = not throttled and outcome.category in (Category.HTTP_429, Category.FORBIDDEN_ADDRESS)
+            if not destination or (is_healthy is None and not throttled and not turned_away):
                 continue
             health = health_by_destination[destination]
             last_started_at = max(map(itemgetter(1), times))
             if is_healthy is True:
                 health.succeeded += len(times)
+                health.rejected += 0 if outcome.kind in SUCCESS else len(times)
                 health.succeeded_started_at = max(health.succeeded_started_at, last_started_at)
             elif is_healthy is False:
                 health.failed += len(times)
@@ -95,6 +99,8 @@ class AttemptCounters:
                 health.refused += len(times)
             if throttled:
                 health.throttled += len(times)
+            if turned_away:
+                health.turned_away += len(times)
             health.longest_us = max(health.longest_us, max(times)[0])
         return [
             DestinationTally(
@@ -106,6 +112,8 @@ class AttemptCounters:
                 health.refused,
                 health.throttled,
                 health.longest_us,
+                health.rejected,
+                health.turned_away,
             )
             for destination, health in health_by_destination.items()
         ]

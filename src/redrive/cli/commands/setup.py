@@ -159,6 +159,7 @@ def check(session: CliSession) -> int | None:
     from redrive.insight.storage import check_storage
     from redrive.ledger import opening
     from redrive.webhooks.secret_checks import check_expiry
+    from redrive.webhooks.stored_secrets import check_keys
 
     has_consumers = any(queue.consume for queue in (session.settings.queues or {}).values())
     app = session.app(handlers=has_consumers)
@@ -170,7 +171,7 @@ def check(session: CliSession) -> int | None:
     if all(finding.state != "failed" for finding in findings):
         if session.selected_tenant is None:
             findings += check_storage(app.ledger, retention)
-        findings += check_expiry(app.ledger)
+        findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))
     if app.queues:

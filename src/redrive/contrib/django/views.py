@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 def actor_from_permissions(request: HttpRequest) -> Actor | None:
     """Return the user with the highest role that they have a ``redrive.ROLE`` permission for, or None."""
-    roles = [role for role in Role if request.user.has_perm(f"redrive.{role.label}")]
+    roles = [role for role in Role if role >= Role.VIEWER and request.user.has_perm(f"redrive.{role.label}")]
     return Actor(str(request.user.get_username()), max(roles), "console") if roles else None
 
 

@@ -386,7 +386,7 @@ def _check_events(tx: Tx, after: int, chunk: int, problems: _ProblemCollector) -
         purged_at, partly_purged = retention or (None, False)
         if purged_at is None:
             hashes[number] = digest, name
-        elif length or deliveries:
+        elif length or (deliveries and tx.rows(sql("verify_event_erased"), (number,))[0][0]):
             text = f"{name} is marked as purged but still has {length} bytes and {deliveries} deliveries"
             problems.add(None, "event", text)
         # Retention deletes deliveries individually, and deletes the payload with the last one.

@@ -13,7 +13,7 @@ from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.ledger.limits import adaptive_rate, gates
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import counters, destinations, stuck
+from redrive.ledger.tables import counters, destinations, failure_streaks, stuck
 from redrive.ledger.tx import Tx
 
 RETENTION_US: Final = 6 * 60 * MINUTE
@@ -40,6 +40,7 @@ def store_report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: Bre
         for name in ("tenant_minutes_prune", "worker_minutes_prune"):
             tx.post(sql(name), (now - RETENTION_US,))
     open_breakers = _update_destinations(tx, now, report.destinations, rules) if report.destinations else frozenset()
+    failure_streaks.record(tx, now, report.destinations)
     if should_prune:
         tx.post(sql("breaker_windows_prune"), (now - max(rules.window_us, SLOWEST_US),))
         counters.delete_idle(tx, now)

@@ -11,6 +11,7 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.ledger.limits import gates
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import failure_streaks
 from redrive.ledger.tx import Tx
 
 FIRST_PROBE_US: Final = BreakerRules().probe_us
@@ -57,4 +58,5 @@ def record_enabled(tx: Tx, now: int, destination_id: str, why: str) -> None:
     """Record that a destination was enabled, cancel its trial delivery and close its circuit breaker."""
     tx.run(sql("destination_probe"), (destination_id, None, None))
     close_breaker(tx, now, destination_id)
+    failure_streaks.restart(tx, destination_id)
     gates.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "enabled", why)

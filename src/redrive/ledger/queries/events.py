@@ -19,9 +19,12 @@ from redrive.ledger.queries.filters import (
     time_range_clauses,
 )
 from redrive.ledger.queries.schema import compile_statement, delivery, event, identity, state
+from redrive.ledger.tables.destinations import is_endpoint
 from redrive.ledger.tx import Tx
 
 _PAGE_SIZE: Final = 500
+_OWN_EVENTS: Final = "redrive."
+"""Type prefix of redrive's own events, which customers' endpoints never get."""
 _CORRECTION: Final = "redrive/corrected/"
 """Key prefix of a corrected event, which is meant for one destination only."""
 
@@ -49,11 +52,14 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
     columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at)
     query = sa.select(*columns, sent_count.correlate(event).scalar_subquery()).where(
         e.tenant == tenant,
+        sa.func.coalesce(e.destination, destination) == destination,
         sa.func.substr(e.event_key, 1, len(_CORRECTION)) != _CORRECTION,
         *equality_clauses(e, filters, ("event_key",)),
         *event_type_clauses(tx, e.event_type, filters),
         *time_range_clauses(e.accepted_at, filters.since, filters.until),
     )
+    if is_endpoint(tx, destination):
+        query = query.where(sa.func.substr(e.event_type, 1, len(_OWN_EVENTS)) != _OWN_EVENTS)
     query = query.order_by(e.event_seq.desc()).limit(_PAGE_SIZE)
     low, high = keys_between(tx, e.event_seq, e.accepted_at, filters.since, filters.until)
     while rows := tx.rows(

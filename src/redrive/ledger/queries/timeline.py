@@ -320,6 +320,8 @@ class _Timeline:
             text = f"closed{by_actor} without another attempt{reason_text}"
         elif kind == "corrected":
             text = f"corrected{by_actor}{reason_text}; the new delivery is {category}"
+        elif kind == "resend" and category is None:
+            text = f"created{by_actor}{reason_text}"
         elif kind in _LINKS:
             text = f"{_LINKS[kind]} {category}{by_actor}{reason_text}"
         elif kind == OVER_CEILING:

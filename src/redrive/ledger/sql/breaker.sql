@@ -47,12 +47,3 @@ DELETE FROM breaker_window WHERE from_at < ?1
 SELECT destination FROM {schema}.breaker_window WHERE failed > 0 AND from_at >= $1::bigint
 UNION ALL
 SELECT name FROM {schema}.gate WHERE kind = 2 AND breaker > 0
-
--- name: breakers_overdue
--- Enabled destinations whose trial deliveries still fail long after the breaker first opened.
--- $1 minimum duration $2 limit $3 destination, or null for any
-SELECT g.name, g.breaker_opened
-FROM {schema}.gate g JOIN {schema}.destination d ON d.destination_id = g.name AND d.enabled = 1
-WHERE g.kind = 2 AND g.breaker = 1 AND g.breaker_since - g.breaker_opened >= $1::bigint
-  AND ($3::text IS NULL OR g.name = $3::text)
-ORDER BY g.name LIMIT $2::bigint

@@ -1,12 +1,16 @@
 -- Reading many webhook destinations with one statement.
 
 -- name: destination_records (postgres)
--- The columns of destination_find, then the space-separated filters and the number of reported duplicates.
+-- The columns of destination_find, then the space-separated filters, the number of reported duplicates, whether it is
+-- an endpoint, and its space-separated stored secrets as NUMBER:CIPHERTEXT.
 -- $1 JSON array of destination IDs
 SELECT d.destination_id, d.tenant, d.name, d.scope, d.url, d.enabled, d.settings, d.disabled_at, d.disabled_why,
        d.created_at, d.updated_at, d.probe_at, d.probe_seq, d.announced_at,
        (SELECT string_agg(s.filter, ' ') FROM {schema}.subscription s WHERE s.destination_id = d.destination_id),
-       (SELECT sum(r.count)::bigint FROM {schema}.receiver_duplicate r WHERE r.destination = d.destination_id)
+       (SELECT sum(r.count)::bigint FROM {schema}.receiver_duplicate r WHERE r.destination = d.destination_id),
+       (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = d.destination_id),
+       (SELECT string_agg(x.number || ':' || x.ciphertext, ' ') FROM {schema}.stored_secret x
+        WHERE x.destination_id = d.destination_id)
 FROM json_array_elements_text($1::text::json) AS j (destination_id)
 CROSS JOIN LATERAL (SELECT * FROM {schema}.destination d WHERE d.destination_id = j.destination_id OFFSET 0) AS d
 
@@ -14,7 +18,10 @@ CROSS JOIN LATERAL (SELECT * FROM {schema}.destination d WHERE d.destination_id 
 SELECT d.destination_id, d.tenant, d.name, d.scope, d.url, d.enabled, d.settings, d.disabled_at, d.disabled_why,
        d.created_at, d.updated_at, d.probe_at, d.probe_seq, d.announced_at,
        (SELECT group_concat(s.filter, ' ') FROM subscription s WHERE s.destination_id = d.destination_id),
-       (SELECT r.count FROM receiver_duplicate r WHERE r.destination = d.destination_id)
+       (SELECT r.count FROM receiver_duplicate r WHERE r.destination = d.destination_id),
+       (SELECT 1 FROM managed_endpoint e WHERE e.destination_id = d.destination_id),
+       (SELECT group_concat(x.number || ':' || x.ciphertext, ' ') FROM stored_secret x
+        WHERE x.destination_id = d.destination_id)
 FROM json_each(?1) j CROSS JOIN destination d ON d.destination_id = j.value
 
 -- name: destination_credentials

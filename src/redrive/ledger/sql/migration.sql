@@ -155,6 +155,11 @@ DROP TABLE IF EXISTS tenant_minute;
 DROP TABLE IF EXISTS worker_minute;
 DROP TABLE IF EXISTS work_counter;
 DROP TABLE IF EXISTS operator_token;
+DROP TABLE IF EXISTS stored_secret;
+DROP TABLE IF EXISTS managed_endpoint;
+DROP TABLE IF EXISTS endpoint_template;
+DROP TABLE IF EXISTS endpoint_quota;
+DROP TABLE IF EXISTS failure_streak;
 
 -- name: schema_drop (postgres)
 DROP SCHEMA {schema} CASCADE

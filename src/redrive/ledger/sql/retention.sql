@@ -116,6 +116,7 @@ WITH past AS MATERIALIZED (
   SELECT e.event_seq FROM {schema}.event e
   WHERE e.purged_at <= $1::bigint
     AND NOT EXISTS (SELECT 1 FROM {schema}.identity i WHERE i.purged_at <= $1::bigint)
+    AND NOT EXISTS (SELECT 1 FROM {schema}.delivery d WHERE d.event_seq = e.event_seq OFFSET 0)  -- an erased payload
   ORDER BY e.purged_at LIMIT $2::bigint
   FOR UPDATE OF e SKIP LOCKED
 )
@@ -128,6 +129,7 @@ RETURNING e.event_seq
 DELETE FROM event
 WHERE event_seq IN (SELECT event_seq FROM event
                     WHERE purged_at <= ?1 AND event_seq < (SELECT max(event_seq) FROM event)
+                      AND NOT EXISTS (SELECT 1 FROM delivery d WHERE d.event_seq = event.event_seq)
                     ORDER BY purged_at LIMIT ?2)
   AND NOT EXISTS (SELECT 1 FROM identity WHERE purged_at <= ?1 AND seq < (SELECT max(seq) FROM identity))
 RETURNING event_seq

@@ -162,6 +162,12 @@ SELECT e.event_seq, e.event_id, e.payload_hash, length(e.payload), e.accepted_at
 FROM {schema}.event e WHERE e.event_seq > $1::bigint
 ORDER BY e.event_seq LIMIT $2::bigint
 
+-- name: verify_event_erased
+-- Count an event's deliveries whose history does not record the erasure of its payload. $1 event_seq
+SELECT count(*) FROM {schema}.delivery d
+WHERE d.event_seq = $1::bigint
+  AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = d.seq AND t.kind = 'payload_erased') = 0
+
 -- name: verify_event_payload
 -- $1 from $2 to
 SELECT event_seq, content_type, payload FROM {schema}.event

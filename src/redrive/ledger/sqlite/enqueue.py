@@ -205,6 +205,7 @@ def _accept_event_rows(
             event.occurred_at,
             now,
             len(fan_out),
+            event.destination,
         )
         for n, (event, fan_out) in enumerate(events)
     ]
@@ -235,8 +236,8 @@ def _may_fail(tx: Tx, exists_query: str, ids: Sequence[bytes]) -> bool:
 
 def _handle_existing_event(tx: Tx, now: int, event: EventToInsert, *, path: str, producer: str) -> PublishResult:
     """Record a duplicate or conflicting publish and return the existing event's deliveries."""
-    event_seq, event_type, known_hash = tx.rows(sql("event_find"), (event.event_id,))[0]
-    same_payload = known_hash == event.payload_hash and event_type == event.event_type
+    event_seq, event_type, known_hash, destination = tx.rows(sql("event_find"), (event.event_id,))[0]
+    same_payload = (known_hash, event_type, destination) == (event.payload_hash, event.event_type, event.destination)
     repeats = [
         _record_repeat(tx, now, seq, delivery_id, same_payload=same_payload, path=path, producer=producer)
         for seq, delivery_id in tx.rows(sql("event_deliveries"), (event_seq,))

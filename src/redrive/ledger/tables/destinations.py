@@ -82,7 +82,7 @@ def update(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
 
 
 def remove(tx: Tx, now: int, row: DestinationRow, reason: str) -> str:
-    """Disable, unsubscribe and rename a destination, and return its new name.
+    """Disable, unsubscribe and rename a destination, delete its stored secrets, and return its new name.
 
     Having no subscription means all events, so it gets one that matches none. Older producers honour that too.
     """
@@ -90,6 +90,7 @@ def remove(tx: Tx, now: int, row: DestinationRow, reason: str) -> str:
     if find_by_name(tx, row.tenant, name) is not None:
         name += f"-{row.destination_id[-8:]}"
     tx.run(sql("destination_remove"), (row.destination_id, name, reason, now))
+    tx.run(sql("stored_secret_clear"), (row.destination_id,))
     tx.run(sql("subscription_clear"), (row.destination_id,))
     tx.run(sql("subscription_insert"), (row.destination_id, f"redrive.removed.{row.destination_id}"))
     bump_revision(tx)
@@ -113,6 +114,11 @@ def find(tx: Tx, destination_id: str) -> DestinationRow | None:
     """Return the destination with this ID, or None."""
     rows = tx.rows(sql("destination_find"), (destination_id,))
     return DestinationRow._make(rows[0]) if rows else None
+
+
+def is_endpoint(tx: Tx, destination_id: str) -> bool:
+    """Return whether a customer manages the destination."""
+    return bool(tx.rows(sql("endpoint_exists"), (destination_id,)))
 
 
 def find_by_name(tx: Tx, tenant: str, name: str) -> DestinationRow | None:

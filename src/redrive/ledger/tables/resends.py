@@ -68,8 +68,23 @@ def find_event(tx: Tx, copy: ResendItem) -> StoredEvent | None:
     return StoredEvent._make(rows[0]) if rows else None
 
 
+class ResendCause(NamedTuple):
+    """The request behind a resend, with the names of the corresponding fields of a replay."""
+
+    id: str | None
+    """The replay's ID, or None if a customer resends one delivery."""
+    author: str
+    reason: str
+    attempts: int
+
+
 def insert(
-    tx: Tx, now: int, redrive: RedriveView, event: StoredEvent, destination: DestinationRow, original: str | None
+    tx: Tx,
+    now: int,
+    redrive: RedriveView | ResendCause,
+    event: StoredEvent,
+    destination: DestinationRow,
+    original: str | None,
 ) -> int:
     """Create a delivery of a locked event, link it to the resend and to the original, and return its seq."""
     policy = Policy.from_spec(json.dumps(json.loads(destination.settings)["policy"]))

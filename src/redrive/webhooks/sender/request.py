@@ -289,13 +289,9 @@ class RequestTemplate:
         )
         varying_lines = b"".join([name.replace(b"%", b"%%") + b": %b\r\n" for name in names])
         placeholder_lines = b"".join([name + b": \r\n" for name in names])
-        fixed_lines = sample_request.head[len(placeholder_lines) : -len(b"Content-Length: 0\r\n\r\n")].replace(
-            b"%", b"%%"
-        )
+        self._fixed_lines = sample_request.head[len(placeholder_lines) : -len(b"Content-Length: 0\r\n\r\n")]
         request_start = b"POST " + target + endpoint.prefix
-        self._format = (
-            request_start.replace(b"%", b"%%") + varying_lines + fixed_lines + b"Content-Length: %d\r\n\r\n%b"
-        )
+        self._format = request_start.replace(b"%", b"%%") + varying_lines + b"%bContent-Length: %d\r\n\r\n%b"
 
     def request(
         self,
@@ -303,12 +299,24 @@ class RequestTemplate:
         body: bytes,
         on_send: Callable[[], None] | None = None,
         on_head: Callable[[], None] | None = None,
+        extra: Sequence[tuple[bytes, bytes]] = (),
     ) -> PreparedRequest:
-        """Build a request. Raises :class:`InvalidInput` if a header value contains a control character."""
+        """Build a request. Raises :class:`InvalidInput` if a header value contains a control character.
+
+        ``extra`` lists further headers, already validated, which replace any constant ones of the same name.
+        """
         joined = b"".join(values)
         if len(joined.translate(None, _CONTROLS)) != len(joined):
             raise InvalidInput("a header value contains a control character", param="headers")
-        return PreparedRequest(self, self._format % (*values, len(body), body), on_send, on_head)
+        lines = _with_headers(self._fixed_lines, extra) if extra else self._fixed_lines
+        return PreparedRequest(self, self._format % (*values, lines, len(body), body), on_send, on_head)
+
+
+def _with_headers(lines: bytes, headers: Sequence[tuple[bytes, bytes]]) -> bytes:
+    """Add headers to encoded header lines, and drop the lines that a receiver could confuse with them."""
+    names = {received_name(name.decode()) for name, _ in headers}
+    kept = [line for line in lines.splitlines(True) if received_name(line.partition(b":")[0].decode()) not in names]
+    return b"".join([*kept, *(b"%b: %b\r\n" % header for header in headers)])
 
 
 def received_name(name: str) -> str:

@@ -63,12 +63,12 @@ BEGIN
         SELECT s.tenant, s.type, s.version, count(*)::int AS width FROM subscriber s GROUP BY 1, 2, 3
       ), new AS (
         INSERT INTO {schema}.event (event_seq, accepted_at, occurred_at, envelope_version, fan_out, event_id, event_key,
-                                    event_type, tenant, scope, content_type, payload_hash, payload)
+                                    event_type, tenant, scope, content_type, payload_hash, payload, destination)
         SELECT h.event_seq, now_us, h.occurred_at, h.envelope_version,
                CASE WHEN h.target IS NULL THEN coalesce(f.width, 0)
                     ELSE (SELECT count(*) FROM subscriber s
                           WHERE s.destination_id = h.target AND s.tenant = h.tenant AND s.type = h.type) END,
-               h.event_id, h.key, h.type, h.tenant, h.scope, h.content_type, h.payload_hash, h.payload
+               h.event_id, h.key, h.type, h.tenant, h.scope, h.content_type, h.payload_hash, h.payload, h.target
         FROM head h
         LEFT JOIN fan f ON f.tenant = h.tenant AND f.type = h.type AND f.version = h.envelope_version
         WHERE refused = '{}' OR calls[h.o] <> ALL (refused)
@@ -117,14 +117,16 @@ BEGIN
         SELECT array_agg(x.event_seq ORDER BY i.o),
                array_agg(CASE WHEN i.o = ANY (opposed)
                                 OR ((x.payload_hash <> substr(hashes, wide * (i.o::int - 1) + 1, wide)
-                                     OR x.event_type <> i.type) AND NOT i.seq = ANY (fresh)) THEN 'conflict'
+                                     OR x.event_type <> i.type OR x.destination IS DISTINCT FROM i.target)
+                                    AND NOT i.seq = ANY (fresh)) THEN 'conflict'
                               WHEN i.seq = ANY (fresh) OR calls[i.o] = ANY (refused) AND x.event_seq IS NULL THEN 'created'
                               WHEN x.event_seq IS NULL THEN 'gone'
                               WHEN mode & 1 = 1 AND x.accepted_at >= again_us THEN 'again'
                               ELSE 'duplicate' END ORDER BY i.o)
         INTO known, verdicts
-        FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text)) WITH ORDINALITY i (seq, type, o)
-        LEFT JOIN {schema}.known_events_1(ids) x ON x.o = i.o;
+        FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text))
+             WITH ORDINALITY i (seq, type, target, o)
+        LEFT JOIN {schema}.known_events_2(ids) x ON x.o = i.o;
         -- gone: ledger retention has since deleted the existing row, so retry the insert.
         IF EXISTS (SELECT 1 FROM unnest(verdicts, calls) v (decided, call)
                    WHERE v.decided = 'gone' OR (v.decided = 'conflict' AND v.call <> ALL (refused))) THEN
@@ -209,12 +211,13 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION {schema}.known_events_1(ids bytea)
-RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea) LANGUAGE plpgsql
+CREATE OR REPLACE FUNCTION {schema}.known_events_2(ids bytea)
+RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea, destination text)
+LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_custom_plan SET jit = off AS $$
 BEGIN
   RETURN QUERY
-  SELECT k.o, x.event_seq, x.accepted_at, x.event_type, x.payload_hash
+  SELECT k.o, x.event_seq, x.accepted_at, x.event_type, x.payload_hash, x.destination
   FROM generate_series(1, length(ids) / 16) k (o)
   JOIN {schema}.event x ON x.event_id = substr(ids, 16 * k.o - 15, 16);
 END

@@ -1,0 +1,1 @@
+"""Webhook endpoints that an application's customers manage themselves."""

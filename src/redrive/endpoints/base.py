@@ -1,0 +1,64 @@
+"""The state and checks that all methods of :class:`~redrive.endpoints.service.Endpoints` share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple, TypeVar
+
+from redrive.access import lookup
+from redrive.domain.actor import Role, role_of
+from redrive.domain.values import check_label
+from redrive.endpoints.store import spend_quota
+from redrive.ledger.base import Ledger, PublishRequest
+from redrive.ledger.tx import Tx
+from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, EndpointTemplate, stored_template
+from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.publish import Event
+from redrive.webhooks.signing_config import SigningConfig
+
+T = TypeVar("T")
+
+
+class EndpointsConfig(NamedTuple):
+    """The parts of an application that endpoints need."""
+
+    ledger: Ledger
+    address_policy: AddressPolicy
+    signing: SigningConfig
+    template: EndpointTemplate | None
+    """None if this process has none, in which case the workers' template applies."""
+    publish_request: Callable[[Event], PublishRequest]
+
+
+class TenantService:
+    """A service that is confined to one tenant."""
+
+    def __init__(self, config: EndpointsConfig, tenant: str) -> None:
+        self.tenant = check_label(tenant, "tenant")
+        self._config = config
+        self._ledger = config.ledger
+
+    def _authorize(self, actor: str) -> None:
+        """Raise :class:`~redrive.errors.Forbidden` if the tenant is outside the actor's scope."""
+        lookup.resolve_tenants(actor, self.tenant)
+
+    def _read(self, actor: str, query: Callable[[Tx], T]) -> T:
+        self._authorize(actor)
+        return self._ledger.read_sync(query)
+
+    def _write(self, actor: str, write: Callable[[Tx, int], T]) -> T:
+        self._authorize(actor)
+        return self._ledger.transact_sync(write, "operator")
+
+    def _change(self, actor: str, write: Callable[[Tx, int], T]) -> T:
+        """Run a transaction after the tenant's other changes. For a customer, it counts against ``change_limit``."""
+
+        def limited_write(tx: Tx, now: int) -> T:
+            limit = self._template(tx).change_limit if role_of(actor) is Role.CUSTOMER else None
+            spend_quota(tx, now, self.tenant, "changes", limit)
+            return write(tx, now)
+
+        return self._write(actor, limited_write)
+
+    def _template(self, tx: Tx) -> EndpointTemplate:
+        return self._config.template or stored_template(tx) or DEFAULT_TEMPLATE

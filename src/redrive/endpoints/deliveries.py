@@ -1,0 +1,266 @@
+"""The methods of ``app.endpoints(tenant)`` that concern deliveries and events."""
+
+from __future__ import annotations
+
+import json
+import re
+import secrets
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+
+from redrive.access.declaration import BY_TENANT, operation
+from redrive.domain import identity
+from redrive.domain.actor import Actor, Role, role_of
+from redrive.domain.delivery import AcceptResult, Disposition, HoldReason
+from redrive.domain.event_filter import matches_any
+from redrive.domain.gates import Rate
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.instants import read_past
+from redrive.domain.options import integer_in, one_of
+from redrive.domain.values import check_event_type, duration_us, utc_us
+from redrive.endpoints import redelivery
+from redrive.endpoints.base import TenantService
+from redrive.endpoints.records import (
+    EXAMPLE_KEY,
+    STATUSES,
+    Endpoint,
+    EndpointAttempt,
+    EndpointDelivery,
+    EndpointDeliveryPage,
+    EventPayload,
+    RecoveryResult,
+)
+from redrive.endpoints.store import StoredEndpoint, find_delivery, find_endpoint, spend_quota
+from redrive.errors import InvalidInput, NotFound, RateLimited
+from redrive.ledger.queries import timeline
+from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.ledger.records import hold_word
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tx import Tx
+from redrive.webhooks.endpoint_template import CatalogEntry
+from redrive.webhooks.publish import Event
+
+
+class EndpointDeliveries(TenantService):
+    """Inspect and resend the deliveries of one tenant's endpoints."""
+
+    @operation(Role.VIEWER, "view the event catalog", BY_TENANT, customers=True)
+    def event_types(self, *, actor: str = "library") -> Sequence[CatalogEntry]:
+        """Return the event catalog."""
+        return list(self._read(actor, self._template).catalog)
+
+    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
+    def deliveries(
+        self,
+        endpoint: str | Endpoint,
+        *,
+        status: str | None = None,
+        event_type: str | None = None,
+        after: str | None = None,
+        limit: int = 50,
+        actor: str = "library",
+    ) -> EndpointDeliveryPage:
+        """Return a page of an endpoint's deliveries, newest first.
+
+        Args:
+            endpoint: The endpoint or its ID.
+            status: Only deliveries that are ``pending``, ``succeeded``, ``failed`` or ``cancelled``.
+            event_type: Only deliveries of this event type.
+            after: ``next`` of the previous page.
+            limit: Page size, from 1 to 100.
+            actor: User whose permissions apply.
+        """
+        from redrive.ledger.queries import search  # importing SQLAlchemy doubles CLI startup time
+
+        integer_in(1, 100)(limit, "limit")
+        states = None if status is None else one_of(STATUSES, STATUSES.get)(status, "status")
+        if event_type is not None:
+            check_event_type(event_type)
+
+        def query(tx: Tx) -> EndpointDeliveryPage:
+            endpoint_id = find_endpoint(tx, self.tenant, endpoint).id
+            try:
+                before = None if after is None else find_delivery(tx, self.tenant, after)[0]
+            except NotFound:
+                raise InvalidInput(
+                    "this page no longer exists", param="after", hint="start at the first page"
+                ) from None
+            filters = DeliveryFilter(
+                destination=endpoint_id, handler=WEBHOOK, dispositions=states, event_type=event_type
+            )
+            page = search.search_deliveries(tx, filters, before, limit)
+            return EndpointDeliveryPage(tuple(map(EndpointDelivery.of, page.items)), page.next)
+
+        return self._read(actor, query)
+
+    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
+    def delivery(self, delivery_id: str, *, actor: str = "library") -> EndpointDelivery:
+        """Return one delivery."""
+        return EndpointDelivery.of(self._read(actor, lambda tx: find_delivery(tx, self.tenant, delivery_id)[1]))
+
+    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
+    def attempts(self, delivery_id: str, *, actor: str = "library") -> Sequence[EndpointAttempt]:
+        """Return a delivery's attempts, oldest first."""
+        views = self._read(actor, lambda tx: timeline.load_attempts(tx, find_delivery(tx, self.tenant, delivery_id)[0]))
+        return [EndpointAttempt.of(number, view) for number, view in enumerate(views, 1)]
+
+    @operation(Role.OPERATOR, "view payloads", BY_TENANT, customers=True)
+    def payload(self, delivery_id: str, *, actor: str = "library") -> EventPayload | None:
+        """Return a delivery's request body.
+
+        Returns None if the payload was erased, or if the delivery was cancelled or held before it was ever sent.
+        """
+
+        def query(tx: Tx) -> EventPayload | None:
+            seq, view, _ = find_delivery(tx, self.tenant, delivery_id)
+            is_stopped = view.disposition == Disposition.CANCELLED.label or view.hold == hold_word(HoldReason.OPERATOR)
+            for content_type, body, was_attempted in tx.rows(sql("endpoint_payload"), (seq,)):
+                if was_attempted or not is_stopped:
+                    return EventPayload(content_type, bytes(body).decode("utf-8", "replace"))
+            return None
+
+        payload = self._read(actor, query)
+        if isinstance(actor, Actor) and actor.role is not Role.CUSTOMER:
+            self._write(actor, lambda tx, now: append_audit(tx, now, actor, "delivery.payload_viewed", delivery_id))
+        return payload
+
+    @operation(Role.OPERATOR, "send examples", BY_TENANT, customers=True)
+    def send_example(
+        self, endpoint: str | Endpoint, event_type: str | None = None, *, actor: str = "library"
+    ) -> EndpointDelivery:
+        """Send an event type's example payload to one endpoint. A worker signs and retries it like any other event.
+
+        Args:
+            endpoint: The endpoint or its ID.
+            event_type: Event type to send. Defaults to the first that the endpoint subscribes to.
+            actor: Name recorded in the audit log.
+
+        Raises:
+            Conflict: The endpoint is disabled, or does not subscribe to the event type.
+            RateLimited: The tenant has reached its ``resend_limit``.
+        """
+        stored, template = self._read(actor, lambda tx: (find_endpoint(tx, self.tenant, endpoint), self._template(tx)))
+        entry = _choose_example(stored, template.catalog, event_type)
+        body = entry.example or json.dumps({"type": entry.name, "example": True})
+        key = (*EXAMPLE_KEY, secrets.token_hex(16))
+        request = self._config.publish_request(Event(entry.name, body, key, self.tenant, destination=stored.id))
+
+        def write(tx: Tx, now: int) -> EndpointDelivery:
+            spend_quota(tx, now, self.tenant, "resends", template.resend_limit)
+            locked = find_endpoint(tx, self.tenant, endpoint, lock=True)
+            redelivery.check_enabled(locked)
+            redelivery.check_subscribed(locked, entry.name)
+            (result,) = self._ledger.submit_own(tx, now, request)
+            if result.decided is not AcceptResult.CREATED:
+                raise RateLimited("too many deliveries are waiting; try again later")
+            redelivery.allow_attempt_now(tx, now, locked)
+            delivery = EndpointDelivery.of(timeline.load_delivery(tx, result.deliveries[0].seq))
+            details = json.dumps({"delivery": delivery.id, "event_type": entry.name})
+            append_audit(tx, now, actor, "endpoint.example", locked.id, None, None, details)
+            return delivery
+
+        return self._write(actor, write)
+
+    @operation(Role.OPERATOR, "resend deliveries", BY_TENANT, customers=True)
+    def resend(self, delivery_id: str, *, actor: str = "library") -> EndpointDelivery:
+        """Send a delivery again now, and return the delivery that will be sent.
+
+        A pending delivery's next attempt is moved forward, and a failed one gets three new attempts. Both keep their
+        ID. One that has succeeded is copied with a new ID, so that the receiver does not ignore it as a duplicate.
+
+        Raises:
+            Conflict: The endpoint is disabled or has unsubscribed, or the delivery was cancelled or its payload erased.
+            RateLimited: The tenant has reached its ``resend_limit``.
+        """
+
+        def write(tx: Tx, now: int) -> EndpointDelivery:
+            seq, _, stored = find_delivery(tx, self.tenant, delivery_id)
+            spend_quota(tx, now, self.tenant, "resends", self._template(tx).resend_limit)
+            locked = find_endpoint(tx, self.tenant, stored.id, lock=True)
+            return EndpointDelivery.of(redelivery.resend(tx, now, seq, locked, actor))
+
+        return self._write(actor, write)
+
+    @operation(Role.OPERATOR, "recover deliveries", BY_TENANT, customers=True)
+    def recover(
+        self,
+        endpoint: str | Endpoint,
+        *,
+        since: datetime | timedelta | str,
+        until: datetime | timedelta | str | None = None,
+        actor: str = "library",
+    ) -> RecoveryResult:
+        """Send the events that an endpoint has missed: its failed deliveries, and those that await a retry.
+
+        They keep their IDs, and become due oldest first at the template's ``recover_pace``. Deliveries that have
+        succeeded are never sent again, so the call is safe to repeat.
+
+        Args:
+            endpoint: The endpoint or its ID.
+            since: Earliest time of publishing: a timestamp with a time zone, or an age such as ``24h``.
+            until: Exclusive upper bound on the time of publishing. Defaults to now.
+            actor: Name recorded in the audit log.
+
+        Raises:
+            Conflict: The endpoint is disabled.
+            RateLimited: The tenant has reached its ``recover_limit``.
+        """
+        estimated_now = self._ledger.estimate()
+        start = _read_time(since, estimated_now, "since")
+        end = None if until is None else _read_time(until, estimated_now, "until")
+        if end is not None and end <= start:
+            raise InvalidInput("since must be earlier than until", param="since")
+
+        def begin(tx: Tx, now: int) -> tuple[StoredEndpoint, Rate | str]:
+            stored, template = find_endpoint(tx, self.tenant, endpoint), self._template(tx)
+            redelivery.check_enabled(stored)
+            spend_quota(tx, now, self.tenant, "recoveries", template.recover_limit)
+            return stored, template.recover_pace
+
+        stored, pace = self._write(actor, begin)
+        assert isinstance(pace, Rate)
+        return redelivery.recover(self._ledger, stored, start, end, pace.interval_ns, actor)
+
+    @operation(Role.ADMIN, "erase payloads", BY_TENANT, customers=True)
+    def erase_payload(self, event_id: identity.Key, *, actor: str = "library") -> None:
+        """Delete an event's payload permanently, and cancel its unfinished deliveries. Their history stays.
+
+        Args:
+            event_id: The ``evt_`` ID, or the ID that the event was published with.
+            actor: Name recorded in the audit log. A customer can erase only an event that went to an endpoint.
+
+        Raises:
+            Conflict: The actor is a customer, and a destination that is not an endpoint still needs the payload.
+            NotFound: The tenant has no such event.
+        """
+        is_customer = role_of(actor) is Role.CUSTOMER
+        candidates = [identity.event_id(self.tenant, event_id)]
+        if isinstance(event_id, str) and event_id.startswith("evt_") and identity.is_id(event_id):
+            candidates.append(identity.from_text("evt", event_id))
+
+        def write(tx: Tx, now: int) -> None:
+            raw_id = candidates[0] if tx.rows(sql("event_find"), (candidates[0],)) else candidates[-1]
+            redelivery.erase_payload(tx, now, self.tenant, raw_id, actor, endpoints_only=is_customer)
+
+        self._change(actor, write)
+
+
+def _choose_example(endpoint: StoredEndpoint, catalog: Sequence[CatalogEntry], event_type: str | None) -> CatalogEntry:
+    """Return the catalog's entry for an event type, or for the first one that the endpoint subscribes to."""
+    filters = endpoint.settings.filters()
+    if event_type is None:
+        fallback = CatalogEntry(re.sub(r"\*+", "example", filters[0].text))
+        return next((entry for entry in catalog if matches_any(filters, entry.name)), fallback)
+    check_event_type(event_type)
+    entry = next((entry for entry in catalog if entry.name == event_type), None)
+    if entry is None and catalog:
+        raise InvalidInput(f"there is no event type {event_type}", param="event_type", hint="see the event catalog")
+    return entry or CatalogEntry(event_type)
+
+
+def _read_time(value: datetime | timedelta | str, now: int, param: str) -> int:
+    """Convert a time, or an age before ``now``, to Unix microseconds."""
+    if isinstance(value, str):
+        return read_past(value, now, param) or 0
+    return now - duration_us(value, param) if isinstance(value, timedelta) else utc_us(value, param)

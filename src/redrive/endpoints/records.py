@@ -1,0 +1,169 @@
+"""Endpoints, deliveries and attempts as a customer sees them. Fields named ``..._at`` are Unix microseconds."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from redrive.domain.delivery import Disposition
+from redrive.domain.outcome import SUCCESS, Category
+from redrive.ledger.records import AttemptView, DeliveryView, Record
+
+EXAMPLE_KEY: Final = ("redrive", "example")
+"""The first parts of an example event's key."""
+STATUSES: Final = {
+    "pending": (Disposition.WAITING, Disposition.LEASED),
+    "succeeded": (Disposition.DELIVERED, Disposition.NO_OP),
+    "failed": (Disposition.DEAD,),
+    "cancelled": (Disposition.CANCELLED,),
+}
+_STATUS_BY_STATE: Final = {state.label: status for status, states in STATUSES.items() for state in states}
+_NOT_SENT: Final = "The request was not sent because of a problem on our side"
+_ERRORS: Final[dict[str, str]] = {
+    Category.DNS: "The host name could not be resolved",
+    Category.CONNECT: "The connection was refused, or the host is unreachable",
+    Category.PROXY: "The connection was refused, or the host is unreachable",
+    Category.TLS: "The TLS handshake failed, or the certificate is not valid",
+    Category.TIMEOUT_UNSENT: "The connection timed out",
+    Category.FORBIDDEN_ADDRESS: "The host has a private or blocked address",
+    Category.TIMEOUT_SENT: "The server did not respond in time",
+    Category.CONNECTION_LOST: "The connection closed before a response arrived",
+    Category.BAD_RESPONSE: "The response was not valid HTTP",
+    Category.HTTP_3XX: "The server responded with a redirect, which is not followed",
+    Category.HTTP_4XX: "The server rejected the request",
+    Category.CREDENTIAL_REFUSED: "The server rejected the credentials or signature",
+    Category.HTTP_429: "The server is limiting the request rate",
+    Category.HTTP_5XX: "The server reported an error",
+    Category.HTTP_GATEWAY: "A gateway in front of the server reported an error",
+    Category.GONE: "The server responded that the endpoint no longer exists",
+    Category.POLICY: "The endpoint no longer subscribes to this event type",
+    Category.AGE: "The event expired before it could be delivered",
+    Category.WORKER_LOST: "The response was lost because of a problem on our side",
+    Category.SHUTDOWN: "The response was lost because of a problem on our side",
+}
+_NOT_ERRORS: Final = (None, Category.DESTINATION_DISABLED, Category.THROTTLED)
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint(Record):
+    """A URL at which a customer receives webhooks."""
+
+    id: str
+    """The endpoint's ``dst_`` ID."""
+    tenant: str
+    url: str
+    """The URL. A user name and password appear as ``***``."""
+    description: str
+    event_types: tuple[str, ...]
+    """The subscribed event types or patterns. Empty means all."""
+    header_names: tuple[str, ...]
+    """Names of the custom headers. Their values cannot be read back."""
+    signatures: tuple[str, ...]
+    """Names of the signature formats."""
+    status: str
+    """``active``, ``failing`` (it has failed since its last success) or ``disabled``."""
+    first_failure_at: int | None
+    """Time of the first failure since the last success."""
+    disabled_reason: str | None
+    """``manual``, ``failing``, ``gone`` (it responded with 410) or ``staff``, which a customer cannot reverse."""
+    disabled_at: int | None
+    rotation_overlaps: bool
+    """Whether the previous secret can keep signing after a rotation. Some formats carry only one signature."""
+    previous_secret_expires_at: int | None
+    """Time at which the previous secret stops signing, during a rotation."""
+    created_at: int
+    secret: str | None = field(default=None, repr=False, compare=False)
+    """The signing secret, in the results of ``create`` and ``rotate_secret`` only."""
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointDelivery(Record):
+    """The delivery of one event to one endpoint."""
+
+    id: str
+    """The ``dlv_`` ID, which is sent as ``webhook-id``."""
+    endpoint_id: str
+    event_id: str
+    event_type: str
+    status: str
+    """``pending``, ``succeeded``, ``failed`` (no attempts are left) or ``cancelled``."""
+    is_example: bool
+    http_status: int | None
+    """Status of the last response."""
+    error: str | None
+    """The reason for the last failure, as a sentence for the customer."""
+    next_attempt_at: int | None
+    """Time of the next attempt. None if the delivery has finished, is being sent, or is on hold."""
+    created_at: int
+
+    @classmethod
+    def of(cls, view: DeliveryView) -> EndpointDelivery:
+        """Build the record from the ledger's."""
+        status = _STATUS_BY_STATE[view.disposition]
+        has_failed = status != "succeeded" and view.last_category not in _NOT_ERRORS
+        is_scheduled = view.disposition == Disposition.WAITING.label and view.hold is None
+        return cls(
+            id=view.id,
+            endpoint_id=view.destination,
+            event_id=view.event_id or "",
+            event_type=view.event_type or "",
+            status=status,
+            is_example=view.key.startswith("/".join((*EXAMPLE_KEY, ""))),
+            http_status=view.last_status,
+            error=_ERRORS.get(view.last_category or "", _NOT_SENT) if has_failed else None,
+            next_attempt_at=view.available_at if is_scheduled else None,
+            created_at=view.first_queued_at,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointDeliveryPage(Record):
+    """One page of an endpoint's deliveries, newest first."""
+
+    items: tuple[EndpointDelivery, ...]
+    next: str | None
+    """The value of ``after`` for the next page, or None on the last page."""
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointAttempt(Record):
+    """One request to an endpoint."""
+
+    number: int
+    """Position among all of the delivery's attempts, starting at 1."""
+    succeeded: bool
+    http_status: int | None
+    error: str | None
+    """The reason for the failure, as a sentence for the customer."""
+    response: str | None
+    """The redacted start of a failed response's body."""
+    started_at: int
+    duration_us: int
+
+    @classmethod
+    def of(cls, number: int, view: AttemptView) -> EndpointAttempt:
+        """Build the record from the ledger's."""
+        succeeded = view.outcome in SUCCESS
+        error = None if succeeded else _ERRORS.get(view.category, _NOT_SENT)
+        return cls(number, succeeded, view.status, error, view.excerpt, view.started_at, view.duration_us)
+
+
+@dataclass(frozen=True, slots=True)
+class EventPayload(Record):
+    """The request body of a delivery."""
+
+    content_type: str
+    body: str = field(repr=False)
+    """The body as text. Bytes that are not valid UTF-8 are replaced."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryResult(Record):
+    """The deliveries that ``recover`` has scheduled."""
+
+    retried: int
+    """Number of pending deliveries whose next attempt was moved forward."""
+    replayed: int
+    """Number of failed deliveries that will be sent again."""
+    more: bool
+    """Whether further deliveries remain. Call ``recover`` again when these have been sent."""

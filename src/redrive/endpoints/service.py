@@ -1,0 +1,332 @@
+"""``app.endpoints(tenant)``: everything that a customer can do with its webhooks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
+
+from redrive.access.declaration import BY_TENANT, operation
+from redrive.auth.tokens import Tokens
+from redrive.domain.actor import Role, role_of
+from redrive.domain.units import DAY
+from redrive.domain.values import check_label, duration_us
+from redrive.endpoints import inputs, redelivery, store
+from redrive.endpoints.deliveries import EndpointDeliveries
+from redrive.endpoints.inputs import EndpointUrl
+from redrive.endpoints.records import Endpoint
+from redrive.endpoints.store import DISABLED_MANUALLY, StoredEndpoint, find_endpoint
+from redrive.errors import Conflict, Forbidden, InvalidInput, QuotaExceeded
+from redrive.ledger.limits import destination_state
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tx import Tx
+from redrive.webhooks import removal, switching
+from redrive.webhooks.endpoint_template import stored_template
+from redrive.webhooks.privileged_settings import may_set_all
+from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
+from redrive.webhooks.settings import DestinationSettings, SigningSecret
+from redrive.webhooks.signature_formats import check_known, read_signatures
+from redrive.webhooks.signing import MAX_SECRETS, generate_secret
+from redrive.webhooks.stored_secrets import StoredSecrets
+
+_MAX_OVERLAP_US: Final = 30 * DAY
+_REMOVED: Final = "removed through the endpoints API"
+_manages_endpoints: Final = operation(Role.ADMIN, "manage endpoints", BY_TENANT, customers=True)
+_Edit = Callable[[Tx, int, StoredEndpoint, StoredSecrets], StoredEndpoint]
+
+
+class Endpoints(EndpointDeliveries):
+    """Manage one tenant's webhook endpoints. Returned by ``app.endpoints(tenant)``.
+
+    Another tenant's ID raises :class:`~redrive.errors.NotFound`, as does a destination that was added through
+    ``app.destinations``. Every change is recorded in the audit log under the name in ``actor``. All methods block; use
+    ``asyncio.to_thread`` from a coroutine.
+    """
+
+    @_manages_endpoints
+    def create(
+        self,
+        url: str,
+        *,
+        event_types: Sequence[str] = (),
+        headers: Mapping[str, str] | None = None,
+        description: str = "",
+        secret: str | None = None,
+        signatures: Sequence[str] | None = None,
+        actor: str = "library",
+    ) -> Endpoint:
+        """Add an endpoint, and return it with its signing secret.
+
+        Args:
+            url: URL that receives the webhooks. A ``user:password@`` part is encrypted, and sent as basic
+                authentication.
+            event_types: Event types or patterns, such as ``order.paid`` or ``order.*``. Empty means all.
+            headers: Custom headers. Their values are encrypted, and cannot be read back.
+            description: A note of up to 200 characters.
+            secret: An existing signing secret, which can be any text. By default, a ``whsec_`` secret is generated.
+            signatures: Names of signature formats, instead of the template's. Customers cannot set this.
+            actor: Name recorded in the audit log.
+
+        Raises:
+            ForbiddenAddress: SSRF protection blocks the URL.
+            InvalidInput: An argument is invalid.
+            QuotaExceeded: The tenant has reached its ``max_endpoints``.
+            SecretUnavailable: The first of ``secret_keys`` cannot be read.
+        """
+        self._authorize(actor)
+        target = inputs.read_url(url, self._config.address_policy)
+        custom_headers, note = inputs.read_headers(headers or {}), inputs.read_description(description)
+        own_signatures = self._read_signatures(signatures, actor)
+        endpoint_id, signing_secret = new_destination_id(), generate_secret() if secret is None else secret
+
+        def write(tx: Tx, now: int) -> Endpoint:
+            template = self._template(tx)
+            filters = inputs.read_event_types(() if event_types is None else event_types, template.catalog)
+            inputs.read_secret(signing_secret, own_signatures or template.signatures, self._config.signing.schemes)
+            if len(store.list_endpoints(tx, self.tenant)) >= template.max_endpoints:
+                raise QuotaExceeded(
+                    f"the limit of {template.max_endpoints:,} endpoints is reached; remove one first",
+                    hint="the limit is endpoint_template.max_endpoints",
+                )
+            secrets = StoredSecrets(self._config.signing.keys, self.tenant, endpoint_id, ())
+            settings = DestinationSettings(
+                target.address,
+                filters,
+                secrets=(SigningSecret(secrets.add(tx, signing_secret)),),
+                headers=store.store_headers(tx, secrets, None, target, custom_headers),
+                signatures=own_signatures or template.signatures,
+            )
+            settings = template.apply(settings, own_signatures=bool(own_signatures))
+            details = (note, int(target.has_credentials), int(bool(own_signatures)), template.digest)
+            tx.run(sql("endpoint_save"), (endpoint_id, *details))
+            name = f"endpoint-{endpoint_id[-10:]}"
+            insert_destination(tx, now, endpoint_id, settings, tenant=self.tenant, name=name, actor=actor, reason=None)
+            if self._config.template is not None and stored_template(tx) is None:
+                store.save_template(tx, now, template, actor)
+            return self._record(find_endpoint(tx, self.tenant, endpoint_id), signing_secret)
+
+        return self._change(actor, write)
+
+    @_manages_endpoints
+    def list(self, *, actor: str = "library") -> Sequence[Endpoint]:
+        """Return the tenant's endpoints, oldest first."""
+        return [self._record(stored) for stored in self._read(actor, lambda tx: store.list_endpoints(tx, self.tenant))]
+
+    @_manages_endpoints
+    def get(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
+        """Return one endpoint."""
+        return self._record(self._read(actor, lambda tx: find_endpoint(tx, self.tenant, endpoint)))
+
+    @_manages_endpoints
+    def update(
+        self,
+        endpoint: str | Endpoint,
+        *,
+        url: str | None = None,
+        event_types: Sequence[str] | None = None,
+        headers: Mapping[str, str | None] | None = None,
+        description: str | None = None,
+        signatures: Sequence[str] | None = None,
+        actor: str = "library",
+    ) -> Endpoint:
+        """Change an endpoint, and return it. An omitted argument keeps its value.
+
+        Args:
+            endpoint: The endpoint or its ID.
+            url: New URL, which pending deliveries use too. ``***@`` keeps the stored user name and password.
+            event_types: All subscribed event types. Pending deliveries of other types are cancelled.
+            headers: All custom headers. A value of None keeps that header's stored value.
+            description: A note of up to 200 characters.
+            signatures: Names of signature formats, instead of the template's. Customers cannot set this.
+            actor: Name recorded in the audit log.
+
+        Raises:
+            ForbiddenAddress: SSRF protection blocks the URL.
+            InvalidInput: An argument is invalid.
+        """
+        self._authorize(actor)
+        new_url = None if url is None else inputs.read_url(url, self._config.address_policy)
+        custom_headers = None if headers is None else inputs.read_headers(headers)
+        note = None if description is None else inputs.read_description(description)
+        own_signatures = self._read_signatures(signatures, actor)
+
+        def edit(tx: Tx, now: int, current: StoredEndpoint, secrets: StoredSecrets) -> StoredEndpoint:
+            target, filters = (
+                new_url or EndpointUrl(current.row.url, current.url_credentials),
+                current.settings.event_types,
+            )
+            if event_types is not None:
+                filters = inputs.read_event_types(event_types, self._template(tx).catalog, filters)
+            if own_signatures:
+                secret = secrets.resolve(current.settings.secrets[0].ref).reveal().decode()
+                inputs.read_secret(secret, own_signatures, self._config.signing.schemes)
+            settings = replace(
+                current.settings,
+                url=target.address,
+                event_types=filters,
+                headers=store.store_headers(tx, secrets, current, target, custom_headers),
+                signatures=own_signatures or current.settings.signatures,
+            )
+            if (settings.url, settings.headers) != (current.settings.url, current.settings.headers):
+                destination_state.close_breaker(tx, now, current.id)
+            return current._replace(
+                settings=settings,
+                description=current.description if note is None else note,
+                url_credentials=target.has_credentials,
+                own_signatures=current.own_signatures or bool(own_signatures),
+            )
+
+        updated = self._edit(endpoint, actor, edit)
+        if event_types is not None and updated.settings.event_types:
+            redelivery.cancel_unsubscribed(self._ledger, updated, actor)
+        return self._record(updated)
+
+    @_manages_endpoints
+    def disable(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
+        """Stop sending to an endpoint. Its events wait until it is enabled, or until they reach their maximum age."""
+        return self._set_enabled(endpoint, False, actor)
+
+    @_manages_endpoints
+    def enable(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
+        """Resume sending to an endpoint, starting with the events that have waited.
+
+        Raises:
+            Conflict: The actor is a customer, and staff have disabled the endpoint.
+        """
+        return self._set_enabled(endpoint, True, actor)
+
+    @_manages_endpoints
+    def remove(self, endpoint: str | Endpoint, *, actor: str = "library") -> None:
+        """Remove an endpoint permanently, delete its secrets and cancel its unfinished deliveries."""
+
+        def write(tx: Tx, now: int) -> str:
+            stored = find_endpoint(tx, self.tenant, endpoint, lock=True)
+            removal.mark_removed(tx, now, stored.row, actor, _REMOVED)
+            return stored.id
+
+        endpoint_id = self._change(actor, write)
+        removal.cancel_pending(self._ledger, endpoint_id, actor, _REMOVED)
+        redelivery.discard_dead_letters(self._ledger, endpoint_id, actor, _REMOVED)
+
+    @_manages_endpoints
+    def reveal_secret(self, endpoint: str | Endpoint, *, actor: str = "library") -> str:
+        """Return an endpoint's current signing secret. The read is recorded in the audit log.
+
+        Raises:
+            SecretUnavailable: The key that encrypted the secret is not among ``secret_keys``.
+        """
+
+        def write(tx: Tx, now: int) -> str:
+            stored = find_endpoint(tx, self.tenant, endpoint, lock=True)
+            secret = self._secrets(tx, stored).resolve(stored.settings.secrets[0].ref)
+            append_audit(tx, now, actor, "endpoint.secret_revealed", stored.id)
+            return secret.reveal().decode()
+
+        return self._change(actor, write)
+
+    @_manages_endpoints
+    def rotate_secret(
+        self,
+        endpoint: str | Endpoint,
+        *,
+        secret: str | None = None,
+        overlap: timedelta | float | str = "24h",
+        actor: str = "library",
+    ) -> Endpoint:
+        """Replace an endpoint's signing secret, and return the endpoint with the new one.
+
+        Args:
+            endpoint: The endpoint or its ID.
+            secret: The new secret. By default, one is generated.
+            overlap: Time for which the previous secret also signs, up to 30 days. Pass 0 if it has leaked.
+            actor: Name recorded in the audit log.
+        """
+        overlap_us, new_secret = duration_us(overlap, "overlap"), generate_secret() if secret is None else secret
+        if overlap_us > _MAX_OVERLAP_US:
+            raise InvalidInput("overlap must be at most 30 days", param="overlap")
+
+        def edit(tx: Tx, now: int, current: StoredEndpoint, secrets: StoredSecrets) -> StoredEndpoint:
+            schemes = self._config.signing.schemes
+            inputs.read_secret(new_secret, current.settings.signatures, schemes)
+            until = now + overlap_us if current.rotation_overlaps(schemes) else now
+            expiring = current.settings.expiring_secrets(now, until)[: MAX_SECRETS - 1]
+            usable = [old for old in expiring if (old.until or 0) > now and secrets.is_readable(old.ref)]
+            signing_secrets = (SigningSecret(secrets.add(tx, new_secret)), *usable)
+            return current._replace(settings=replace(current.settings, secrets=signing_secrets))
+
+        return self._record(self._edit(endpoint, actor, edit), new_secret)
+
+    @operation(Role.ADMIN, "create portal links", BY_TENANT)
+    def portal_link(
+        self,
+        portal_url: str,
+        *,
+        user: str = "customer",
+        expires_in: timedelta | float | str = "15m",
+        actor: str = "library",
+    ) -> str:
+        """Return a link that opens the tenant's portal once, without a login. Redirect your signed-in user to it.
+
+        Args:
+            portal_url: URL or path at which the portal is mounted.
+            user: Name under which the visitor's changes appear in the audit log.
+            expires_in: Time within which the link must be opened, up to one day.
+            actor: User whose permissions apply. Customers cannot create links.
+        """
+        self._authorize(actor)
+        lasts_us = duration_us(expires_in, "expires_in")
+        if not 0 < lasts_us <= DAY:
+            raise InvalidInput("expires_in must be more than zero and at most one day", param="expires_in")
+        base = check_label(portal_url, "portal_url", max_length=2000).rstrip("/")
+        return f"{base}/login?token={Tokens(self._ledger).create_portal_link(user, self.tenant, lasts_us)}"
+
+    def _edit(self, endpoint: str | Endpoint, actor: str, edit: _Edit) -> StoredEndpoint:
+        """Replace an endpoint with the result of ``edit``, which runs while it is locked."""
+
+        def write(tx: Tx, now: int) -> StoredEndpoint:
+            current, template = find_endpoint(tx, self.tenant, endpoint, lock=True), self._template(tx)
+            secrets = self._secrets(tx, current)
+            edited = edit(tx, now, current, secrets)
+            settings = template.apply(edited.settings, own_signatures=edited.own_signatures)
+            store.delete_unused_secrets(tx, secrets, settings)
+            details = (edited.description, int(edited.url_credentials), int(edited.own_signatures), template.digest)
+            tx.run(sql("endpoint_save"), (current.id, *details))
+            if settings != current.settings:
+                update_destination(tx, now, current.row, current.settings, settings, actor=actor, reason=None)
+            if edited.description != current.description:  # the audit log is permanent, so it omits the text
+                append_audit(tx, now, actor, "endpoint.described", current.id)
+            return find_endpoint(tx, self.tenant, current.id)
+
+        return self._change(actor, write)
+
+    def _set_enabled(self, endpoint: str | Endpoint, enabled: bool, actor: str) -> Endpoint:
+        reason = "enabled through the endpoints API" if enabled else DISABLED_MANUALLY
+
+        def write(tx: Tx, now: int) -> StoredEndpoint:
+            stored = find_endpoint(tx, self.tenant, endpoint, lock=True)
+            if enabled and stored.disabled_reason == "staff" and role_of(actor) is Role.CUSTOMER:
+                raise Conflict("the endpoint was disabled by our staff; contact support", param="endpoint")
+            switching.set_enabled(tx, now, stored.row, enabled, actor, reason)
+            return find_endpoint(tx, self.tenant, stored.id)
+
+        stored = self._change(actor, write)
+        switching.set_holds(self._ledger, stored.id, not enabled, actor, reason, None)
+        return self._record(stored)
+
+    def _read_signatures(self, signatures: Sequence[str] | None, actor: str) -> tuple[str, ...]:
+        """Validate an endpoint's own signature formats. A function may add the application's own credentials."""
+        if signatures is None:
+            return ()
+        if not may_set_all(actor):
+            raise Forbidden("only an admin of all tenants may set signatures", param="signatures")
+        names = read_signatures(signatures)
+        check_known(names, self._config.signing.schemes)
+        return names
+
+    def _secrets(self, tx: Tx, endpoint: StoredEndpoint) -> StoredSecrets:
+        return StoredSecrets.load(tx, self._config.signing.keys, self.tenant, endpoint.id)
+
+    def _record(self, endpoint: StoredEndpoint, secret: str | None = None) -> Endpoint:
+        return endpoint.record(self._ledger.estimate(), self._config.signing.schemes, secret)

@@ -1,0 +1,200 @@
+"""Reading and writing one tenant's endpoints in the caller's transaction."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from redrive.domain import gates
+from redrive.domain.gates import Rate
+from redrive.domain.identity import is_id
+from redrive.endpoints.inputs import EndpointUrl, display_url
+from redrive.endpoints.records import Endpoint
+from redrive.errors import InvalidInput, NotFound, RateLimited
+from redrive.ledger.queries import timeline
+from redrive.ledger.records import DeliveryView
+from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables import destinations
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.destinations import REMOVED_SUFFIX, DestinationRow
+from redrive.ledger.tx import Tx
+from redrive.webhooks.endpoint_template import EndpointTemplate
+from redrive.webhooks.model import read_records
+from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.signature_formats import Scheme, SignatureFormat
+from redrive.webhooks.stored_secrets import StoredSecrets
+from redrive.webhooks.switching import GONE
+
+DISABLED_MANUALLY: Final = "disabled through the endpoints API"
+"""The stored reason that distinguishes ``Endpoints.disable`` from an operator's, which customers cannot reverse."""
+_AUTHORIZATION: Final = "Authorization"
+
+
+class StoredEndpoint(NamedTuple):
+    """Everything that the ledger stores about an endpoint, except its secrets."""
+
+    row: DestinationRow
+    settings: DestinationSettings
+    description: str
+    url_credentials: bool
+    """Whether its Authorization header holds the user name and password of its URL."""
+    own_signatures: bool
+    first_failure_at: int | None
+
+    @property
+    def id(self) -> str:
+        return self.row.destination_id
+
+    @property
+    def url(self) -> str:
+        """The URL as the customer sees it."""
+        return display_url(self.row.url, has_credentials=self.url_credentials)
+
+    @property
+    def custom_headers(self) -> dict[str, str]:
+        """The secret reference of each header that the customer set."""
+        return {
+            name: ref for name, ref in self.settings.headers if not (self.url_credentials and name == _AUTHORIZATION)
+        }
+
+    @property
+    def disabled_reason(self) -> str | None:
+        if self.row.enabled:
+            return None
+        if self.row.probe_at is not None:
+            return "gone" if self.row.disabled_why == GONE else "failing"
+        return "manual" if self.row.disabled_why == DISABLED_MANUALLY else "staff"
+
+    def rotation_overlaps(self, schemes: Mapping[str, Scheme]) -> bool:
+        """Return whether any of its signature schemes can carry the signatures of two secrets."""
+        used = [schemes.get(name) for name in self.settings.signatures]
+        return not all(isinstance(scheme, SignatureFormat) and scheme.separator is None for scheme in used)
+
+    def record(self, now: int, schemes: Mapping[str, Scheme], secret: str | None = None) -> Endpoint:
+        """Return the endpoint as the customer sees it."""
+        expiries = [until for old_secret in self.settings.secrets if (until := old_secret.until or 0) > now]
+        return Endpoint(
+            id=self.id,
+            tenant=self.row.tenant,
+            url=self.url,
+            description=self.description,
+            event_types=self.settings.event_types,
+            header_names=tuple(self.custom_headers),
+            signatures=self.settings.signatures,
+            status="disabled" if not self.row.enabled else "active" if self.first_failure_at is None else "failing",
+            first_failure_at=self.first_failure_at,
+            disabled_reason=self.disabled_reason,
+            disabled_at=self.row.disabled_at,
+            rotation_overlaps=self.rotation_overlaps(schemes),
+            previous_secret_expires_at=max(expiries, default=None),
+            created_at=self.row.created_at,
+            secret=secret,
+        )
+
+
+def list_endpoints(tx: Tx, tenant: str, endpoint_id: str | None = None) -> list[StoredEndpoint]:
+    """Return a tenant's endpoints, or the one with this ID. Its other destinations belong to staff, and are omitted."""
+    prefer_index_scans(tx)
+    rows = tx.rows(sql("endpoint_list"), (tenant, f"%{REMOVED_SUFFIX}%", endpoint_id))
+    records = read_records(tx, [row[0] for row in rows])
+    return [
+        StoredEndpoint(records[key].row, records[key].parse().settings, text, bool(in_url), bool(is_own), failed_at)
+        for key, text, in_url, is_own, failed_at in rows
+    ]
+
+
+def find_endpoint(tx: Tx, tenant: str, endpoint: str | Endpoint, *, lock: bool = False) -> StoredEndpoint:
+    """Return one of a tenant's endpoints, or raise :class:`NotFound`. ``lock`` keeps it unchanged until the commit."""
+    endpoint_id = endpoint.id if isinstance(endpoint, Endpoint) else endpoint
+    is_valid = isinstance(endpoint_id, str) and is_id(endpoint_id)
+    matches = list_endpoints(tx, tenant, endpoint_id) if is_valid else []
+    if matches and lock:  # only now, so that nobody can lock another tenant's destination
+        tx.rows(sql("destination_lock"), (endpoint_id,))
+        matches = list_endpoints(tx, tenant, endpoint_id)
+    if not matches:
+        raise NotFound("there is no such endpoint", param="endpoint", hint="pass the id of one of the listed endpoints")
+    return matches[0]
+
+
+def find_delivery(tx: Tx, tenant: str, delivery_id: str) -> tuple[int, DeliveryView, StoredEndpoint]:
+    """Return the seq, state and endpoint of a delivery to one of a tenant's endpoints, or raise :class:`NotFound`."""
+    try:
+        seq = timeline.resolve_seq(tx, str(delivery_id))
+        view = timeline.load_delivery(tx, seq)
+        if view.event_id is not None and view.tenant == tenant:
+            return seq, view, find_endpoint(tx, tenant, view.destination)
+    except (NotFound, InvalidInput):
+        pass
+    raise NotFound("there is no such delivery", param="delivery", hint="it may be too old, or its endpoint was removed")
+
+
+def store_headers(
+    tx: Tx,
+    secrets: StoredSecrets,
+    current: StoredEndpoint | None,
+    url: EndpointUrl,
+    headers: Mapping[str, str | None] | None,
+) -> tuple[tuple[str, str], ...]:
+    """Encrypt new header values and URL credentials, and return every header with its secret reference.
+
+    The stored values are kept for ``headers=None``, for a value of None, and for a URL with ``***`` as credentials.
+    """
+    stored = {} if current is None else current.custom_headers
+    refs_by_name = {name.lower(): ref for name, ref in stored.items()}
+    refs = dict(stored) if headers is None else {}
+    for name, value in (headers or {}).items():
+        if value is None and name.lower() not in refs_by_name:
+            raise InvalidInput(f"the header {name} needs a value", param="headers")
+        refs[name] = refs_by_name[name.lower()] if value is None else secrets.add(tx, value)
+    if url.has_credentials:
+        if any(name.lower() == _AUTHORIZATION.lower() for name in refs):
+            raise InvalidInput("use either a password in the URL or an Authorization header, not both", param="url")
+        if url.authorization is not None:
+            refs[_AUTHORIZATION] = secrets.add(tx, url.authorization)
+        elif current is not None and current.url_credentials:
+            refs[_AUTHORIZATION] = dict(current.settings.headers)[_AUTHORIZATION]
+        else:
+            raise InvalidInput("replace *** in the URL with the user name and password", param="url")
+    return tuple(refs.items())
+
+
+def delete_unused_secrets(tx: Tx, secrets: StoredSecrets, settings: DestinationSettings) -> None:
+    """Delete the stored secrets that ``settings`` no longer refers to."""
+    secrets.keep_only(tx, [*(ref for _, ref in settings.headers), *(secret.ref for secret in settings.secrets)])
+
+
+def spend_quota(tx: Tx, now: int, tenant: str, action: str, limit: Rate | str | None) -> None:
+    """Count one call, or raise :class:`RateLimited`. The tenant's other calls of ``action`` wait until the commit."""
+    ((full_at_ns,),) = tx.rows(sql("endpoint_quota_lock"), (tenant, action))
+    if not isinstance(limit, Rate):
+        return
+    full_at_ns = min(full_at_ns, (now + limit.per_us) * 1000 + limit.tokens)  # the limit may have been raised
+    if not gates.available_tokens(full_at_ns, limit.interval_ns, limit.tokens, now):
+        wait_s = math.ceil((gates.refilled_at(full_at_ns, limit.interval_ns, limit.tokens, 1) - now) / 1e6)
+        message = f"too many {action}: the limit is {limit}; try again in {wait_s} s"
+        raise RateLimited(message, retry_after_s=wait_s)
+    tx.run(sql("endpoint_quota_spend"), (tenant, action, gates.spend_tokens(full_at_ns, limit.interval_ns, now, 1)))
+
+
+def save_template(tx: Tx, now: int, template: EndpointTemplate, actor: str) -> None:
+    """Store the template, so that workers apply it to every endpoint and processes without one use it."""
+    tx.run(sql("endpoint_template_save"), (template.spec,))
+    details = {name: value for name, value in json.loads(template.spec).items() if name != "event_types"}
+    append_audit(tx, now, actor, "endpoint.template", "endpoints", None, None, json.dumps(details))
+
+
+def apply_template(tx: Tx, now: int, endpoint_ids: list[str], template: EndpointTemplate) -> None:
+    """Copy a template's settings to endpoints. Those that this version cannot read are left to a newer one."""
+    for endpoint_id in endpoint_ids:
+        ((text, url, own_signatures),) = tx.rows(sql("endpoint_lock_settings"), (endpoint_id,))
+        try:
+            settings = DestinationSettings.from_json(text, url=url, scope=None, event_types=())
+        except InvalidInput:
+            continue
+        settings = template.apply(settings, own_signatures=bool(own_signatures))
+        tx.post(sql("destination_update"), (endpoint_id, None, url, settings.to_json(), now))
+        destinations.store_policy(tx, endpoint_id, settings.policy)
+        tx.post(sql("endpoint_template_applied"), (endpoint_id, template.digest))
+    destinations.bump_revision(tx)

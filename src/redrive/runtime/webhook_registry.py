@@ -1,0 +1,83 @@
+"""An application's settings for customers' endpoints: secret keys, signature formats and the template."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from redrive.errors import ConfigError
+from redrive.runtime.registry import HandlerRegistry
+
+if TYPE_CHECKING:
+    from redrive.webhooks.endpoint_template import EndpointTemplate
+    from redrive.webhooks.secret_keys import SecretKeys
+    from redrive.webhooks.signature_formats import Scheme, SignFunction
+    from redrive.webhooks.signing_config import SigningConfig
+
+F = TypeVar("F", bound="SignFunction")
+
+
+class WebhookRegistry(HandlerRegistry):
+    """A registry that also holds signing settings. The webhook code is imported only if they are used."""
+
+    _secret_keys: SecretKeys | None = None
+    _schemes: Mapping[str, Scheme] = {}
+    endpoint_template: EndpointTemplate | None = None
+    """The settings of customers' endpoints. With None, the template that the workers last started with applies."""
+
+    def configure_webhooks(
+        self,
+        *,
+        secret_keys: str | Sequence[str] | None = None,
+        signature_formats: Mapping[str, Any] | None = None,
+        endpoint_template: EndpointTemplate | Mapping[str, Any] | None = None,
+    ) -> None:
+        """Replace the keys and the template, and add signature formats. None leaves a setting unchanged."""
+        if secret_keys is not None:
+            from redrive.webhooks.secret_keys import SecretKeys
+
+            self._secret_keys = SecretKeys(secret_keys)
+        if signature_formats is not None:
+            from redrive.webhooks.signature_formats import parse_formats
+
+            self._schemes = {**self._schemes, **parse_formats(signature_formats)}
+        if endpoint_template is not None:
+            from redrive.webhooks.endpoint_template import EndpointTemplate
+
+            self.endpoint_template = EndpointTemplate.parse(endpoint_template)
+
+    def signer(self, name: str) -> Callable[[F], F]:
+        """Register a sync or async function that returns the headers to add to a webhook, such as an OAuth 2 token.
+
+        The function receives an :class:`~redrive.OutgoingWebhook`. If it raises an exception, nothing is sent and the
+        delivery waits.
+
+        Args:
+            name: The name to list in the ``signatures`` of a destination, an endpoint or the endpoint template.
+
+        Returns:
+            A decorator that registers the function and returns it unchanged.
+
+        Raises:
+            ConfigError: The name is already in use.
+        """
+        from redrive.webhooks.signature_formats import check_scheme_name
+
+        check_scheme_name(name)
+        if name in self._schemes:
+            raise ConfigError(f"there is already a signature format {name!r}", param="name")
+
+        def register(function: F) -> F:
+            self._schemes = {**self._schemes, name: function}
+            return function
+
+        return register
+
+    @property
+    def signing(self) -> SigningConfig:
+        """The secret keys, and the signature formats and functions by name."""
+        from redrive.webhooks.secret_keys import SecretKeys
+        from redrive.webhooks.signature_formats import PRESETS
+        from redrive.webhooks.signing_config import SigningConfig
+
+        return SigningConfig(self._secret_keys or SecretKeys(), {**PRESETS, **self._schemes})

@@ -1,0 +1,239 @@
+"""The settings that all customer-managed endpoints share, and the catalog of event types that customers see."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, fields, replace
+from datetime import timedelta
+from functools import cached_property, lru_cache
+from typing import Any, Final, Self
+
+from redrive.domain.gates import Rate
+from redrive.domain.options import errors_at, integer_in, one_of, option, optional, options_of, read_table, string
+from redrive.domain.payload import canonical_json
+from redrive.domain.policy import DURATION_FIELDS, WEBHOOKS, OnUnknown, Policy, policy_from_table
+from redrive.domain.values import check_event_type, check_slug, duration_us, seconds
+from redrive.errors import ConfigError, InvalidInput
+from redrive.ledger.records import Record
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+from redrive.webhooks.sender.request import Timeouts
+from redrive.webhooks.settings import MAX_EXCERPT_CHARS, DestinationSettings
+from redrive.webhooks.signature_formats import STANDARD, read_signatures
+
+_RETRY_REJECTIONS: Final = (("3xx", "retryable"), ("400-409", "retryable"), ("411-499", "retryable"))
+_DESTINATION_FIELDS: Final = (
+    *("policy", "timeouts", "proxy", "proxy_authorization", "ca_file"),
+    *("signatures", "overrides", "certificate", "excerpt"),
+)
+"""The options that are copied to each endpoint's :class:`DestinationSettings`."""
+_Duration = timedelta | float | str
+
+
+@dataclass(frozen=True, slots=True)
+class CatalogEntry(Record):
+    """An event type that customers can subscribe to.
+
+    Attributes:
+        name: Event type, such as ``order.paid``.
+        description: When the event is published.
+        example: An example of its payload as JSON text, if there is one.
+    """
+
+    name: str
+    description: str = ""
+    example: str | None = None
+
+
+def _read_policy(raw: Any, name: str) -> Policy:
+    policy = policy_from_table(raw, WEBHOOKS)
+    if policy.on_unknown is OnUnknown.CONFIRM:
+        raise InvalidInput("policy on_unknown must be retry or hold for endpoints", param=name)
+    return policy
+
+
+def _read_timeouts(raw: Any, name: str) -> Timeouts:
+    readers = dict.fromkeys((timeout.name for timeout in fields(Timeouts)), lambda raw, name: float(seconds(raw, name)))
+    return Timeouts(**read_table(asdict(raw) if isinstance(raw, Timeouts) else raw, readers, name))
+
+
+def _read_overrides(raw: Any, name: str) -> tuple[tuple[str, str], ...]:
+    try:
+        return tuple((str(status), str(outcome)) for status, outcome in dict(raw).items())
+    except (TypeError, ValueError):
+        raise InvalidInput(f'{name} must be a table such as {{ 404 = "permanent" }}', param=name) from None
+
+
+def _read_rate(raw: Any, name: str) -> Rate:
+    with errors_at(name, param=name):
+        return raw if isinstance(raw, Rate) else Rate.parse(raw)
+
+
+def _read_period(raw: Any, name: str) -> timedelta:
+    return timedelta(microseconds=duration_us(raw, name))
+
+
+def _read_example(raw: Any, name: str) -> str:
+    with errors_at(name, param="example"):
+        canonical_json(raw)
+    return json.dumps(raw, ensure_ascii=False)
+
+
+def _read_catalog(raw: Any, name: str) -> tuple[CatalogEntry, ...]:
+    """Read a mapping of event types to tables or descriptions, or a list of event types."""
+    if isinstance(raw, list | tuple):
+        return tuple(item if isinstance(item, CatalogEntry) else CatalogEntry(check_event_type(item)) for item in raw)
+    if not isinstance(raw, Mapping):
+        raise InvalidInput(f"{name} must map each event type to its description and example", param=name)
+    return tuple(
+        CatalogEntry(
+            check_event_type(event_type, name),
+            **read_table(
+                {"description": details} if isinstance(details, str) else details,
+                {"description": string, "example": _read_example},
+                f'{name}."{event_type}"',
+                listing='quote each event type, as in [endpoint_template.event_types."order.paid"]; valid options',
+            ),
+        )
+        for event_type, details in raw.items()
+    )
+
+
+# ruff: noqa: RUF009 - option() declares a field, as dataclasses.field() does
+@dataclass(frozen=True, kw_only=True)
+class EndpointTemplate:
+    """The settings and per-tenant quotas of all endpoints. Pass it to ``Redrive(endpoint_template=...)``.
+
+    Durations are seconds, a timedelta or a string such as ``"15m"``. Rates are strings such as ``"60/min"``.
+
+    Raises:
+        InvalidInput: A setting is invalid.
+    """
+
+    event_types: Mapping[str, Any] | tuple[CatalogEntry, ...] = option(
+        (),
+        _read_catalog,
+        "The event catalog: a ``description`` and an ``example`` payload for each event type.",
+        default_text="none, so any filter is accepted",
+    )
+    policy: Policy = option(WEBHOOKS, _read_policy, "Retry policy.", default_text="24 attempts over 2.8 to 5.6 days")
+    timeouts: Timeouts = option(
+        Timeouts(),
+        _read_timeouts,
+        "Request timeouts: ``dns``, ``connect``, ``tls``, ``first_byte`` and ``total``.",
+        default_text="30 s in total",
+    )
+    proxy: str | None = option(None, optional(string), "HTTP CONNECT proxy for all endpoints, as ``host:port``.")
+    proxy_authorization: str | None = option(
+        None, optional(string), "Secret reference for the Proxy-Authorization header."
+    )
+    ca_file: str | None = option(None, optional(string), "Absolute path of a CA bundle to use instead of the system's.")
+    signatures: tuple[str, ...] = option(
+        (STANDARD,), read_signatures, "Names of the signature formats and functions that sign each request."
+    )
+    overrides: tuple[tuple[str, str], ...] = option(
+        _RETRY_REJECTIONS,
+        _read_overrides,
+        "Outcomes by HTTP status or range. A value replaces the whole default.",
+        default_text="every status except 2xx and 410 is retried",
+    )
+    certificate: str = option(
+        "retryable",
+        one_of(("retryable", "permanent")),
+        "Outcome of a TLS certificate error: ``retryable`` or ``permanent``.",
+    )
+    excerpt: int = option(
+        500, integer_in(0, MAX_EXCERPT_CHARS), "Characters of a failed response's body to store, after redaction."
+    )
+    max_endpoints: int = option(20, integer_in(0), "Maximum number of endpoints per tenant.")
+    resend_limit: Rate | str = option("60/min", _read_rate, "Maximum rate of a tenant's resends and examples.")
+    recover_limit: Rate | str = option("10/h", _read_rate, "Maximum rate of a tenant's calls of ``recover``.")
+    recover_pace: Rate | str = option("20/s", _read_rate, "Rate at which recovered deliveries become due.")
+    change_limit: Rate | str = option(
+        "60/min", _read_rate, "Maximum rate of a tenant's other changes through the portal or a customer token."
+    )
+    notify: str | None = option(
+        None, optional(check_slug), "Handler that receives the ``failing``, ``disabled`` and ``recovered`` notices."
+    )
+    failing_after: _Duration = option(
+        "15m", _read_period, "Duration of failures without a success before the ``failing`` notice."
+    )
+    disable_after: _Duration | None = option(
+        "5d",
+        lambda raw, name: None if raw is None else optional(_read_period, "never")(raw, name),
+        'Duration of failures without a success before an endpoint is disabled, or ``"never"``.',
+    )
+
+    def __post_init__(self) -> None:
+        for name, read in TEMPLATE_OPTIONS.items():
+            object.__setattr__(self, name, read(getattr(self, name), name))
+        self.apply(DestinationSettings("https://example.com"))  # validates the proxy and the overrides
+
+    @classmethod
+    def parse(cls, table: EndpointTemplate | Mapping[str, Any]) -> Self:
+        """Parse the ``endpoint_template`` table. Raises :class:`ConfigError` for an unknown or invalid setting."""
+        if isinstance(table, cls):
+            return table
+        with errors_at("endpoint_template", param="endpoint_template", kind=ConfigError):
+            return cls(**read_table(table, TEMPLATE_OPTIONS))
+
+    def __str__(self) -> str:
+        return f"{len(self.catalog)} event types, signed as {', '.join(self.signatures)}"
+
+    @property
+    def catalog(self) -> tuple[CatalogEntry, ...]:
+        """The event types that customers see."""
+        assert isinstance(self.event_types, tuple)
+        return self.event_types
+
+    def apply(self, settings: DestinationSettings, *, own_signatures: bool = False) -> DestinationSettings:
+        """Return an endpoint's settings with the template's values. The address policy alone decides on plain HTTP."""
+        names = (name for name in _DESTINATION_FIELDS if not (own_signatures and name == "signatures"))
+        return replace(settings, allow_http=True, **{name: getattr(self, name) for name in names})
+
+    @cached_property
+    def digest(self) -> str:
+        """A hash of the options that :meth:`apply` copies."""
+        table = json.loads(self.spec)
+        return hashlib.sha256(json.dumps([table[name] for name in _DESTINATION_FIELDS]).encode()).hexdigest()[:16]
+
+    @cached_property
+    def spec(self) -> str:
+        """The template as JSON text, in the form that :meth:`parse` reads."""
+        table = {name: _to_json_value(getattr(self, name)) for name in TEMPLATE_OPTIONS}
+        table["event_types"] = {
+            entry.name: {"description": entry.description}
+            | ({} if entry.example is None else {"example": json.loads(entry.example)})
+            for entry in self.catalog
+        }
+        return json.dumps(table)
+
+
+TEMPLATE_OPTIONS: Final = options_of(EndpointTemplate)
+
+
+def _to_json_value(value: object) -> object:
+    if isinstance(value, Policy):
+        return {name: f"{item}us" if name in DURATION_FIELDS else item for name, item in asdict(value).items()}
+    if isinstance(value, Timeouts):
+        return asdict(value)
+    if isinstance(value, timedelta):
+        return f"{duration_us(value)}us"
+    return str(value) if isinstance(value, Rate) else value
+
+
+def stored_template(tx: Tx) -> EndpointTemplate | None:
+    """Return the template that the workers last started with, or None if they had none."""
+    rows = tx.rows(sql("endpoint_template_find"))
+    return _from_spec(rows[0][0]) if rows else None
+
+
+@lru_cache(maxsize=4)
+def _from_spec(spec: str) -> EndpointTemplate:
+    """Parse a stored template, ignoring options that a newer release has added."""
+    return EndpointTemplate(**{name: value for name, value in json.loads(spec).items() if name in TEMPLATE_OPTIONS})
+
+
+DEFAULT_TEMPLATE: Final = EndpointTemplate()

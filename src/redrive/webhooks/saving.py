@@ -1,0 +1,66 @@
+"""Writing a destination's settings, with the audit entry, in the caller's transaction."""
+
+from __future__ import annotations
+
+import secrets
+
+from redrive.domain.identity import to_text
+from redrive.errors import Conflict
+from redrive.ledger.tables import destinations, failure_streaks
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.destinations import DestinationRow
+from redrive.ledger.tx import Tx
+from redrive.webhooks.differences import describe_new_destination, differences
+from redrive.webhooks.settings import DestinationSettings
+
+
+def new_destination_id() -> str:
+    """Return a random ``dst_`` ID."""
+    return to_text("dst", secrets.token_bytes(16))
+
+
+def insert_destination(
+    tx: Tx,
+    now: int,
+    destination_id: str,
+    settings: DestinationSettings,
+    *,
+    tenant: str,
+    name: str,
+    actor: str,
+    reason: str | None,
+) -> DestinationRow:
+    """Store a new destination. Raises :class:`Conflict` if the tenant already uses the name."""
+    row = DestinationRow(
+        destination_id, tenant, name, settings.scope, settings.url, 1, settings.to_json(), None, None, now, now
+    )
+    if not destinations.insert(tx, row, settings.event_types, settings.policy):
+        raise Conflict(
+            f"tenant {tenant!r} already has a destination {name!r}",
+            param="name",
+            hint="choose another name, or change the existing one",
+        )
+    destinations.set_credential(tx, destination_id, settings.credential_scope)
+    append_audit(tx, now, actor, "destination.add", destination_id, reason, None, describe_new_destination(settings))
+    return row
+
+
+def update_destination(
+    tx: Tx,
+    now: int,
+    row: DestinationRow,
+    previous: DestinationSettings | None,
+    settings: DestinationSettings,
+    *,
+    actor: str,
+    reason: str | None,
+) -> DestinationRow:
+    """Replace the settings of a locked destination. ``previous`` is None if this version cannot read them."""
+    before, after = (None, describe_new_destination(settings)) if previous is None else differences(previous, settings)
+    updated_row = row._replace(scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now)
+    destinations.update(tx, updated_row, settings.event_types, settings.policy)
+    destinations.set_credential(tx, row.destination_id, settings.credential_scope)
+    if settings.url != row.url:
+        failure_streaks.restart(tx, row.destination_id)
+    append_audit(tx, now, actor, "destination.change", row.destination_id, reason, before, after)
+    return updated_row

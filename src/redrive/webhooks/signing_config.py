@@ -1,0 +1,17 @@
+"""The part of a destination's signing that comes from the application instead of the ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from redrive.webhooks.secret_keys import SecretKeys
+from redrive.webhooks.signature_formats import PRESETS, Scheme
+
+
+@dataclass(frozen=True, slots=True)
+class SigningConfig:
+    """The keys that decrypt stored secrets, and the signature formats and functions by name."""
+
+    keys: SecretKeys = field(default_factory=SecretKeys)
+    schemes: Mapping[str, Scheme] = field(default_factory=lambda: PRESETS)
