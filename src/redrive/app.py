@@ -136,6 +136,7 @@ class Redrive(TaskRegistry, QueueRegistry):
         """The periods for which the ledger keeps finished deliveries, or None if it keeps them all."""
         if self._retention is None and self._default_retention is not None:
             rules, since = self._default_retention
+            # The default rules apply only to a ledger whose history began at or after ``since``.
             if not since or self.ledger.read_sync(history_start) >= since:
                 self._retention = rules
             self._default_retention = None
@@ -171,6 +172,7 @@ class Redrive(TaskRegistry, QueueRegistry):
         return request
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
+        """Build a publish request. With ``check_schemas``, reject payloads that do not match their event's schema."""
         request = super()._event_request(events, connection)
         if self.check_schemas:
             from redrive.webhooks.catalog import DestinationCache

@@ -87,7 +87,10 @@ class InternalError(RedriveError):
 
 @contextlib.contextmanager
 def non_idempotent_write(*, repeatable: bool) -> Iterator[None]:
-    """Raise :class:`MaybeDone` if the ledger becomes unavailable during an operation that is not idempotent."""
+    """Raise :class:`MaybeDone` if the ledger becomes unavailable during an operation that is not idempotent.
+
+    If ``repeatable`` is true, this request is safe to retry, so the original error propagates instead.
+    """
     try:
         yield
     except LedgerUnavailable as exc:

@@ -44,6 +44,7 @@ class Quota:
         if not gates.available_tokens(full_at_ns, interval_ns, self._burst, now_us):
             wait_us = gates.refilled_at(full_at_ns, interval_ns, self._burst, 1) - now_us
             raise TooManyRequests(f"{caller} exceeded the API rate limit of {self._rate}", wait_us / 1e6)
+        # Bound memory use by forgetting the callers whose buckets are full again.
         if len(self._bucket_full_at_ns) >= _MAX_TRACKED_CALLERS:
             self._bucket_full_at_ns = {
                 name: bucket_full_ns

@@ -45,7 +45,7 @@ class FieldDoc:
 
 
 def field_doc(text: str, **bounds: int | str) -> FieldDoc:
-    """Describe and constrain a field: ``Annotated[int, says("Page size.", minimum=1, maximum=1000)]``."""
+    """Describe and constrain a field: ``Annotated[int, field_doc("Page size.", minimum=1, maximum=1000)]``."""
     return FieldDoc(text, bounds)
 
 
@@ -84,6 +84,7 @@ class RequestSchemas:
 
     def __init__(self) -> None:
         self.named: dict[str, dict[str, Any]] = {}
+        """The JSON Schema of each nested dataclass, by class name."""
 
     def of(self, hint: Any) -> FieldParser:
         """Compile an annotation. Raises TypeError for an unsupported type."""
@@ -173,6 +174,7 @@ class RequestSchemas:
         return FieldParser(_with_bounds(read, bounds), schema)
 
     def _object(self, cls: type) -> FieldParser:
+        """Compile a nested dataclass. Its schema is saved in ``named``, and the parser refers to it with ``$ref``."""
         object_fields = self.fields(cls)
         self.named[cls.__name__] = object_schema(
             object_fields.shapes, object_fields.required, (cls.__doc__ or "").partition("\n")[0]
@@ -211,7 +213,7 @@ def from_query(shapes: Mapping[str, FieldParser], pairs: Sequence[tuple[str, str
 
 
 def enum_parser(words: Mapping[str, Any]) -> FieldParser:
-    """Build a shape that accepts the keys of ``words`` and returns the corresponding values."""
+    """Build a parser that accepts the keys of ``words`` and returns the corresponding values."""
 
     def read(value: Any, param: str, caller: Any) -> Any:
         if not isinstance(value, str) or value not in words:
@@ -279,7 +281,7 @@ _SIMPLE_SHAPES: Final[Mapping[Any, FieldParser]] = {
 
 
 def _with_default(parser: FieldParser, default: Any) -> FieldParser:
-    """Add a boolean, integer or string default to the shape's schema."""
+    """Add a boolean, integer or string default to the parser's schema."""
     if not isinstance(default, bool | int | str) or "type" not in parser.schema:
         return parser
     return parser._replace(schema={**parser.schema, "default": default})

@@ -133,7 +133,11 @@ class _Finder:
                 yield self._missing_index(table, columns, partitions, columns)
 
     def _lookups(self) -> Iterator[tuple[str, tuple[str, ...], sa.FromClause]]:
-        """Yield each lookup's table and columns, and the rows of the table that it considers."""
+        """Yield (table, columns, candidate rows) for each lookup by column value that a cleanup batch makes.
+
+        A batch looks up the tables that lead to a row's tenant, the legal holds, and the rows that refer to deleted
+        rows.
+        """
         graph = self._graph
         if path := graph.tenant:
             next_columns = [*(link.columns for link in path.links), (path.column,)][1:]
@@ -191,7 +195,10 @@ class _Finder:
 
 
 def _is_exact(search: Search, tenant: Sequence[str], age: str) -> bool:
-    """Return whether a search is limited to one tenant, and then by age."""
+    """Return whether an index search narrows by a ``tenant`` column, if there are any, and then by the ``age`` column.
+
+    ``search`` lists the index keys that the query plan uses, in order.
+    """
     leading = set(takewhile(age.__ne__, search))
     return age in search and (not tenant or not leading.isdisjoint(tenant))
 

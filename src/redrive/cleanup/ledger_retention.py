@@ -46,6 +46,7 @@ def list_runs(ledger: Ledger, limit: int, seen: tuple[int, str] | None = None) -
     """Return the runs that deleted anything, newest first. ``seen`` is the previous page's last due time and ID."""
     until = None
     if seen is not None:
+        # Pages are ordered by (due time, ID), so a run in the same second is still to come if its ID sorts lower.
         until = seen[0] + (SECOND if f"{OWN_RETENTION}:{format_due_time(seen[0])}" < seen[1] else 0)
     return [_to_sweep_view(entry) for entry in _purge_entries(ledger, limit=limit, until=until)]
 
@@ -91,6 +92,10 @@ def _run_details(entry: AuditEntry) -> dict[str, Any]:
 
 
 def _to_sweep_view(entry: AuditEntry) -> SweepView:
+    """Present a ledger purge's audit entry as a cleanup sweep, so that reports can list both.
+
+    Fields that apply only to sweeps of application tables are 0 or None.
+    """
     details = _run_details(entry)
     rules, began_at = RetentionRules.parse(details["rules"]), entry.at - details["duration_us"]
     ended_at = entry.at // SECOND * SECOND

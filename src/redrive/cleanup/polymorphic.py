@@ -34,7 +34,11 @@ class TypeColumn(NamedTuple):
 
 
 def polymorphic_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
-    """Report children without a foreign key that also contain rows of other parents, which would be deleted too."""
+    """Report child tables in which a cleanup could delete rows that belong to a different parent table.
+
+    This happens with a polymorphic reference, such as ``object_id`` with ``object_type``, if the policy matches the ID
+    but does not filter by the type column.
+    """
     for link in dict.fromkeys(node.path[-1] for node in rows.graph.nodes[1:]):
         where = (link.where or "").lower()
         if link.enforced or where == "true":
@@ -62,12 +66,16 @@ def polymorphic_references(catalog: SchemaCatalog, table: str, parent: str) -> I
 
 
 def type_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[TypeColumn]:
-    """Return the columns whose values name tables, followed by those that are only named like a type column."""
+    """Return the columns of ``table`` that may say which table a polymorphic reference points to.
+
+    Columns whose sampled values are table names come first, then those that only have a name like ``object_type``.
+    """
     tables = {singular_stem(name) for name in sa.inspect(catalog.db).get_table_names(split_name(parent)[0])}
     parent_stem, columns = singular_stem(split_name(parent)[1]), {}
     for name, values in _sample_text_columns(catalog, table).items():
         value = next((value for value in values if parent_stem in _stems(value)), None)
         table_name_count = sum(not tables.isdisjoint(_stems(value)) for value in values)
+        # At least half of the values must name tables, and they must include the parent or two such values.
         if (value or table_name_count > 1) and 2 * table_name_count >= len(values):
             columns[name] = TypeColumn(name, value)
     for name in matching_names(catalog.columns(table), _TYPE_NAME):

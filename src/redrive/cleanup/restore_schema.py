@@ -82,7 +82,10 @@ class LiveSchema:
         return [key for key in keys if set(key.columns) != set(layout.link) and set(key.columns) <= set(layout.columns)]
 
     def referable(self, parts: Iterable[Part]) -> dict[Hashable, RecordKey]:
-        """Return the archived rows that other archived rows may refer to, each with its record."""
+        """Index the archived rows that other archived rows may refer to through a foreign key.
+
+        Each key identifies a referenced row. Its value is the key of the swept table's row with which it was deleted.
+        """
         return {
             reference_key(table, columns, values): record
             for part in parts
@@ -92,7 +95,10 @@ class LiveSchema:
         }
 
     def mismatch(self, layout: Layout) -> tuple[str, str, str] | None:
-        """Return the conflict that a schema change causes for all rows with a layout, if there is one."""
+        """Return (table, conflict kind, explanation) if a schema change prevents a restore, otherwise None.
+
+        ``layout`` describes a table's columns at the time its rows were archived.
+        """
         table, current_columns = layout.table, self.columns.get(layout.table)
         if not current_columns:
             return table, ConflictKind.TABLE_DROPPED, "the table was dropped or renamed"

@@ -58,7 +58,7 @@ class SweepSurvey:
 
 
 def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
-    """Yield scopes that together cover the rows of a sweep."""
+    """Yield the row ranges that a cleanup must visit: one per tenant with expired rows, or per custom partition."""
     if rows.policy.divide is not None:
         yield from (
             Scope.for_partition(bounds, cutoff_at) for bounds in partitions(db, rows, rows.policy.divide, cutoff_at)
@@ -154,6 +154,7 @@ def _protected(rows: Rows, scope: Scope) -> Any:
 
 
 def _count_open_holds(rows: Rows, source: _Source) -> Any:
+    """Build a query that counts the legal holds in force, which are rows of a holds table or flags on the data rows."""
     name, holds, unit = source
     if isinstance(holds, Holds):
         return _count_query(open_holds(rows.graph, holds, unit))

@@ -58,11 +58,13 @@ class Http:
         if not token.isascii() or not token.isprintable():
             raise ConfigError("the API token contains a non-ASCII or control character", param="token")
         self.where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
+        """The server's scheme, host and port, without credentials, so that errors can quote it."""
         self._pool = ClientConnectionPool(self.where, timeout_s)
         self._base_path = parts.path.rstrip("/") + API_PREFIX
         self._headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
         self._retry_timeout_s = patience_s
         self._restriction: dict[str, Any] | None = None
+        """The role, tenants and event types to which :meth:`acting_as` limits the token's access."""
 
     def acting_as(self, actor: str | None) -> Http:
         """Return a transport whose requests have only the access that both the token and ``actor`` have."""

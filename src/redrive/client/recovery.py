@@ -37,6 +37,10 @@ def _path(selection: Selection | Resend) -> str:
 
 
 def _selection_params(selection: Selection | Resend) -> dict[str, Any]:
+    """Encode a selection of dead letters to replay, or of events to resend, as request parameters.
+
+    ``doubts_settled`` includes deliveries that may have taken effect. ``generations`` caps the replays per delivery.
+    """
     if isinstance(selection, Resend):
         times = {name: format_iso(at) for name in ("since", "until") if (at := getattr(selection, name)) is not None}
         overrides = {name: getattr(selection, name) or None for name in OVERRIDES}  # unknown to older servers
@@ -57,9 +61,13 @@ class RemotePlans(RemoteService):
     _reject = remote(Plans.reject)
 
     def preview(self, selection: Selection | Resend, *, actor: str = "", unpaused: bool = False) -> PlanPreview:
-        """Preview which dead letters a replay would include and exclude, without changing anything."""
+        """Preview which dead letters a replay would include and exclude, without changing anything.
+
+        With ``unpaused``, preview as if nothing were paused.
+        """
         body = {**_selection_params(selection), "unpaused": unpaused or None}
         document = self._http.acting_as(actor).post(f"{_path(selection)}/preview", body, repeat=True)
+        # The API returns only the number of dead letters, so fill ``letters`` with that many placeholders.
         return decode_record(PlanPreview, {**document, "letters": [(0, 0, False)] * document["selected"]})
 
     def create(
@@ -74,6 +82,9 @@ class RemotePlans(RemoteService):
         attended: bool = False,
     ) -> RedriveView:
         """Save a selection as a replay plan. With ``start``, also start it unless it needs approval.
+
+        ``attended`` means that a person has confirmed the replay. Without it, deliveries that failed in an earlier
+        replay require evidence of a fix.
 
         Raises:
             Conflict: The selection has changed since the preview passed as ``seen``.
@@ -221,6 +232,8 @@ class RemoteDeadLetters(RemoteService):
         seen: DiscardPreview | None = None,
     ) -> int:
         """Close dead letters permanently and return the number closed.
+
+        ``applied`` records that the receiver confirmed that the deliveries took effect.
 
         Raises:
             Conflict: The selection has changed since the preview passed as ``seen``.

@@ -39,6 +39,7 @@ class BackgroundQuery:
 
     def __init__(self, about: Any) -> None:
         self.about = about
+        """Metadata that a page can show before the result is ready, such as when the query began."""
         self._future: Future[Any] = Future()
         self._finished_at = 0.0
 
@@ -89,6 +90,7 @@ class BackgroundQueries:
         self._tasks: dict[Hashable, BackgroundQuery] = {}
         self._running_count = 0
         self._saved_interval_s = 0.0
+        """The GIL switch interval to restore when the last running task ends."""
 
     def find(self, name: Hashable) -> BackgroundQuery | None:
         """Return the newest task with this name, running or finished."""
@@ -136,6 +138,7 @@ class BackgroundQueries:
         return new_task
 
     def _run(self, task: BackgroundQuery, function: Callable[[], Any]) -> None:
+        """Run a task with a shorter GIL switch interval, so that it does not slow down page requests."""
         with self._lock:
             if not self._running_count:
                 self._saved_interval_s = sys.getswitchinterval()

@@ -142,6 +142,7 @@ class _CsvHeader:
 
 
 def _find_header(text: str, known_columns: Collection[str]) -> _CsvHeader:
+    """Guess the CSV header and separator: the earliest of the first lines with the most recognized column names."""
     first_lines = text.split("\n", _HEADER_SEARCH_LINES)[:_HEADER_SEARCH_LINES]
 
     def count_known(cells: Sequence[str]) -> int:

@@ -240,7 +240,11 @@ def spend_tokens(tat_ns: int, interval_ns: int, now_us: int, used: int) -> int:
 
 
 def refilled_at(tat_ns: int, interval_ns: int, burst: int, wanted: int) -> int:
-    """Return the ledger time in microseconds at which ``wanted`` tokens, capped at the burst, are available."""
+    """Return the ledger time in microseconds at which ``wanted`` tokens, capped at the burst, are available.
+
+    The rate limit's token bucket gains a token every ``interval_ns`` and is full at ``tat_ns``. The result is rounded
+    up.
+    """
     spare_tokens = burst - wanted if wanted < burst else 0
     return -((spare_tokens * interval_ns - tat_ns) // 1000)
 

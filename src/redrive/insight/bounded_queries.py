@@ -91,6 +91,7 @@ class BoundedQueries:
     def deliveries(self, filters: DeliveryFilter, *, after: str | None, limit: int) -> Page[DeliveryView]:
         """List matching deliveries, newest first. Continue from ``Page.next``, even if the page is short."""
         filters = self._restrict_to_actor(filters)
+        # Waiting deliveries that may have taken effect are old and rare, so they have a faster, dedicated query.
         if not filters.held and replace(filters, **_NO_SCOPE_FILTERS) == _UNKNOWN_OUTCOME_FILTER:
             page = self._ledger.read_sync(lambda tx: _waiting_with_unknown_outcome(tx, filters, after, limit))
             if page is not None:
@@ -160,6 +161,10 @@ class BoundedQueries:
         return self._ledger.read_sync(lambda tx: lookup.search_filters(tx, self._actor, filters))
 
     def _scan_in_chunks(self, chunk_query: _ChunkQuery[T], after: str | None, limit: int) -> Page[T]:
+        """Fill a page with several short queries, until it is full, the rows run out or the time limit passes.
+
+        ``chunk_query`` scans from the cursor ``at`` and returns at most ``rest`` items.
+        """
         deadline, items = time.monotonic() + _TIME_LIMIT_S, list[T]()
         while True:
             page = self._ledger.read_sync(partial(chunk_query, at=after, rest=limit - len(items)))

@@ -93,6 +93,7 @@ def explain_gate(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> lis
 
 
 def _scope_reasons(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[_RankedReason]:
+    """List what blocks a limit scope, such as a tenant, and put the scope's name in each reason's ``over`` field."""
     scope = str(view.gate)
     return [replace(ranked, reason=replace(ranked.reason, over=scope)) for ranked in _blockers(tx, now, view, names)]
 
@@ -130,6 +131,7 @@ def _blockers(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[_
 
 
 def _pause_reason(tx: Tx, now: int, view: GateView, scope_name: str) -> _RankedReason:
+    """Explain who paused a limit scope, why and until when. The end time and a rank order it among other reasons."""
     until = view.paused_until_at
     resume_text = "must be resumed manually" if until is None else f"resumes {format_time(until, now)}"
     rows = tx.rows(sql("why_pause"), (int(view.gate.kind), view.gate.name))
@@ -169,6 +171,11 @@ def _breaker_reason(tx: Tx, now: int, view: GateView, scope_name: str) -> _Ranke
 
 
 def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeFormatter) -> list[StateReason]:
+    """List the reasons that a delivery is waiting, starting with the one that lasts longest.
+
+    Each ``_RankedReason`` has the time at which it ends and a rank, of which the lowest wins a tie. A warning is
+    appended if the delivery will reach its deadline while it is still blocked.
+    """
     blockers: list[_RankedReason] = []
     if view.deadline_at <= now:
         text = (

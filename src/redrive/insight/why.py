@@ -438,7 +438,7 @@ def _dead_letter_reason(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> 
 
 
 def _unfinished_groups(tx: Tx, now: int, gate: Gate) -> Live:
-    """Return a target's unfinished deliveries, grouped by state."""
+    """Return the unfinished deliveries of a limit scope (``gate``), such as a tenant, grouped by state."""
     if gate.kind is GateKind.ALL:
         return load.group_unfinished(tx, now)
     if gate.kind is not GateKind.CREDENTIAL:
@@ -458,7 +458,11 @@ def _partly_blocked(meter: LoadMeter, gate: Gate, scopes: Sequence[Gate]) -> boo
 
 
 def _overloads(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[Load]:
-    """Find sustained overloads at the target and at the limit scopes that its deliveries pass through."""
+    """List the sustained overloads that delay a limit scope (``gate``), such as a tenant.
+
+    These are its own load (``scope_load``) if that exceeds its capacity, and overloaded scopes of other kinds that
+    contain some of its due deliveries.
+    """
     overloads = [scope_load] if scope_load.over else []
     for overload in load.limited_overloads(meter):
         scope = Gate(GateKind[overload.kind.upper()], overload.name)

@@ -22,9 +22,11 @@ class LargeBatch:
         self._specs = specs
         self._prepare = prepare
         self.items: list[NewDelivery] = []
+        """The deliveries prepared so far, one for each job."""
         self.created: list[Job] = []
         """The results if there are no duplicates."""
         self.duplicates: dict[int, EnqueueResult] = {}
+        """The ledger's result for each job that already existed, by its index in the batch."""
 
     def store(self, ledger: Ledger) -> bool:
         """Enqueue all jobs atomically. Return False, with none enqueued, if the ledger needs them in one request."""
@@ -38,6 +40,7 @@ class LargeBatch:
         return [self.duplicates.get(index, result) for index, result in enumerate(created)]
 
     def _parts(self) -> Iterator[EnqueueRequest]:
+        """Yield the batch as requests of growing size, so that each is prepared while the ledger writes the last."""
         self.items = []
         while (first := len(self.items)) < len(self._specs):
             # Start small, so that the server starts early. Doubling keeps the number of statements low.

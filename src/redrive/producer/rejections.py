@@ -26,6 +26,7 @@ class RejectionCounter:
         """Count a conflict or full queue that the ledger raises, since it has undone its own record of them."""
 
     def __exit__(self, kind: object, exc: BaseException | None, traceback: object) -> None:
+        """Count a conflict or full queue raised in the block, because the ledger's own record of it was undone."""
         if isinstance(exc, Conflict | TooMuchWaiting):
             self._add({exc.code: 1})
 

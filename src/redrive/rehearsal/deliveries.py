@@ -25,11 +25,13 @@ def delivery(rig: RehearsalHarness) -> Iterator[str]:
     """Register the destinations, start two workers and deliver one event."""
     pauses = rig.app.operations.pausing.active_pauses()
     for tenant in TENANTS:
+        # ``point`` registers the tenant's destination, with the receiver's working URL.
         for pause in pauses.for_delivery(WEBHOOK, rig.point(WORKING, tenant).destination_id, tenant):
             raise CheckFailed(f"{pause.actor} paused deliveries ({pause.reason}); rehearse after redrive resume")
     rig.start_workers(2)
     yield f"the receiver verified the signature of {rig.delivered(rig.publish('first')).id}"
-    rig.finished(_publish_rejected(rig))  # published now, so that it has the whole outage and replay in which to return
+    # A later check verifies that this event is never retried. Publish it early, to give a wrong retry time to occur.
+    rig.finished(_publish_rejected(rig))
 
 
 def rejection(rig: RehearsalHarness) -> Iterator[str]:

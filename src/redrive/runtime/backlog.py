@@ -31,7 +31,10 @@ class BurstResult(Record):
 
 
 def build_burst_result(app: Application, next_due_at: int | None, kept: Count) -> BurstResult:
-    """Build the result of a burst run, taking upcoming schedules into account."""
+    """Report when work is next due, including schedules, after a burst run (which exits once nothing is due).
+
+    ``kept`` counts the due deliveries that a pause, circuit breaker or rate limit delays.
+    """
     now = app.ledger.estimate()
     runs = app.worker_settings.runs
     if served_schedules := {name: schedule for name, schedule in app.known_schedules.items() if runs(schedule.handler)}:

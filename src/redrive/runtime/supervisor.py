@@ -79,13 +79,18 @@ class Supervisor:
         self._until_idle = until_idle
         self._report = report
         self._first_pause_s = first_pause_s
+        """The delay before a first restart. It doubles with each consecutive failure."""
         self._linger_s = linger_s
+        """Seconds after the drain timeout before a child is killed."""
         self._signal_count = 0
         self._forwarded_count = 0
+        """How many of the received signals have been passed on to the children."""
         self._first_signal = ""
         self._kill_at: float | None = None
         self._startup_refused = False
+        """Whether a child exited with an error that a restart cannot fix."""
         self._loads: LoadTable | None = None
+        """Shared memory in which the children publish how many jobs they run, to spread jobs evenly."""
 
     def run(self) -> int:
         """Supervise the children and return their highest exit status. Call this in the main thread.

@@ -30,6 +30,11 @@ class TicketWorker:
     """Connects a worker to the ticket queue. A ``temporary`` worker exits when idle, and never becomes the relay."""
 
     def __init__(self, app: Application, *, temporary: bool) -> None:
+        """Set up the broker queue of tickets, which are messages that each wake one idle worker.
+
+        One elected worker, the relay, watches the ledger and sends the tickets. A ``temporary`` worker exits when idle
+        and is never elected.
+        """
         self._ledger = app.ledger
         self._random = app.random
         self._broker = TicketBroker(app.mechanism, app.environment)
@@ -37,15 +42,20 @@ class TicketWorker:
         self.mechanism = TicketMechanism(app.ledger, self._broker, app.random, temporary=temporary)
         self._role = RelayRole(app, self._broker, self.mechanism.hint)
         self._undeclared_scheduler: Scheduler | None = None
+        """The scheduler, until its schedules have been declared in the ledger."""
         self._standby_s = 1.1 * EXPIRY_S
-        """Short at first, because this worker may replace a killed relay whose role is about to expire."""
+        """Seconds between bids for the relay role. Short at first, in case a killed relay's role is about to expire."""
 
     def is_dormant(self) -> bool:
-        """Return whether the worker is only waiting for a ticket. Thread-safe."""
+        """Return whether the worker only waits for a broker's wake-up message and needs no ledger. Thread-safe."""
         return not self._role.is_held and self.mechanism.idle_s >= IDLE_S
 
     def jobs(self, jobs: Sequence[MaintenanceTask], scheduler: Scheduler | None) -> list[MaintenanceTask]:
-        """Add broker polling to ``jobs``. Unless the worker is temporary, leave shared tasks to the relay."""
+        """Return the worker's background tasks, adding one that receives wake-up messages (tickets) from the broker.
+
+        Tasks that only one worker needs to run are left to the elected leader (the relay). A temporary worker, which
+        exits when idle, takes no part in the election and keeps all its tasks.
+        """
         consume_job = MaintenanceTask("taking tickets", _NO_DELAY_S, self.mechanism.consume)
         if self.temporary:
             return [*jobs, consume_job]
@@ -59,9 +69,10 @@ class TicketWorker:
         ]
 
     async def close(self, *, ran_out: bool) -> None:
-        """Disconnect from the broker, first handing over the relay role unless this worker is temporary.
+        """Disconnect from the broker. A long-running worker first hands over the leader (relay) role.
 
-        A temporary worker that ``ran_out`` of work discards leftover wake-up messages, which would start more workers.
+        A temporary worker (one that exits when idle) that ``ran_out`` of work discards leftover wake-up messages, which
+        would start more workers.
         """
         try:
             if not self.temporary:
@@ -76,7 +87,11 @@ class TicketWorker:
             await self._broker.close()
 
     async def _stand_by(self, shared_jobs: Sequence[MaintenanceTask]) -> None:
-        """Act as the relay (the elected leader) if the role is free, then wait for the next election."""
+        """Act as the relay (the elected leader) if the role is free, then wait for the next election.
+
+        The wait ends when a wake-up message (ticket) arrives. If none does, check the ledger and wake this worker if a
+        delivery is due.
+        """
         if self._undeclared_scheduler is not None:
             await in_thread(self._undeclared_scheduler.declare)()
             self._undeclared_scheduler = None
@@ -95,4 +110,5 @@ class TicketWorker:
                 self.mechanism.hint()
 
     async def _expire_connections(self) -> None:
+        """Close unused ledger connections, and do so sooner while the worker only waits for the broker."""
         self._ledger.expire_connections(_EXPIRE_S / 2 if self.is_dormant() else IDLE_S)

@@ -81,11 +81,14 @@ class _SimulationRun:
         self._fleet = Fleet(self._clock, scenario.workers, scaling, self._arrivals[0])
         self._throttle = Throttle(self._clock, scenario.limits, scenario.breaker, self._policy.retry_after_cap)
         self._lanes = Lanes(scenario.workers.retry_share)
+        """Decides whether a free slot goes to a first attempt or a retry."""
         self._due_first_attempts: deque[_Delivery] = deque()
         self._due_retries: deque[_Delivery] = deque()
         self._by_deadline: deque[_Delivery] = deque()
+        """The deliveries that have not reached ``max_age``, oldest first."""
         self._running: dict[_Delivery, SimulatedWorker] = {}
         self._wake_at = 0
+        """The time of the last wake-up scheduled for the end of throttling, to avoid scheduling it twice."""
         self._measurements = Measurements()
 
     def run(self, progress: Callable[[int], None]) -> Measurements:
@@ -160,6 +163,11 @@ class _SimulationRun:
                 self._start(first_attempts.popleft())
 
     def _start(self, delivery: _Delivery) -> None:
+        """Start an attempt: choose its outcome and duration from random ``draws``, and schedule its end.
+
+        If an earlier attempt may have taken effect (``ambiguous``), the policy can require a check with the receiver
+        first.
+        """
         now = self._clock.now
         delivery.leased, delivery.started_at = True, now
         delivery.attempt += 1

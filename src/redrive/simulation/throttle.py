@@ -59,16 +59,22 @@ class Throttle:
         self._rules = rules
         self._retry_after_cap = retry_after_cap
         self._free_permits = limit.concurrency or FOREVER
+        """How many more attempts the concurrency limit allows."""
         self._bucket = None if limit.rate is None else Bucket(limit.rate, limit.burst)
         self._is_adaptive = limit.empty
+        """Whether the rate limit is learned from 429 responses, because no limit is configured."""
         self._adapted_at = 0
         self._blocked_until = 0
+        """The end of the pause that a 429 response caused."""
         self._state = BreakerState()
         self._open_until = 0
+        """When the open circuit breaker allows its next probe."""
         self._window_since: int | None = None
+        """When the circuit breaker began counting successes and failures, or None if it is not counting."""
         self._window_succeeded = self._window_failed = 0
         self._tally = _Tally()
         self._reports_left = 0
+        """How many more times to apply ``_tally``, the latest results, as real workers do in periodic reports."""
         self.openings = 0
         self.throttled = 0
 
@@ -81,6 +87,7 @@ class Throttle:
 
     def available_capacity(self) -> int:
         """Return how many attempts may start now, provided that :meth:`opens_at` has passed."""
+        # A circuit breaker that has opened and not yet closed allows a single probe.
         if self._state.opens:
             return 1
         return min(self._free_permits, self._bucket.tokens(self._clock.now) if self._bucket else FOREVER)
@@ -97,7 +104,10 @@ class Throttle:
         return True
 
     def finish(self, outcome: Outcome, duration: int, jitter: float) -> None:
-        """Count the end of an attempt."""
+        """Count the end of an attempt, and pause sending if the receiver asked for that.
+
+        The counts in ``_tally`` reach the circuit breaker and adaptive rate limit with the next periodic report.
+        """
         self._free_permits += 1
         tally, healthy = self._tally, outcome is DELIVERED or health_signal(outcome)
         if healthy is not None:
@@ -125,6 +135,7 @@ class Throttle:
             )
 
     def _schedule_report(self) -> None:
+        """Schedule the next update of the circuit breaker and adaptive rate limit, at a real worker's interval."""
         self._clock.call_at(self._clock.now + _REPORT_US, self._report, self._tally)
 
     def _report(self, tally: _Tally) -> None:

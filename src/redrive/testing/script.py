@@ -18,7 +18,11 @@ class ResponseScript:
         self._paths = {path: _parse_shares(path, entry) for path, entry in script.items()}
 
     def answer(self, path: str, delivery: str, n: int) -> Answer:
-        """Return the response to a delivery's ``n``-th request to a path, counting from 1."""
+        """Return the response to a delivery's ``n``-th request to a path, counting from 1.
+
+        A hash of the delivery's ID selects one of the path's response lists, so a delivery always gets the same list.
+        The last response repeats.
+        """
         buckets = self._paths.get(path) or self._paths.get("*")
         if buckets is None:
             return OK

@@ -63,7 +63,9 @@ class AutoDisabler:
         self._destinations = destinations
         self._publish = publish
         self._disable_after_us = after_us
+        """How long a circuit breaker may stay open before its destination is disabled. None means forever."""
         self._probe_us = probe_us
+        """The shortest wait before a trial delivery (probe) to a disabled destination."""
 
     def run_once(self, stop: threading.Event | None = None) -> None:
         """Disable persistently failing destinations, publish notifications and start the probes that are due.

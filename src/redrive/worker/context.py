@@ -74,12 +74,17 @@ class Context:
     ) -> None:
         self._lease = lease
         self._guard = guard
+        """Tells whether the lease is still held."""
         self._close_in = close_in
+        """Records the attempt's outcome in the handler's own transaction."""
         self._close_in_async = close_in_async
         self._outcome: Outcome | None = None
+        """The outcome recorded in that way, if any."""
         self._control = control
+        """Encodes results, stores progress and checks for cancellation."""
         self._has_progress = self._cancelled = False
         self._check_at = 0.0
+        """The earliest monotonic time of the next query for a cancellation request."""
 
     @property
     def delivery_id(self) -> str:
@@ -178,6 +183,7 @@ class Context:
 
     @contextlib.contextmanager
     def _throttled_check(self) -> Iterator[None]:
+        """Wrap a query for a cancellation request: ignore ledger errors, and delay the next query."""
         with contextlib.suppress(LedgerError):
             yield
         self._check_at = time.monotonic() + CANCEL_CHECK_S

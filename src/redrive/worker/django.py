@@ -103,6 +103,7 @@ def _clean_up(*, is_shared: bool = False, close_all: bool = False) -> None:
 
 @contextlib.contextmanager
 def _borrowing_thread() -> Iterator[None]:
+    """Run the block's ``sync_to_async`` calls in a thread from our pool, instead of asgiref's single shared thread."""
     from asgiref.sync import SyncToAsync, ThreadSensitiveContext
 
     # ThreadSensitiveContext accepts an executor only in recent versions of asgiref, and then rejects calls from tasks
@@ -125,8 +126,10 @@ class _QueryThread(DaemonExecutor):
     def __init__(self) -> None:
         super().__init__(1, "redrive-django")
         self.borrowers: set[object] = set()
+        """The executors of the jobs that are using this thread."""
 
     def lend(self, borrower: object) -> None:
+        """Assign this thread to a job, and queue a cleanup of stale database connections before its first call."""
         self.submit(lambda: _clean_up(is_shared=bool(self.borrowers - {borrower})))
         self.borrowers.add(borrower)
 
@@ -177,16 +180,20 @@ class _JobExecutor(Executor):
 
     def __init__(self, fallback: Executor) -> None:
         self._fallback = fallback
+        """Runs the calls that are made after the job has ended."""
         self._thread: _QueryThread | None = None
         self._is_released = False
+        """Whether the job has ended and given its thread back."""
 
     def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        """Run a call in the job's thread, borrowing one on first use. After the job has ended, use the fallback."""
         if self._is_released:
             return self._fallback.submit(function, *args, **kwargs)
         self._thread = self._thread or _query_threads.lend(self)
         return self._thread.submit(function, *args, **kwargs)
 
     def release(self) -> None:
+        """Mark the job as ended, and return its thread to the pool if it borrowed one."""
         self._is_released = True
         if self._thread is not None:
             self._thread.release(self)

@@ -32,13 +32,16 @@ class ExitCondition:
     ) -> None:
         self._ledger = ledger
         self._routes = routes
+        """The (handler, payload version) pairs that this worker runs."""
         self._drain_s = settings.drain_s
         self._poll_s = settings.poll_s
         self._slots = slots
         self._planner = planner
         self._outcome_writer = closer
         self._burst = burst
+        """The state of a burst run, which exits once nothing is due."""
         self._until_idle = until_idle
+        """Whether to exit once no deliveries remain, including future retries."""
         self._is_isolated_child = solo
         self._has_more_work = more
 
@@ -64,7 +67,11 @@ class ExitCondition:
         return not self._slots.all_stuck_since(lease_clock() - self._drain_s) or self._outcome_writer.backlog > 0
 
     async def _is_idle(self, claimed: ClaimResult) -> bool:
-        """Return whether the worker is idle and no deliveries or other work remain that it could run."""
+        """Return whether the worker is idle and no deliveries or other work remain that it could run.
+
+        A handler is stuck if an attempt is still running after its timeout. ``claimed.full`` means that the last claim
+        reached a concurrency limit.
+        """
         if self._is_busy():
             return False
         stuck = self._slots.stuck.counts()
@@ -80,7 +87,8 @@ class ExitCondition:
             self._burst.reset_idle_timer()
             return False
         self._burst.routes = self._planner.routes()
-        # Waiting does not free a concurrency limit that a stuck attempt fills.
+        # If a concurrency limit is full while an attempt is stuck past its timeout, waiting will not free it. Treat the
+        # claim as blocked, with no time at which to try again (``look_at``).
         blocked_claim = claimed._replace(look_at=None) if claimed.full and self._slots.stuck.entries else blocked_claim
         if not await self._burst.should_exit(blocked_claim, solo=self._is_isolated_child):
             return False

@@ -68,8 +68,10 @@ class Registration:
         self._stopping = stopping
         self._random = random
         self._prepare = prepare
+        """Repeats the startup writes before registering again, since a failover may have lost them too."""
         self._loop: asyncio.AbstractEventLoop
         self._renewal: asyncio.Task[None] | None = None
+        """The task that registers again after the ledger has lost this worker."""
         self.number = 0
         """The worker's number, or 0 before :meth:`start`."""
 
@@ -80,7 +82,10 @@ class Registration:
         return self.number > 0
 
     async def renew(self, lost: int) -> None:
-        """Replace the number ``lost``, unless that has been done. Raise :class:`LedgerError` on failure."""
+        """Register again because the ledger no longer knows the worker number ``lost``, as after a failover.
+
+        Concurrent callers share one registration. Raises :class:`LedgerError` if it fails.
+        """
         self._start_renewal(lost)
         if self._renewal is not None:
             await asyncio.shield(self._renewal)
@@ -98,6 +103,7 @@ class Registration:
             return RenewalResult({seq for seq, _, _ in leases})
 
     def _start_renewal(self, lost: int) -> None:
+        """Start registering again, unless the worker number ``lost`` is already replaced or being replaced."""
         # Compare objects, because the ledger may have issued the same number again.
         if self.number is lost and not self._stopping.is_set() and (self._renewal is None or self._renewal.done()):
             self._renewal = asyncio.create_task(self._register_again())

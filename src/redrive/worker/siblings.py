@@ -32,6 +32,7 @@ class LoadTable:
     """The supervisor's side of the shared memory, with an entry for each of ``count`` children."""
 
     def __init__(self, count: int) -> None:
+        """Create the file that ``count`` worker processes share, each starting with 0 jobs and an expiry time."""
         # Containers often have a read-only file system, which Linux's anonymous files do not need.
         create = getattr(os, "memfd_create", None)
         with os.fdopen(create("redrive-siblings"), "r+b") if create else tempfile.TemporaryFile() as file:
@@ -53,13 +54,14 @@ class Siblings:
 
     def __init__(self, table: mmap.mmap, index: int) -> None:
         self._table = table
+        """Shared memory with each worker process's number of running jobs. ``_index`` is this process's entry."""
         self._index = index
         self._short_jobs: deque[float] = deque()
         """When each recent short job ended."""
 
     @classmethod
     def inherited(cls) -> Siblings | None:
-        """Return this process's siblings, or None if a supervisor did not start it."""
+        """Open the table of job counts shared by a supervisor's workers. Return None if there is no supervisor."""
         value = os.environ.pop(VARIABLE, None)
         if value is None:
             return None
@@ -83,8 +85,8 @@ class Siblings:
     def room(self, jobs: int) -> int:
         """Return how many jobs a process that is running ``jobs`` may claim.
 
-        It may get ahead of its least busy sibling by one job, or by half. Each short job that it has just finished
-        allows one more, so that a backlog of short jobs is claimed in full batches.
+        It may run 1.5 times as many jobs as the supervisor's least busy other worker, plus one. Each short job that it
+        has just finished allows one more, so that a backlog of short jobs is claimed in full batches.
         """
         now = time.monotonic()
         while self._short_jobs and self._short_jobs[0] < now - _SHORT_S:

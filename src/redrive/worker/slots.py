@@ -64,31 +64,36 @@ class Slots:
     ) -> None:
         self._count = count
         self._spare = spare
+        """Extra slots for other destinations when slow ones occupy all ``count`` regular slots."""
         self.webhooks = webhooks
         self._webhook_count = 0
         self._ledger = ledger
         self._handlers = dict(handlers)
         self._close = close
+        """Queues an attempt's outcome to be recorded in the ledger."""
         self._on_empty = emptied
         self._on_attempt_ended = ended
         self._renew = renew
         self._renewal: asyncio.Task[None] | None = None
         self._random = random
         self._blocks = BlockedDestinations(account)
+        """The destinations that are rate limiting this worker."""
         self._granted: dict[LeaseKey, RunningAttempt] = {}
         """Leases that have been granted but not yet started by the event loop."""
         self.running: dict[LeaseKey, RunningAttempt] = {}
         self.stuck = StuckAttempts(handlers, count)
+        """The attempts that are still running after their timeout."""
         self.freed = asyncio.Event()
         self._low_water_reached = asyncio.Event()
         self._low_water_mark = 0
+        """The number of running attempts that :meth:`wait_until_at_most` is waiting for."""
         self.statistics = WorkerStatistics()
         self.failures = 0
         """The number of attempts that have ended without success."""
 
     @property
     def free(self) -> int:
-        """The number of free regular slots."""
+        """The number of free regular slots. Attempts stuck past their timeout or in webhook slots do not use one."""
         return self._count - len(self.running) + len(self.stuck.entries) + self.in_webhook_slots
 
     @property
@@ -109,8 +114,9 @@ class Slots:
     def spare_slot_request(self) -> tuple[int, list[tuple[str, str]]]:
         """Return how many spare slots to fill, and the ``(handler, destination)`` pairs to exclude.
 
-        A pair is excluded if it occupies at least as many slots as remain. Only half of the remaining slots are
-        offered, to leave some for the next destination.
+        Spare slots are extra capacity for other destinations when slow ones occupy the regular slots. A pair is
+        excluded if it occupies at least as many slots as remain. Only half of the remaining slots are offered, to leave
+        some for the next destination.
         """
         available = self.free + self._spare
         if available <= 0:
@@ -215,6 +221,7 @@ class Slots:
                 self._release(entry)
 
     def _release(self, entry: RunningAttempt, duration_s: float = 0.0) -> None:
+        """Free a finished attempt's slot, and wake the code that waits for a slot or for fewer running attempts."""
         entry.task = None
         if entry.lease.handler == WEBHOOK and entry.key in self.running:
             self._webhook_count -= 1
@@ -230,6 +237,11 @@ class Slots:
             self._on_empty()
 
     async def _execute(self, entry: RunningAttempt) -> None:
+        """Run one attempt, queue its outcome for recording and free its slot.
+
+        An ``UNCHARGED`` outcome does not count as an attempt, so it is valid only if the handler never started.
+        ``entry.withdraw()`` prevents the start, and returns False if it is too late.
+        """
         lease = entry.lease
         logs.set_log_context(lease)
         started_at = time.monotonic()
@@ -254,7 +266,10 @@ class Slots:
             self._release(entry, time.monotonic() - started_at)
 
     async def _outcome(self, entry: RunningAttempt) -> Outcome | None:
-        """Run the handler and return its outcome, renewing a lease that appears to expire before the start."""
+        """Run the handler and return its outcome, or None if the lease was lost before it started.
+
+        ``execute`` returns None if the lease appears to have expired. In that case, renew the lease and try again.
+        """
         lease = entry.lease
         if lease.ambiguous:
             entry.on_unknown = (await self._ledger.policy(lease.policy_version)).on_unknown
@@ -262,6 +277,7 @@ class Slots:
         outcome = await handler.execute(lease, entry)
         while outcome is None and await self._confirm_lease(entry):
             outcome = await handler.execute(lease, entry)
+        # A thread that timed out keeps the lease until it returns.
         if entry.occupied is not None:
             await entry.occupied
         if outcome is None and not entry.lost and entry.withdraw():
@@ -302,7 +318,10 @@ class Slots:
         self._close(AttemptCompletion.of(lease, outcome, jitter, duration_us))
 
     def _throttle(self, throttled_entry: RunningAttempt) -> None:
-        """Requeue unstarted deliveries to a destination that is rate limiting us, without counting an attempt."""
+        """Requeue unstarted deliveries to a destination that is rate limiting us, without counting an attempt.
+
+        This includes destinations that share its account, since the same limit applies to them.
+        """
         for other_entry in list(self.running.values()):
             if (
                 other_entry is not throttled_entry
@@ -323,6 +342,7 @@ def _smallest_tenants_first(leases: Sequence[Lease]) -> Sequence[Lease]:
 def _outcome_after_error(entry: RunningAttempt, exc: BaseException) -> Outcome:
     """Return the outcome of an attempt whose task raised instead of returning one."""
     handler = entry.lease.handler
+    # Withdrawing prevents the handler from starting, and fails if it has already started.
     if not entry.withdraw():
         # SystemExit or an external cancellation fails this attempt but must not stop the others.
         _log.error("handler %s raised an unexpected exception", handler, exc_info=exc)

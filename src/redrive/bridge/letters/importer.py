@@ -72,10 +72,15 @@ class Importer:
         return started_at
 
     async def mark_drained(self, at: int) -> None:
-        """Record that everything dead-lettered before ``at`` is imported, which ends the watches up to that time."""
+        """Record that everything dead-lettered before ``at`` is imported.
+
+        A replay waits for a while to see whether a message fails again. This lets it end the waits that were over by
+        ``at``.
+        """
         await self._ledger.transact(lambda tx, now: self._update_queues(tx, "foreign_queue_drained", at), "maintenance")
 
     async def _import_batch(self, batch: Sequence[ReceivedMessage], topology: Topology) -> None:
+        """Store and acknowledge the valid messages, then stop the import if any message was invalid."""
         dead_letters, to_ack, problem = [], [], None
         for received in batch:
             try:
@@ -108,7 +113,11 @@ class Importer:
                 await asyncio.sleep(failures.record_failure(error))
 
     async def _stop(self, error: Exception) -> NoReturn:
-        """Keep workers from reading a message again and again, until an operator completes an import."""
+        """Mark the import as stopped in the ledger, and raise :class:`Conflict`.
+
+        Otherwise workers would keep receiving the message that caused ``error``. They resume once an operator has
+        completed an import.
+        """
         name = self._source.queue.name
         reason = error.message if isinstance(error, RedriveError) else type(error).__name__
 
@@ -120,6 +129,7 @@ class Importer:
         raise import_stopped_error(name, reason) from error
 
     def _update_queues(self, tx: Tx, statement: str, value: object) -> None:
+        """Run a named SQL statement with ``value`` for each configured queue that uses this dead-letter queue."""
         tx.many(sql(statement), [(queue.name, value) for queue in self._source.origins])
 
 
@@ -170,7 +180,7 @@ async def _query_topology(source: DeadLetterSource) -> Topology:
 
 
 async def _inspect_queue(queue: QueueSettings) -> tuple[int, int | None]:
-    """Return a queue's watch period in microseconds, and its depth."""
+    """Return how many microseconds a replay waits to see if a message fails again, and the queue's depth."""
     broker = open_broker(queue)
     try:
         watch_s = queue.watch or await broker.retry_window_s() or WATCH_S

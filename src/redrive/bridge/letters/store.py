@@ -75,16 +75,17 @@ def store(
 
 
 def _new_entries(tx: Tx, source: DeadLetterSource, dead_letters: Sequence[BrokerDeadLetter]) -> list[_PendingImport]:
-    """Skip the letters that are certainly stored, and number the identical ones.
+    """Return the dead letters to insert, skipping those whose unique broker ID was already imported.
 
-    Identical messages within a batch are never copies of each other, since the broker handed out both at once.
+    Where the ID is only a hash, identical messages are kept and numbered. One is marked as a possible copy if the
+    broker redelivered it and it matches a stored message, but never because of another message in the same batch.
     """
     entries = []
     batch_counts = Counter[str]()
     for dead_letter in dead_letters:
         queue = source.owner(dead_letter.origin)
         stored_rows = tx.rows(sql("foreign_known"), (queue.name, dead_letter.foreign_id))
-        # An interrupted import of a sibling stored the letter there if its origin was unknown.
+        # If its origin is unknown, an interrupted import may have stored it under any queue that shares the source.
         for sibling in source.origins if dead_letter.redelivered else ():
             stored_rows = stored_rows or tx.rows(sql("foreign_known"), (sibling.name, dead_letter.foreign_id))
         if dead_letter.unique and (stored_rows or batch_counts[dead_letter.foreign_id]):
@@ -114,7 +115,11 @@ def _to_delivery(entry: _PendingImport) -> NewDelivery:
 
 
 def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport) -> _Lineage:
-    """Find the replayed letter that has now failed again. The body is compared only if the message has no ID."""
+    """Find the earlier dead letter whose replay produced this message, and count the replays so far.
+
+    It is matched by the ID of the delivery that published the message, then by job ID. The body is compared only if the
+    message has neither.
+    """
     dead_letter = entry.letter
 
     def find_parent(statement: str, *parameters: object) -> _Lineage | None:
@@ -125,7 +130,7 @@ def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport) -> _L
         return None
 
     lineage = find_parent("foreign_parent_by_id", dead_letter.sent_as) if dead_letter.sent_as else None
-    for queue in source.origins:  # the parent can be stored under a sibling of its origin
+    for queue in source.origins:  # the parent can be stored under any queue that shares this dead-letter queue
         if dead_letter.job_id:
             lineage = lineage or find_parent("foreign_parent_by_job", queue.name, dead_letter.job_id)
         elif not dead_letter.sent_as:

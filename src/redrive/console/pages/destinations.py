@@ -102,7 +102,7 @@ def list_destinations(visit: UserContext) -> Response:
 
 
 def unhealthy_reason(one: DestinationSummary) -> str:
-    """Return the reason that a destination is unhealthy, or an empty string."""
+    """Return the reason that a destination is unhealthy, or an empty string if its health level (``does``) is 0."""
     return one.why or suggest_pause_reason(one) if one.does else ""
 
 
@@ -118,6 +118,8 @@ def _get_health(visit: UserContext) -> DestinationSummary:
     if destination_id in visit.destinations:
         visit.select_tenant(visit.destinations[destination_id][0])
     (health,) = Overview(visit.app.ledger).destinations(tenant=visit.tenant, only=destination_id)
+    # An unregistered destination, which jobs merely name, exists only if it has deliveries, an unhealthy state or
+    # recent attempts.
     if health.tenant is None and not (
         health.total or health.waits or health.running or health.does or (health.answers and health.answers.looked)
     ):
@@ -126,7 +128,7 @@ def _get_health(visit: UserContext) -> DestinationSummary:
 
 
 def show(visit: UserContext) -> Response:
-    """Render a destination's page."""
+    """Render a destination's page: its health level (``does``), recent responses, limits (``gate``) and history."""
     health = _get_health(visit)
     if health.tenant is not None and REMOVED_SUFFIX in health.name:
         return visit.redirect(f"/destinations/{health.destination}/remove")
@@ -139,6 +141,7 @@ def show(visit: UserContext) -> Response:
     gate = load_gate(visit, _limit_scope(visit))
     last_test = next((entry for entry in history if entry.kind == "destination.tested"), None)
     test_result = last_test_result(history, health.since_at or 0)
+    # If the destination is unhealthy, mark on the chart when that began.
     marker_at = health.since_at if health.does else None
     marker_text = describe_last_failure(health) if health.does >= HealthLevel.BREAKER else status_badge(health).word
     return visit.page(
@@ -204,7 +207,10 @@ def _describe_limit_origin(visit: UserContext, gate: GateView | None) -> str:
 
 
 def last_test_result(done: Iterable[TimelineEntry], since: int) -> LastTestResult:
-    """Return the result of the last test after ``since``. ``done`` is the destination's history, newest first."""
+    """Return the result of the last test after ``since``. ``done`` is the destination's history, newest first.
+
+    The verdict is ``changed`` if the settings were edited after that test, or after ``since`` if there was no test.
+    """
     changed = False
     for entry in done:
         if entry.at <= since:

@@ -57,7 +57,11 @@ _STEPS: Final = {
 
 
 def show(visit: UserContext) -> Response:
-    """Render the page for the replay's current state."""
+    """Render a replay's plan if it has not started, otherwise its progress.
+
+    ``view.shown`` is the preview that was stored with the plan. For a plan that needs approval, the ``changes``
+    parameter requests a comparison with the dead letters that match now, and the value ``_SEEN`` reuses a recent one.
+    """
     view = _get_replay(visit)
     state, now = view.standing(visit.now), visit.now
     audit_entries = visit.app.audit.list(AuditFilter(target=view.id), limit=100, actor=visit.actor).items

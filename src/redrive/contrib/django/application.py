@@ -36,9 +36,12 @@ class DjangoRedrive(Redrive):
         self.was_used = False
         """Whether a test ledger needs emptying, which is too slow to do after every test."""
         self._configured_name = self._database_name
+        """The database name before any test runner replaced it."""
         self._last_database_state: tuple[object, bool] | None = None
+        """The (database name, whether tests are running) pair for which the ledger URL was last chosen."""
         self._database_lock = threading.RLock()
         self._shared_url: str | None = None
+        """The URL of the ledger in Django's database, or None if a temporary SQLite ledger is used instead."""
         super().__init__("", environment=config.environment, **config.options)
         self._worker = replace(self._worker, solo_app=self._worker.solo_app or WORKER_APP)
         self.hooks.on_worker_start(self._prepare_connections)
@@ -89,6 +92,7 @@ class DjangoRedrive(Redrive):
     def url(self, url: str) -> None:
         if url:  # settle the default first, so that it does not replace this URL later
             self._follow_database()
+        # ``_place`` is the URL with an absolute path. ``_in_use`` becomes true once that ledger is opened.
         self._url, self._place, self._in_use = url, opening.with_absolute_path(url), False
 
     @property
@@ -110,7 +114,10 @@ class DjangoRedrive(Redrive):
                 self._follow_database()
 
     def _follow_database(self) -> None:
-        """Move to the current database. Test runners rename it without sending a signal."""
+        """Point the ledger at Django's current database, which test runners rename without sending a signal.
+
+        If Django's database cannot be used, switch to a temporary SQLite ledger.
+        """
         state = (self._database_name, is_testing())
         with self._database_lock:
             if state == self._last_database_state:

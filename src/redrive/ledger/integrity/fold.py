@@ -40,16 +40,19 @@ _DEFERRALS: Final = ("deferred", "interrupted")
 
 @lru_cache(maxsize=4096)
 def _cached_route_id(handler: str, envelope_version: int) -> int:
+    """Return the ID of a (handler, payload version) pair, which is called a route."""
     return identity.compute_route_id(handler, envelope_version)
 
 
 @lru_cache(maxsize=16384)
 def _cached_flow_id(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
+    """Return the ID of a flow: one tenant's queue for a handler, payload version and destination."""
     return identity.compute_flow_id(handler, envelope_version, destination, tenant)
 
 
 @lru_cache(maxsize=16384)
 def _cached_share_id(tenant: str) -> int:
+    """Return the ID under which a tenant takes turns with other tenants."""
     return identity.compute_share_id(tenant)
 
 
@@ -59,6 +62,7 @@ class ConsistencyRules:
     def __init__(self, entries: DeliveryHistory, policies: Mapping[int, Policy], times: ClockHistory) -> None:
         """Index one delivery's history for checking, by generation (0 is the original run, then one per replay)."""
         self.history = entries
+        # ``facts`` were fixed when the delivery was enqueued, and ``state`` changes as it runs.
         self.facts, self.state = entries.facts, entries.state
         self.policies = policies
         self.times = times
@@ -74,11 +78,14 @@ class ConsistencyRules:
             self.facts.first_queued_at,
         )
         self.grants = [original_generation, *entries.generations]
+        """The retry budget (attempt limit and deadline) of each generation."""
         self.latest = self.grants[-1].generation
+        """The number of the newest generation."""
         self.by_generation: dict[int, list[StoredAttempt]] = {}
         for attempt in entries.attempts:
             self.by_generation.setdefault(attempt.generation, []).append(attempt)
         self.current = self.by_generation.get(self.latest, [])
+        """The attempts of the newest generation."""
         self.last = entries.attempts[-1] if entries.attempts else None
         self.deferred = [entry for entry in entries.transitions if entry.kind in _DEFERRALS]
         self.withdrawn = {entry.generation for entry in entries.transitions if entry.kind == "withdrawn"}
@@ -222,7 +229,11 @@ class ConsistencyRules:
         previous: StoredAttempt | None,
         opened_at: Mapping[int, int],
     ) -> Iterator[RuleViolation]:
-        """Report an attempt that started before the due time set by an enqueue, reschedule, retry or deferral."""
+        """Report an attempt that started before the due time set by an enqueue, reschedule, retry or deferral.
+
+        ``fence`` is the attempt's fencing token, which numbers the delivery's leases and so orders its history.
+        ``opened_at`` has the first due time of each generation (the original run or a replay).
+        """
         min_fence, first_due = self.history.rescheduled(generation, fence) or (0, opened_at.get(generation, 0))
         due_times = [first_due]
         if previous is not None and previous.fence > min_fence:
@@ -295,7 +306,11 @@ class ConsistencyRules:
             yield RuleViolation("disposition", f"disposition is {label}, but the history implies {expected.label}")
 
     def dead_letter(self) -> Iterator[RuleViolation]:
-        """Check that each failed run of a delivery (``generation``), and no other, has a matching dead letter."""
+        """Check that each failed run of a delivery (``generation``), and no other, has a matching dead letter.
+
+        Only a failed run can be replayed, so every run before the latest has failed, unless it was withdrawn
+        unattempted.
+        """
         dead_letters = {record.generation: record for record in self.history.dead}
         for budget in self.grants:
             generation = budget.generation
@@ -371,6 +386,8 @@ class ConsistencyRules:
         Up to 0.3.0, only an unknown outcome set the flag. A replay also sets it for outcomes that retries do not treat
         as ambiguous, such as a 500 response.
         """
+        # Track three definitions: the one for retries (``ambiguous``), the one up to 0.3.0 (``had_unknown``) and the
+        # one for replays (``is_left_open``). A success, or proof that nothing took effect, clears them all.
         ambiguous = had_unknown = is_left_open = int(
             any(entry.kind == "imported" for entry in self.history.transitions)
         )
@@ -407,7 +424,11 @@ class ConsistencyRules:
         return hold
 
     def columns(self) -> Iterator[RuleViolation]:
-        """Check that the derived columns of a delivery's state row match values recomputed from its history."""
+        """Check that the derived columns of a delivery's state row match values recomputed from its history.
+
+        ``lane`` says whether it is queued as a first attempt, retry or replay. The scheduling IDs are hashes: ``route``
+        of the handler and payload version, ``share`` of the tenant, and ``flow`` of all these and the destination.
+        """
         facts = self.facts
         lane = Lane.REDRIVE if self.latest else Lane.FRESH
         if any(attempt.next_at is not None for attempt in self.current):
@@ -433,7 +454,9 @@ class ConsistencyRules:
     def deferrals(self) -> Iterator[RuleViolation]:
         """Check that the stored counts of deferrals (postponed attempts) agree with the delivery's history.
 
-        One history entry covers consecutive deferrals up to the next entry's fencing token.
+        Each lease has the next fencing token (``fence``), and one history entry covers consecutive deferrals up to the
+        next entry's token. ``own_faults`` counts the deferrals since the last attempt that were caused by a local
+        fault.
         """
         previous_fence = 0
         for attempt in self.history.attempts:
@@ -490,7 +513,10 @@ class ConsistencyRules:
             )
 
     def repeats(self) -> Iterator[RuleViolation]:
-        """Check that the logged duplicate and conflicting enqueues of a delivery match its stored totals."""
+        """Check that the logged duplicate and conflicting enqueues of a delivery match its stored totals.
+
+        Log rows are numbered from 1 up to a cap, which producers that write concurrently (``racing``) can exceed.
+        """
         rows = self.history.repeats
         duplicates, conflicts = self.history.totals
         numbers = [number for number, _, _ in rows]

@@ -123,6 +123,7 @@ def close_one(
     if is_current_lease(c, row):
         retry_state = _retry_state(row)
         policy = load_policy(tx, row.policy_version)
+        # Choose between finishing, retrying and dead-lettering. ``c.u`` is the random number for jitter.
         decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)
         extension_us = 0
         if decision.cause is DeadLetterCause.AGE_EXHAUSTED and (
@@ -132,6 +133,7 @@ def close_one(
             retry_state = retry_state._replace(deadline_at=row.deadline_at + extension_us)
             decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)
         replay = _replay_to_withdraw_to(tx, c.seq, row, decision)
+        # Its replay has stopped or it expired before any attempt, so reopen its previous dead letter.
         if replay is not None:
             decision = replace(decision, disposition=Disposition.DEAD, hold=HoldReason.NONE)
             _apply_decision(tx, now, worker, c, row, decision, policy, create_dead_letter=False)
@@ -213,7 +215,11 @@ def lock_blocked_gates(tx: Tx, closings: Sequence[AttemptCompletion], states: Ma
 
 
 def _block_destination(tx: Tx, now: int, completion: AttemptCompletion, row: StateRow, policy: Policy) -> None:
-    """Block the destination, or its whole credential scope, until the Retry-After time."""
+    """Stop sending to a destination that is rate limiting us, until its Retry-After time or for a default period.
+
+    The block covers all destinations in its credential scope, which share an account. Without Retry-After, an existing
+    adaptive rate limit slows the requests instead.
+    """
     wait_us = min(completion.outcome.retry_after_us or DEFAULT_BLOCK_US, policy.retry_after_cap)
     scope = gates.throttling_scope(tx, row.handler, row.destination)
     if not completion.outcome.retry_after_us and adaptive_rate.is_adaptive(tx, scope):
@@ -400,7 +406,11 @@ def _was_deferred(tx: Tx, completion: AttemptCompletion, row: StateRow) -> bool:
 
 
 def _handle_late_outcome(tx: Tx, now: int, completion: AttemptCompletion, row: StateRow) -> CompletionStatus:
-    """Handle an outcome whose lease has already ended or whose fencing token is stale."""
+    """Handle an outcome that arrives after its lease has ended, for example from a worker that was presumed lost.
+
+    A repeated outcome is ignored. A new one can finish the delivery if it has not been leased again since
+    (``LATE_ACCEPTED``). Otherwise it is only noted in the history (``EVIDENCE``).
+    """
     recorded_kind = recorded_outcome(tx, lease_key(completion))
     if recorded_kind is None:
         return CompletionStatus.ALREADY if _was_deferred(tx, completion, row) else CompletionStatus.UNKNOWN_LEASE

@@ -84,6 +84,10 @@ def _gate(destination: str) -> Gate:
 
 
 def _add_to_window(tx: Tx, now: int, tally: DestinationTally, window_start: int) -> BreakerWindow:
+    """Add a worker's results to the counts that a destination's circuit breaker evaluates, and return the totals.
+
+    Counts that began before ``window_start`` are reset first.
+    """
     params = (tally.destination, now, window_start, tally.succeeded, tally.failed)
     since, succeeded, failed = tx.rows(sql("breaker_window_add"), params)[0]
     return BreakerWindow(succeeded, failed, since)

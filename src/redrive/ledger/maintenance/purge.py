@@ -103,10 +103,13 @@ class _PurgeRun:
         self.rules = rules
         self.chunk = chunk
         self.remaining = self.left_tombstones = limit
+        """How many more deliveries, and how many more tombstones (IDs kept for deduplication), this run may delete."""
         self.dry_run = dry_run
         self.has_more = False
         self.counts = dict.fromkeys(FINAL_STATES, 0)
+        # The numbers of deleted event payloads, delivery tombstones and event tombstones.
         self.events = self.identities_forgotten = self.events_forgotten = 0
+        # Earlier runs have finished with events up to ``event_after``, and indexed deliveries up to ``frontier``.
         self.now, self.event_after, self.frontier = ledger.read_sync(self._read_cursors)
         self.cutoffs = {state: self._cutoff(rules.of(state)) for state in FINAL_STATES}
         self.latest_cutoff = self._cutoff(rules.shortest)
@@ -114,6 +117,7 @@ class _PurgeRun:
         self.records = RecordPurge(ledger, rules, self.now, chunk, dry_run=dry_run)
 
     def _read_cursors(self, tx: Tx) -> tuple[int, int, int]:
+        """Return the ledger time, and the last event and delivery sequence numbers that earlier purges saved."""
         _, event_after, _, _, frontier, _ = tx.rows(sql("retention_state"))[0]
         return ledger_now(tx, self.ledger.estimate()), event_after, frontier
 
@@ -134,6 +138,11 @@ class _PurgeRun:
         )
 
     def steps(self) -> Iterator[None]:
+        """Run the purge, yielding between transactions so that the caller can pause or stop.
+
+        Deliveries go first, scanned in ranges (spans). Then come unused events, tombstones (IDs kept for
+        deduplication), schedule history and other old records.
+        """
         if self.rules.shortest is not None:
             yield from self._purge_known_spans()
             yield from self._purge_new_spans()
@@ -202,6 +211,8 @@ class _PurgeRun:
         return len(enqueue_times) == _SPAN and any(at <= cutoff or at > self.now for at in enqueue_times)
 
     def _scan(self, after_seq: int, last_seq: int, limit: int) -> list[Row]:
+        """Read (seq, state, enqueue time, has an open dead letter, finish time) for a range of deliveries."""
+
         def query(tx: Tx) -> list[Row]:
             prefer_index_scans(tx)
             return tx.rows(sql("retention_look"), (after_seq, last_seq, limit))
@@ -237,7 +248,11 @@ class _PurgeRun:
     # Events and tombstones.
 
     def _purge_unused_events(self) -> Iterator[None]:
-        """Delete the payloads of expired events without deliveries. Later runs start at the first unexpired event."""
+        """Delete the payloads of expired events without deliveries. Later runs start at the first unexpired event.
+
+        ``scanned_to`` is the last event that this run has read, and ``cursor`` is the position saved for later runs.
+        The scan stops if a concurrent run moves that position.
+        """
         scanned_to = cursor = self.event_after
         cutoff = min(self.cutoffs[Disposition.DELIVERED], self.now - _MAX_TRANSACTION_US)
         while True:
@@ -308,11 +323,14 @@ class _PurgeRun:
                 yield
 
     def _delete_tombstones(self, statement: str, cutoff: int, limit: int) -> int:
+        """Delete up to ``limit`` expired tombstones, the IDs kept for deduplication, and return the number deleted."""
+
         def operation(tx: Tx, now: int) -> int:
             prefer_index_scans(tx)
             tx.rows(sql("purge_begin"))
             deleted_rows = tx.rows(sql(statement), (cutoff, limit))
             if deleted_rows and statement == "forget_identities":
+                # For deliveries, record the newest deleted tombstone and drop any details imported from a broker.
                 tx.run(sql("retention_count"), (0, max(row[0] for row in deleted_rows)))
                 tx.run(sql("foreign_forget"), (int_array(tx, (row[1] for row in deleted_rows)),))
             tx.rows(sql("purge_end"))
@@ -329,7 +347,9 @@ class _Span:
         self._run = run
         self._after_seq = after
         self.stay = False
+        """Whether any delivery remains in this range, so that a later purge must revisit it."""
         self._has_unfinished = 0
+        """1 if any delivery is unfinished or has an open dead letter."""
         self._oldest_kept_at: dict[Disposition, int] = {}
         self._expired: list[tuple[int, Disposition, int]] = []
         for seq, disposition, _, is_open, ended_at in rows:

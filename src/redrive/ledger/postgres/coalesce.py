@@ -64,9 +64,12 @@ class Coalescer:
         self._closed = False
         self._notified_at = float("-inf")
         self._notify_pending = False
+        """Whether work was committed without a NOTIFY, so that workers still need one."""
         self._next_batch: list[PendingWrite] = []
+        """Requests taken from the queue that did not fit in the previous batch."""
         self._blocked_executor: DaemonExecutor | None = None
         self._blocked_keys: Counter[bytes] = Counter()
+        """The IDs in requests that wait for another transaction's lock. New requests with these IDs must wait too."""
         self._blocked_count = 0
 
     def submit(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
@@ -198,12 +201,17 @@ class Coalescer:
             self._deliver_results([pending])
 
     def _untrack_blocked(self, pending: PendingWrite) -> None:
+        """Stop counting a request, and the IDs that it writes, as waiting for another transaction's lock."""
         with self._lock:
             self._blocked_count -= 1
             self._blocked_keys.subtract(set(keys_of(pending.request)))
             self._blocked_keys = +self._blocked_keys
 
     def _retry_blocked(self, pending: PendingWrite) -> None:
+        """Retry a request that another transaction's lock has blocked, and pass the result to its caller.
+
+        If it is still blocked, it is queued for another try until ``RETRY_TIMEOUT_S`` has passed.
+        """
         # With more blocked requests than threads, wait only briefly: the next request may already be unblocked.
         brief = self._blocked_count > BLOCKED_WRITE_THREADS or pending.tries == 0
         pending.tries += 1
@@ -225,7 +233,11 @@ class Coalescer:
         self._deliver_results([pending])
 
     def _next_group(self) -> list[PendingWrite]:
-        """Collect the next batch of requests that can share a statement."""
+        """Collect the next batch of requests that can share a statement.
+
+        They must have the same type and caller, have no ID in common, and fit the size limits. A request that does not
+        qualify is carried over to the next batch.
+        """
         group: list[PendingWrite] = []
         keys: set[bytes] = set()
         carried_over, self._next_batch = self._next_batch, []

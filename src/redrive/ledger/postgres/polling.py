@@ -39,6 +39,7 @@ class PollState:
     def __init__(self, transactions: Transactions, notifier: Notifier, due_positions: ResumePositions) -> None:
         self._transactions = transactions
         self._notifier = notifier
+        # Where scans of the due time and expiry indexes can resume, to skip entries that VACUUM has not yet removed.
         self._due_positions = due_positions
         self._expiry_positions = ResumePositions(EXPIRY_INTERVAL_S)
         self._phase = os.urandom(1)[0] / 256
@@ -68,7 +69,11 @@ class PollState:
         self._last_poll = None
 
     def _poll(self, routes: Collection[int], after: int) -> PollResult:
-        """Query the next due time and expiry, and save a position so that later polls skip dead index entries."""
+        """Query the next due time of the handler versions in ``routes``, and the next lease or delivery expiry.
+
+        If nothing has expired, save the position in the expiry index, so that later polls skip PostgreSQL's dead
+        entries.
+        """
         position = self._expiry_positions.find(_ALL_ROUTES, self._transactions.estimate())
         params = (array_literal(routes), after, START if position is None else position.at)
         poll = PollResult._make(self._transactions.peek(lambda tx: tx.rows(sql("look"), params), bare=True)[0])

@@ -100,9 +100,13 @@ class SqliteLedger:
         self._readers: list[sqlite3.Connection] = []
         self._pool: ThreadPoolExecutor | None = None
         self._rotations: dict[int, SqliteRotation] = {}
+        """Each worker's position in the round robin over handlers and tenants."""
         self._abandoned_claims = AbandonedClaims()
+        """Claims whose caller was cancelled before it received the leases."""
         self._watcher: sqlite3.Connection | None = None
+        """The connection with which :meth:`stamp` detects other connections' commits."""
         self._watcher_count = 0
+        """How many times that connection has been opened."""
         self._closed = False
         FORK_LOCK.before_forks.add(self, SqliteLedger.close_idle)
         fork.register_after_fork(self, SqliteLedger._reset_after_fork)
@@ -142,6 +146,7 @@ class SqliteLedger:
     # Enqueueing and publishing.
 
     def submit(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+        """Store an enqueue or publish request, along with the counts of earlier ``rejected`` calls by error code."""
         return self.transact_sync(_write_operation(order, rejected), "enqueue")
 
     async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
@@ -157,9 +162,11 @@ class SqliteLedger:
         return await self.run_in_async(connection, _write_operation(order, {}))
 
     def submit_own(self, tx: AnyTx, now: int, order: WriteRequest[R]) -> R:
+        """Store an enqueue or publish request made by redrive itself, in an open transaction."""
         return _write_operation(order, {})(tx, now)
 
     def accept_own(self, tx: AnyTx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
+        """Enqueue deliveries that redrive itself generated, independently and ignoring queue depth limits."""
         return enqueue.accept(tx, now, items, path=ENGINES_PATH, producer=ENGINES_PATH)
 
     def run_in(self, connection: Any, operation: AnyOperation[T]) -> T:
@@ -173,6 +180,8 @@ class SqliteLedger:
         """Keep the connections, which occupy no server."""
 
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:
+        """Call ``listener`` after each commit of a kind that may add work. Return a function that unsubscribes."""
+
         def committed(point: str) -> None:
             if point in _WAKEUP_POINTS:
                 listener()
@@ -254,7 +263,12 @@ class SqliteLedger:
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
     ) -> ClaimResult:
-        """Lease a batch of due deliveries to a worker, serving its handler versions (``routes``) in turn."""
+        """Lease a batch of due deliveries to a worker, serving its handler versions (``routes``) in turn.
+
+        ``wants`` is the number of first attempts, retries and replays to lease. ``solo`` selects only deliveries that
+        need an isolated process, and ``without`` excludes (handler, destination) pairs. ``granted`` receives the leases
+        before the commit, so that the heartbeat can extend them even if the event loop is busy.
+        """
         if sum(wants) <= 0 or not routes:
             return ClaimResult([], [])
         rotation = self._rotations.setdefault(worker, SqliteRotation())
@@ -274,15 +288,18 @@ class SqliteLedger:
         return await self._abandoned_claims.wait(worker, claim)
 
     async def report(self, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
+        """Record worker statistics, update circuit breakers, and return destinations whose breaker is not closed."""
         return await self.transact(lambda tx, now: worker_report.store_report(tx, now, worker, report, rules), "report")
 
     async def leftover(self, worker: int) -> list[Lease]:
+        """Return the leases that the worker was granted but never received because :meth:`claim` was cancelled."""
         return await self._abandoned_claims.pop_leases(worker)
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         return await self.writer.run(lambda tx, now: bulk_close.close(tx, now, worker, closings), "close")
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
+        """Renew a worker's leases, and return the sequence numbers of the deliveries that it no longer holds."""
         return await self.writer.run(lambda tx, now: reservations.extend(tx, now, worker, leases, lease_us), "extend")
 
     def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> RenewalResult:
@@ -297,7 +314,11 @@ class SqliteLedger:
         routes: Iterable[tuple[str, int]],
         lost_by: Callable[[int], int] = no_grace_period,
     ) -> ReapResult:
-        """Process expired leases and deliveries, given the handler versions that live workers can run."""
+        """Process expired leases and deliveries, given the handler versions that live workers can run.
+
+        ``u`` holds random numbers for retry jitter. ``lost_by(now)`` can return an earlier time to give workers a grace
+        period before their leases count as lost.
+        """
         own_routes = frozenset(routes)
 
         def operation(tx: RawTx, now: int) -> ReapResult:
@@ -313,6 +334,7 @@ class SqliteLedger:
         return await self.read(lambda tx: bool(tx.rows(sql("reap_due"), (self._now_in(tx),))[0][0]))
 
     async def next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
+        """Return the first due time later than ``after`` for any (handler, payload version) in ``routes``, or None."""
         route_ids = [identity.compute_route_id(*route) for route in routes]
 
         def query(tx: Tx) -> int | None:
@@ -322,6 +344,7 @@ class SqliteLedger:
         return await self.read(query)
 
     async def outstanding(self, routes: Sequence[tuple[str, int]]) -> bool:
+        """Return whether any (handler, payload version) in ``routes`` has an unfinished delivery that is not held."""
         route_ids = [identity.compute_route_id(*route) for route in routes]
         return await self.read(lambda tx: any(tx.rows(sql("outstanding"), (route_id,))[0][0] for route_id in route_ids))
 
@@ -335,6 +358,7 @@ class SqliteLedger:
         return (self._watcher_count << 32) + stamp  # data_version restarts on each new connection
 
     def estimate(self) -> int:
+        """Estimate the ledger's time in microseconds without querying the database."""
         return self.clock.estimate()
 
     async def now(self) -> int:

@@ -194,7 +194,11 @@ def merge_backlogs(parts: Iterable[Live]) -> Live:
 
 
 def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> WaitGroup | None:
-    """Count a tenant's due deliveries for one destination, using the claim index."""
+    """Count a tenant's due deliveries for one destination as a lower bound, using the index that workers claim from.
+
+    The index is keyed by handler version (``route``), kind of attempt (``lane``: first, retry or replay), tenant
+    (``share``) and the tenant's queue for the destination (``flow``).
+    """
     share, total, first = compute_share_id(tenant), 0, (0, 0)
     for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         handler, version = tx.rows(sql("route_name"), (route,))[0]
@@ -222,7 +226,9 @@ class LoadMeter:
     def __init__(self, tx: Tx, now: int, window_us: int = WINDOW_US) -> None:
         self.tx, self.now, self.window_us = tx, now, window_us
         self.gates: Mapping[Gate, GateView] = {view.gate: view for view in gates.list_gates(tx, now)}
+        """The limits and state of each restricted scope, such as a tenant or destination."""
         prefer_index_scans(tx)
+        # The handler names and the number of slots of each live worker.
         self.fleet = [
             ({handler for handler, _ in json.loads(routes)}, slots)
             for routes, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
@@ -281,12 +287,17 @@ class LoadMeter:
         return rows[0][0], rows[0][-1]
 
     def load(self, gate: Gate, waiting: Count | None = None) -> Load:
-        """Compare a scope's load with its maximum throughput. ``waiting`` is queried if it is not given."""
+        """Compare the arrival rate of a limit scope (``gate``), such as a tenant, with its maximum throughput.
+
+        Throughput is bounded by worker slots, rate limits and concurrency limits. ``waiting`` is the number of due
+        deliveries, and is queried if it is not given.
+        """
         scopes, handler = self.enclosing_scopes(gate)
         worker_slots = [slots for handlers, slots in self.fleet if handler is None or handler in handlers]
         if waiting is None:
             waiting = self.count_due(gate)
-        # One destination is limited by the regular slots.
+        # Workers can have separate slots for webhooks. Use those for the webhook handler, or for a scope with several
+        # handlers while webhooks have the largest backlog. One destination is limited by the regular slots.
         is_mixed = handler is None and gate.kind is not GateKind.DESTINATION
         is_webhooks = gate == _WEBHOOKS or (is_mixed and waiting.count > 0 and self._busiest_handler == _WEBHOOKS)
         separate_slots = webhook_slots(self.tx, self.now) if is_webhooks else []
@@ -395,6 +406,7 @@ def limited_overloads(meter: LoadMeter) -> list[Load]:
         and view.gate.kind in (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT)
     ]
     for gate in limited_gates[:_MAX_LIMITED_SCOPES]:
+        # Assume a backlog of one at first, so that the real backlog is counted only for likely overloads.
         if meter.load(gate, Count(1)).over and (load := meter.load(gate)).over:
             overloaded.append(load)
     return overloaded

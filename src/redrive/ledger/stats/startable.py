@@ -22,9 +22,10 @@ MAX_COUNT_QUERIES: Final = 100
 
 
 def count_startable(tx: Tx, now: int, routes: Iterable[tuple[str, int]], cap: int) -> tuple[int, int | None]:
-    """Return how many due deliveries of ``routes`` their limits allow to start, up to ``cap``, and the oldest due time.
+    """Return how many due deliveries could start within their limits, up to ``cap``, and the oldest due time.
 
-    The count is at least 1 if there are too many flows to examine.
+    ``routes`` lists the (handler, payload version) pairs to count. The count is at least 1 if there are too many queues
+    to examine.
     """
     prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
@@ -57,9 +58,9 @@ def _count_startable(
 ) -> tuple[Count, int | None]:
     """Count the due deliveries that fit each limit's free ``capacity``, and return the oldest due time.
 
-    ``includes`` selects the handler versions, by route ID.
-
-    After ``queries_left`` count queries, each remaining flow counts as one delivery.
+    ``includes`` selects the handler versions, by route ID. Deliveries are counted by flow: one tenant's queue for a
+    handler version and destination. Flows under the same limits share a count query, and after ``queries_left``
+    queries, each remaining flow counts as one delivery.
     """
     admitted: list[tuple[int, int]] = []
 
@@ -85,6 +86,7 @@ def _count_startable(
                 admit(scopes, len(members), now)
             else:
                 admit(scopes, *tx.rows(sql("due_in_line"), (json.dumps(members), now, free_capacity))[0])
+    # Add the due deliveries outside the ready queue: scheduled ones, and those that need an isolated process.
     staged_rows = tx.rows(sql("due_aside"), (now, MAX_FLOWS + 1))
     for route, count, due_at, *names in staged_rows:
         if includes(route):

@@ -63,7 +63,10 @@ class _Sample(NamedTuple):
         )
 
     def tombstone_bytes(self, sizes: _RowBytes) -> float:
-        """Estimate the disk usage that remains after retention."""
+        """Estimate the size of the tombstone that keeps the ID for deduplication after the delivery is deleted.
+
+        Work without an idempotency key leaves no tombstone.
+        """
         if self.event_id is not None:
             keyless = is_keyless_event(self.event_id, self.tenant, self.key)
         else:
@@ -106,8 +109,10 @@ def measure(tx: Tx, estimate: int, rules: RetentionRules | None) -> LedgerStorag
     rules, sizes = rules or RetentionRules(), _ROW_BYTES[tx.dialect]
     window_us = min(DAY, rules.shortest or DAY)  # older deliveries may have been deleted
     samples, weight = _sample_since(tx, ledger_now(tx, estimate) - window_us)
+    # The number of deliveries per day that each sampled delivery represents.
     per_day = weight * DAY / window_us
     kept_forever = tuple(name for name, period_us in rules.items() if period_us is None)
+    # Size multiplied by time kept. At a steady arrival rate, this determines the eventual size.
     byte_us = sum(
         sample.stored_bytes(sizes) * (rules.of(sample.final_state) or 0)
         + sample.tombstone_bytes(sizes) * (rules.identity or 0)

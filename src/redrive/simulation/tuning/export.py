@@ -118,7 +118,11 @@ def _outage_tables(
 
 
 def _failure_tables(background: Sequence[FailedDelivery], deliveries: int, totals: Totals) -> Iterator[str]:
-    """Describe the failures outside outages, grouped by the number of attempts that failed."""
+    """Yield the TOML tables that describe the failures outside outages (``background``) as fractions.
+
+    ``invalid`` deliveries were rejected permanently. A lost acknowledgement is assumed for an unknown outcome with at
+    most two attempts. Other failures are grouped by the number of attempts that failed.
+    """
     invalid, lost_acks = deliveries * totals.rejected_first / totals.deliveries, 0
     population = max(deliveries, invalid + len(background))
     counts_by_attempts, durations = Counter[int](), dict[int, int]()
