@@ -84,6 +84,7 @@ class Operation:
         if not isinstance(actor, Actor):
             return
         require_permission(actor, self.role, self.action)
+        # An actor limited to some tenants or event types may only call operations that filter by them (``partition``).
         for kind, allowed, required_partition in (
             ("tenants", actor.tenants, BY_TENANT),
             ("event types", actor.event_types, BY_EVENT_TYPE),
@@ -131,7 +132,7 @@ def operations_of(service: type) -> Iterator[Callable[..., Any]]:
 
 
 def request_fields(method: Callable[..., Any]) -> dict[str, inspect.Parameter]:
-    """Map the names of a derived route's parameters to the method's parameters.
+    """Map the parameter names of the REST endpoint generated from ``method`` to the method's own parameters.
 
     ``actor`` and callbacks are not sent. A duration such as ``window_us`` is sent as text, under the name ``window``.
     """

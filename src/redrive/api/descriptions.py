@@ -28,7 +28,7 @@ def _load_tables() -> dict[str, dict[str, str]]:
 
 
 def find_description(name: str) -> str | None:
-    """Return the description of a derived operation or response schema, if it differs from the derived text."""
+    """Return the OpenAPI description that replaces a generated operation's or schema's own text, if there is one."""
     return _load_tables()["derived"].get(name)
 
 

@@ -99,6 +99,9 @@ def process_batch(
 ) -> BatchResult:
     """Remove up to ``size`` rows, and finish the partition if no removable row remains.
 
+    A partition is the part of a sweep that the job ``delivery`` processes. ``fence`` is the attempt's fencing token,
+    which is higher for each later attempt.
+
     With ``skip``, the cause for which the database rejected the next row, count that row and move past it instead.
 
     Raises :class:`LeaseLost` if a later attempt has begun, :class:`NoPartition` and :class:`NotDone`.
@@ -120,6 +123,7 @@ def process_batch(
     # Ledger time may be ahead, so a row must also have expired by the clock of its own database.
     as_of = min(sweep.due_at, own_time(db))
     cutoff_at = min(sweep.cutoff_at, as_of - policy.keep_us)
+    # The scope may shrink from the one authorised when the sweep began, but must never grow beyond it.
     admitted_scope = replace(Scope.for_partition(partition.bounds, sweep.admitted_cutoff_at), as_of=as_of)
     if policy.periods is not None:
         tenant_cutoff_at = db.execute(*rows.tenant_cutoff(replace(admitted_scope, cutoff_at=cutoff_at))).scalar_one()
@@ -213,7 +217,11 @@ def _skip_next_row(db: Connection, rows: Rows, scope: Scope) -> RemovedRows:
 
 
 def _has_untried_rows(rejections: RejectedRows, remaining: ExpiredRowCounts, deleted: int) -> bool:
-    """Return whether a pass that skipped rows has freed others, such as parents in a tree."""
+    """Return whether to scan the partition again after a pass in which the database rejected some rows.
+
+    That is worthwhile if the pass deleted rows, and more rows are deletable (``free``) than were rejected. For example,
+    deleting the leaves of a tree makes their parents deletable.
+    """
     return remaining.free > rejections.count and deleted > rejections.deleted_before
 
 
@@ -234,7 +242,10 @@ def without_positions(bounds: dict[str, Any]) -> dict[str, Any]:
 
 
 def _with_blocked_counts(bounds: dict[str, Any], remaining: ExpiredRowCounts) -> tuple[dict[str, Any], str | None]:
-    """Return the bounds and the problem that record how many expired rows must stay because of related rows."""
+    """Record how many expired rows must stay because of related rows.
+
+    Returns the partition's JSON column ``bounds`` with those counts, and a description for the report or None.
+    """
     if not remaining.blocked and "blocked" not in bounds:
         return bounds, None
     problem = ", ".join(f"{count:,} blocked by {table}" for table, count in remaining.blocked_by.items())
@@ -253,7 +264,10 @@ def _write_receipt(db: Connection, partition: Any, removed: RemovedRows, details
 
 
 def _lock_partition(db: Connection, delivery: str, fence: int) -> Any:
-    """Lock and return a delivery's sweep partition. Raises :class:`LeaseLost` if a later attempt has taken it over."""
+    """Lock and return a delivery's sweep partition. Raises :class:`LeaseLost` if a later attempt has taken it over.
+
+    ``fence`` is this attempt's fencing token, which is higher for each later attempt.
+    """
     partition = db.execute(_LOCK_PARTITION, {"mine": delivery}).one_or_none()
     if partition is None:
         raise NoPartition
@@ -286,7 +300,10 @@ def _postpone_partition(db: Connection, partition: Any, now: int, versions: dict
 
 
 def record_problem(db: Connection, delivery: str, problem: str, *, failing: bool) -> None:
-    """Record a partition's problem for the sweep report. See :data:`FAILING`."""
+    """Record an unfinished partition's problem for the sweep report.
+
+    ``failing`` means that every attempt will fail until an operator fixes the problem, such as a renamed column.
+    """
     partition = db.execute(_LOCK_PARTITION, {"mine": delivery}).one_or_none()
     if partition is not None and partition.result is None:
         bounds = {name: value for name, value in partition.bounds.items() if name != "failing"}
@@ -295,16 +312,20 @@ def record_problem(db: Connection, delivery: str, problem: str, *, failing: bool
 
 
 def handover_delay_us(since: int, now: int) -> int | None:
-    """Return the microseconds to postpone a delivery so that another worker can run it, or None to stop waiting.
+    """Return the microseconds to postpone a delivery so that another worker can run it.
 
-    The delay grows with the time after ``since``, when the delivery was first postponed.
+    The delay grows with the time after ``since``, when the delivery was first postponed. Returns None once the total
+    allowed wait, ``LEFT_US``, has passed.
     """
     remaining_us = since + LEFT_US - now
     return max(MINUTE, min(now - since, remaining_us)) if remaining_us > 0 else None
 
 
 def _final_result(deleted: int, remaining: ExpiredRowCounts, narrowed: int) -> PartitionResult:
-    """Choose a finished partition's result: done if it deleted rows, or else the reason that it deleted none."""
+    """Choose a finished partition's result: done if it deleted rows, or else the reason that it deleted none.
+
+    ``narrowed`` counts the rows that were kept because the retention period was lengthened during the sweep.
+    """
     if deleted:
         return PartitionResult.DONE
     if remaining.blocked:

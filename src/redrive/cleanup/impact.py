@@ -137,7 +137,10 @@ def _describe_emptied_tenant(db: Connection, rows: Rows, cutoff_at: int, limit: 
 
 
 def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tuple[HoldCount, ...]:
-    """Add the number of rows that each source protects, including those that have not expired."""
+    """Set ``covered`` on each source of legal holds: the number of rows that it protects, expired or not.
+
+    Only sources with open holds are counted, a page of tenants at a time.
+    """
     active_sources = {(source.table, source.source) for source in sources if source.open}
 
     @cache

@@ -58,7 +58,10 @@ def lock_installation(db: Connection) -> None:
 
 
 def install(db: Connection, holds: Iterable[Holds]) -> None:
-    """Create or upgrade redrive's required tables and the guards of ``holds``. Removes no guard."""
+    """Create or upgrade redrive's required tables, and the triggers (guards) on the legal hold tables ``holds``.
+
+    A guard makes a new hold wait for running delete batches. No existing guard is removed.
+    """
     lock_installation(db)
     ddl, guards = Ddl(db), list(holds)
     triggers = TriggerChanges(db, ddl)
@@ -159,6 +162,7 @@ def check_unused(db: Connection, policies: Collection[str]) -> None:
 
 
 def _reasons_in_use(db: Connection, policies: Collection[str]) -> Iterator[str]:
+    """Yield the reasons not to uninstall: unfinished sweeps, stored data, or another application's triggers."""
     ddl = Ddl(db)
     if ddl.exists(SWEEP) and ddl.exists(PARTITION):
         has_work = sa.exists().where(PARTITION.c.sweep == SWEEP.c.sweep, PARTITION.c.result.is_(None))

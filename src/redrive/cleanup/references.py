@@ -69,7 +69,7 @@ class SchemaCatalog:
     # Tables
 
     def canonical_name(self, table: str) -> str:
-        """Return a table's canonical name."""
+        """Return a table's name as the database spells it, so that different spellings compare equal."""
         if table not in self._names:
             if self.is_postgres:
                 name = _unquoted(self.db.execute(statement("known_as"), {"name": quote_table(table)}).scalar_one())
@@ -198,6 +198,7 @@ class SchemaCatalog:
         """Return the foreign keys that apply to rows of a table, including those declared on single partitions."""
         tables = {*self.parts(table), *self.partition_of(table)}
         keys = [self._normalised(key) for key in self._foreign_keys if key.table in tables]
+        # PostgreSQL repeats a foreign key for each partition of the table that it refers to. Drop the copies.
         return [key for key in keys if not any(replace(key, to=parent) in keys for parent in self.partition_of(key.to))]
 
     @cached_property

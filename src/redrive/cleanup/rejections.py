@@ -37,11 +37,11 @@ class RejectedRows:
 
     @classmethod
     def from_bounds(cls, bounds: Mapping[str, Any]) -> Self:
-        """Read the rejections from a partition's bounds."""
+        """Read the rejections stored in a sweep partition's JSON column ``bounds``."""
         return cls(**bounds.get("rejections", {}))
 
     def to_bounds(self, bounds: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a partition's bounds with these rejections."""
+        """Return a copy of a sweep partition's JSON column ``bounds`` that stores these rejections, if any."""
         other_bounds = {name: value for name, value in bounds.items() if name != "rejections"}
         return other_bounds if self == RejectedRows() else {**other_bounds, "rejections": asdict(self)}
 
@@ -71,15 +71,19 @@ class Bisection:
         self._limit: int | None = None
 
     def limit(self, size: int) -> int:
-        """Return the size of the next batch, which is at most ``size``."""
+        """Return the size of the next batch: ``size``, or less during and shortly after a search for a rejected row."""
         return min(size, self._limit or size)
 
     def record_rollback(self, size: int) -> None:
-        """Record that a batch was rolled back."""
+        """Record that the database rejected one of the next ``size`` rows, and halve the batch size to find it."""
         self._suspect_count, self._limit = size, max(1, size // 2)
 
     def record_commit(self, size: int, *, skipped: bool) -> None:
-        """Adjust the bisection's batch size limit after a batch was committed or ``skipped`` the rejected row."""
+        """Adjust the bisection's batch size limit after a batch was committed or ``skipped`` the rejected row.
+
+        Keep halving while the rejected row is among the next ``_suspect_count`` rows. After skipping it, restart at one
+        row and double the size with each commit.
+        """
         if self._limit is not None:
             self._suspect_count = 0 if skipped else max(0, self._suspect_count - size)
             self._limit = 1 if skipped else max(1, self._suspect_count // 2) if self._suspect_count else 2 * size
@@ -98,6 +102,7 @@ def find_rejection(exc: BaseException | None) -> sa.exc.DBAPIError | None:
 
 
 def _is_from_trigger(exc: sa.exc.DBAPIError) -> bool:
+    """Return whether a database error was raised by a trigger or function, rather than by a constraint."""
     error: Any = exc.orig
     if isinstance(error, sqlite3.Error):
         # ON DELETE RESTRICT has the same code as RAISE.
@@ -106,6 +111,7 @@ def _is_from_trigger(exc: sa.exc.DBAPIError) -> bool:
     error_class = (error.sqlstate or "")[:2]
     if error.diag.source_function == "exec_stmt_raise":  # RAISE can choose any SQLSTATE; class 40 requests a retry
         return error_class != "40"
+    # Class P0 is a PL/pgSQL error. Class 22 is a data exception, which has a context if a function caused it.
     return error_class == "P0" or (error_class == "22" and error.diag.context is not None)
 
 

@@ -153,7 +153,11 @@ def awaits_confirmation(row: Any) -> bool:
 
 
 def build_sweep_view(db: Connection, row: Any) -> SweepView:
-    """Summarise a sweep's current state from its database row and the totals of its partitions."""
+    """Summarise a sweep's current state from its database row and the totals of its partitions.
+
+    ``admitted_at`` is set once all partitions have been created. ``narrowed`` counts rows kept because the retention
+    period was lengthened.
+    """
     partition_columns = PARTITION.c
     columns = (
         partition_columns.deleted,
@@ -246,7 +250,11 @@ def count_receipts(db: Connection, sweep: str) -> int:
 def tenant_results(
     db: Connection, policy: RetentionPolicy, rows: Rows, sweep: str, standing: Standing, after: str | None = None
 ) -> Iterator[TenantView]:
-    """Yield each tenant's result in admission order, optionally starting ``after`` a tenant."""
+    """Yield a sweep's result for each tenant, in partition order, optionally starting ``after`` a tenant.
+
+    A tenant's counts are summed over its partitions, and its state is their worst. ``standing`` looks up the state of a
+    partition's job. ``narrowed`` counts rows kept because the retention period was lengthened.
+    """
     row, last_number = load_sweep(db, sweep), 0
     # A changed policy would count different rows.
     countable_rows = rows if policy.may_do(row.subject) else None
@@ -357,6 +365,7 @@ def _orphan_problems(db: Connection, sweep: str) -> Iterable[str]:
 
 
 def _chain_problems(partition: Any, receipts: Sequence[Any]) -> Iterable[str]:
+    """Recompute the hash chain of a partition's receipts, one per batch, and yield the first discrepancy."""
     digest = ""
     for number, receipt in enumerate(receipts, 1):
         receipt_fields = {name: value for name, value in receipt._mapping.items() if name != "digest"}

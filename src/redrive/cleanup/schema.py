@@ -67,6 +67,7 @@ class _Builder:
         self._policy = policy
         self._tenant = tenant_path(catalog, policy)
         self._peers = [peer for peer in policy.peers if self._policy_applies(peer)]
+        """The application's other policies for this database, which protect any of their rows that this one reaches."""
         self._holds = [
             declaration
             for source_policy in (policy, *self._peers)
@@ -74,8 +75,10 @@ class _Builder:
             if self._hold_applies(declaration)
         ]
         self._nullified: list[TableLink] = []
+        """Foreign keys that the database resets when a row is deleted (SET NULL or SET DEFAULT)."""
         self._node_count = 0
         self._resolved: dict[tuple[str, int], Protection] = {}
+        """The results of :meth:`_resolve_hold`, by table and ``id()`` of the hold's declaration."""
         self._ownership = Ownership(catalog, policy, self._peers, lambda table: bool(self._holds_on(table)))
 
     def build(self) -> Graph:
@@ -90,11 +93,13 @@ class _Builder:
                 )
         key = policy.key_columns
         if catalog.is_partitioned(root.table) and not catalog.is_unique(root.table, key):
+            # A unique key of a partitioned table must include the partitioning columns, so add them.
             wider_key = next(
                 (unique_key for unique_key in catalog.unique_keys(root.table) if set(key) < set(unique_key)), ()
             )
             key = tuple(dict.fromkeys((*key, *wider_key)))
         order = self._deletion_order(root)
+        # A foreign key blocks the deletion, unless the referring rows are deleted before the database checks it.
         for position, node in enumerate(order):
             for reference in node.references:
                 earlier_nodes = order[: position if reference.immediate and node.path else position + 1]
@@ -135,12 +140,17 @@ class _Builder:
     # The tree
 
     def _build_node(self, table: str, path: tuple[TableLink, ...], lineage: tuple[Child, ...] | None) -> Node:
-        """Build a node and its descendants. ``lineage`` is None for a table reached by a cascade."""
+        """Build the node for the rows of ``table`` that a deletion reaches, and the nodes below it.
+
+        ``path`` has the links from the swept table, and is empty for that table itself. ``lineage`` has the policy's
+        nested ``children`` entries that lead here, or is None for a table reached by ON DELETE CASCADE.
+        """
         self._node_count += 1
         if self._node_count > MAX_NODES:
             message = f"deleting from {self._policy.table} reaches other tables by more than {MAX_NODES} paths"
             raise ConfigError(message, param="children", hint="sweep the dependent tables instead, or use soft_delete")
         node = self._protected_node(table, path, declared=lineage is not None)
+        # A child table's own retention policies keep its unexpired rows, unless delete_unexpired lists the table.
         if path and not any(table in self._catalog.parts(name) for name in self._policy.delete_unexpired):
             peers = (peer for peer in self._peers if peer.deletes and self._shares_rows(peer, peer.table, table))
             node.retentions = [self._build_retention(node, peer) for peer in peers]
@@ -158,9 +168,12 @@ class _Builder:
         return node
 
     def _add_child(self, node: Node, lineage: tuple[Child, ...]) -> None:
-        """Add a declared child table below ``node``. Raises :class:`ConfigError` if it cannot be a child."""
+        """Add the policy's ``children`` entry ``lineage[-1]`` below ``node``, so that its rows are deleted too.
+
+        ``lineage`` lists the nested entries that lead to it. Raises :class:`ConfigError` if it cannot be a child.
+        """
         table = lineage[-1].table
-        # A declared child ends where its declaration does, so it may be in its parent's own table.
+        # The policy's nesting is finite, so a child in its parent's own table cannot cause endless recursion.
         if self._catalog.canonical_name(table) != node.table and (reason := self._cannot_descend(node, table)):
             hint = "remove it from children; a row stays while a foreign key from that table refers to it"
             raise ConfigError(f"{table} cannot be a child: {reason}", param="children", hint=hint)
@@ -199,6 +212,7 @@ class _Builder:
             for child in node.children
             if catalog.overlap(child.table, key.table) and set(child.path[-1].pairs) <= key.pairs
         ]
+        # Ignore the key if all of the referring rows are already deleted as children of this node.
         if any(
             child_link.where is None and key.table in catalog.parts(child_link.table) for child_link in followed_links
         ):
@@ -257,7 +271,12 @@ class _Builder:
     # The rules that protect a node
 
     def _protected_node(self, table: str, path: tuple[TableLink, ...], *, declared: bool) -> Node:
-        """Build a node with its own and its inherited legal holds."""
+        """Build the node for the rows of ``table`` that the links in ``path`` reach from the swept table.
+
+        Attach the legal holds on the table itself, and those inherited from the parent rows that own its rows.
+        ``declared`` is false if the table was found through a foreign key rather than listed in the policy.
+        """
+        # Reading a table's columns checks that it exists, and caches their types for the graph.
         self._catalog.columns(table)
         node = Node(table, path, declared)
         node.protections = list(dict.fromkeys(self._node_protection(node, source) for source in self._holds_on(table)))
@@ -269,9 +288,14 @@ class _Builder:
         return node
 
     def _holds_on(self, table: str) -> list[_Declaration]:
+        """Return the legal holds that any applicable policy declares on the rows of ``table``."""
         return [source for source in self._holds if self._shares_rows(source.policy, source.table, table)]
 
     def _shares_rows(self, policy: RetentionPolicy, table: str, other_table: str) -> bool:
+        """Return whether ``policy``'s ``table`` has rows in common with ``other_table``, for example as a partition.
+
+        Raises :class:`ConfigError` if ``table`` is a view of ``other_table``.
+        """
         if self._catalog.overlap(table, other_table):
             return True
         if self._catalog.is_view_of(table, other_table):
@@ -298,11 +322,16 @@ class _Builder:
         return self._resolved.setdefault((table, id(declaration)), protection)
 
     def _node_protection(self, node: Node, declaration: _Declaration) -> Protection:
-        """Resolve a legal hold source on a node's table, omitting the tenant lookup if the batch's tenant applies."""
+        """Resolve a legal hold that is declared on a node's own table, and decide how it finds a row's tenant.
+
+        Each batch deletes the rows of one tenant. ``tenant=None`` means that the hold is matched against that tenant,
+        and ``same_tenant`` names a column that must contain it.
+        """
         protection = self._resolve_hold(node.table, declaration)
         tenant = protection.tenant
         if tenant == self._tenant_of(node):
             return replace(protection, tenant=None)
+        # The hold uses a different tenant column, on the row itself. Only a child table may have one.
         if tenant and not tenant.links and self._tenant:
             if node.path:
                 return replace(protection, tenant=None, same_tenant=tenant.column)
@@ -312,15 +341,17 @@ class _Builder:
         return protection
 
     def _inherited_protection(self, node: Node, steps: tuple[OwnerStep, ...], declaration: _Declaration) -> Protection:
-        """Resolve a legal hold source that a node's rows inherit from the ancestor rows at the end of ``steps``.
+        """Resolve a legal hold that a node's rows inherit from the ancestor rows at the end of ``steps``.
 
-        If both tenant columns have the same name, owners are expected to belong to the batch's tenant, so that a new
-        hold waits for that tenant only. Otherwise it waits for the batches of all tenants.
+        Adding a hold waits for running delete batches, each of which covers one tenant. If both tenant columns have the
+        same name, the ancestors must belong to the batch's tenant (``same_tenant``), so that a new hold waits for that
+        tenant's batches only. Otherwise it waits for the batches of all tenants.
         """
         protection = self._resolve_hold(steps[-1].parent, declaration)
         tenant, node_tenant = protection.tenant, self._tenant_of(node)
         if tenant is None or node_tenant is None or tenant.column != node_tenant.column:
             return protection
+        # The batch's tenant is already read from this ancestor, so no further check is needed.
         if (*steps, *tenant.steps) == node_tenant.steps:
             return replace(protection, tenant=None)
         return replace(protection, tenant=tenant if tenant.links else None, same_tenant=tenant.column)

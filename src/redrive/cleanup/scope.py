@@ -65,5 +65,5 @@ class ExpiredRowCounts(NamedTuple):
 
     @property
     def due(self) -> int:
-        """All expired rows."""
+        """All expired rows: deletable (``free``), under a legal hold, or blocked by related rows."""
         return self.free + self.held + self.blocked

@@ -136,6 +136,10 @@ class _Draft:
         self._set_option("tenant", False, "No NOT NULL column looks like a tenant.")
 
     def _suggest_age(self) -> None:
+        """Choose by name the time column that decides when a row is deleted.
+
+        A column that stores a deletion deadline becomes ``expires``. Otherwise, write ``age`` and ``keep``.
+        """
         units = dict(self._time_columns())
         times = [name for name in units if not matching_names([name], HOLD)]
         deadlines = matching_names(
@@ -179,11 +183,16 @@ class _Draft:
                 sample = sa.select(column).where(column.is_not(None)).limit(_SAMPLE_SIZE).subquery()
                 value = self._catalog.db.scalar(sa.select(sa.func.max(sample.c[0])))
                 if isinstance(value, int | float):
+                    # Guess the unit: it must place the largest sampled value 1 to 200 years after the Unix epoch.
                     yield from ((name, unit) for unit, us in UNITS.items() if 1 < value * us / (365 * DAY) < 200)
                 elif not isinstance(column_type, NUMBERS):
                     yield name, None
 
     def _suggest_holds(self) -> None:
+        """Write the ``holds`` option from the columns and tables whose names suggest legal holds.
+
+        If a possible hold is unclear, including one on a parent table, leave the option commented out for review.
+        """
         sources = [self._hold_column(name) for name in matching_names(self._columns, HOLD)]
         tables = {table: self._hold_table(table) for table in self._hold_tables}
         sources += filter(None, tables.values())
@@ -223,7 +232,11 @@ class _Draft:
         return {"where": f"{self._quote(name)} IS NOT NULL"}
 
     def _hold_table(self, table: str) -> dict[str, Any] | None:
-        """Describe a hold table, or return None if its link to the swept table is unclear."""
+        """Build the ``holds`` entry for a legal hold table, or return None if its link to the swept table is unclear.
+
+        ``object`` is the hold's column that identifies the protected row, and ``names`` is the column that it refers to
+        if that is not the key.
+        """
         columns, source = self._catalog.columns(table), dict[str, Any](table=table)
         keys = [key for key in self._catalog.to(self._table) if self._catalog.overlap(key.table, table)]
         stem = re.escape(to_snake_case(split_name(self._table)[1]).removesuffix("s"))

@@ -225,6 +225,7 @@ def check_schema_access(db: Connection) -> None:
 
 
 def __getattr__(name: str) -> Any:
+    """Keep the names that have moved to other modules importable from this one."""
     if name not in _MOVED:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(f"redrive.cleanup.{_MOVED[name]}"), name)

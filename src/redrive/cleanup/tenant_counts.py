@@ -36,6 +36,7 @@ def run_each(
     if graph.tenant is None or rows.policy.divide is not None or not is_typed(rows.conditions.tenant_column()):
         yield from ((scope, db.execute(*build(rows, scope)).all()) for scope in scopes)
         return
+    # Cache a query builder that reads the tenant from the outer query's list of tenants instead of a parameter.
     if (_TENANTS,) not in rows.built:
         rows.built[(_TENANTS,)] = Rows(rows.policy, graph, sa.literal_column(f"{_TENANTS}.redrive_tenant", TEXT))
     names = sa.func.unnest(sa.bindparam("1tenants", type_=sa.ARRAY(TEXT)))
@@ -43,6 +44,7 @@ def run_each(
     remaining = iter(scopes)
     while group := list(islice(remaining, GROUP_SIZE)):
         statement, parameters = build(rows.built[(_TENANTS,)], group[0])
+        # Run the statement as a correlated subquery for each tenant, and collect its rows as a JSON array.
         result = sa.select(sa.func.json_agg(sa.func.to_json(array(statement.subquery().c)))).scalar_subquery()
         query = sa.select(result).select_from(tenants).order_by(tenants.c.redrive_position)
         results = db.scalars(query, {**parameters, "1tenants": [str(scope.tenant) for scope in group]})
@@ -51,7 +53,8 @@ def run_each(
 
 def count_matching(rows: Rows, tests: Iterable[Test]) -> sa.ColumnElement[int]:
     """Count the rows of the swept table that satisfy any of the tests."""
-    # An aggregate that mentions only the tenant would belong to the enclosing query, so mention the row too.
+    # SQL assigns an aggregate that mentions only an outer query's columns, such as the tenant, to that outer query.
+    # Counting "key IS NULL", which is itself never NULL, equals count(*) but mentions this table.
     never_null = rows.conditions.table.c[rows.graph.key[0]].is_(None)
     return sa.func.count(never_null).filter(sa.or_(*tests))
 

@@ -145,6 +145,7 @@ def gate_options(kind: str, name: str, names: Mapping[str, str]) -> str:
         is_ambiguous = sum(other_name == display_name for other_name in names.values()) > 1
         display_name = name if is_ambiguous else display_name
     elif kind == "destination" and name in names.values():
+        # Without --as-is, the name would select the webhook destination instead of this job destination.
         extra_flag = " --as-is"
     return f"--{kind} {shlex.quote(display_name)}{extra_flag}"
 

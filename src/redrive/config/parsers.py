@@ -79,6 +79,7 @@ class Setting(NamedTuple):
     def parse(self, raw: Any, text: bool) -> Any:
         """Validate a value from a file or, with ``text``, from an option or variable."""
         value = self.option(self.type.from_text(raw) if text else raw, self.name)
+        # A setting that maps to a WorkerSettings attribute (self.worker) is also validated by that class.
         return value if self.worker is None else getattr(WorkerSettings(**{self.worker: value}), self.worker)
 
 
@@ -91,7 +92,10 @@ def setting(
     worker: str | None = None,
     secret: bool = False,
 ) -> Any:
-    """Declare a field of ``Settings``. A callable ``default`` computes the default."""
+    """Declare a field of ``Settings``. A callable ``default`` computes the default.
+
+    ``worker`` names the ``WorkerSettings`` attribute that the field sets. A ``secret`` is omitted from ``repr``.
+    """
     displayed_default = None if callable(default) else value_type.display(default)
     option = Option(value_type.read, description, displayed_default, default_text, value_type.unit)
     arguments: dict[str, Any] = {"default_factory" if callable(default) else "default": default}
@@ -171,13 +175,13 @@ def _parse_seconds(raw: Any, name: str) -> float:
 
 def _parse_networks(raw: Any, name: str) -> tuple[str, ...]:
     networks = _strings(raw, name)
-    AddressPolicy.build(allowed_private=networks)
+    AddressPolicy.build(allowed_private=networks)  # raises if a network is invalid
     return networks
 
 
 def _parse_ports(raw: Any, name: str) -> tuple[int, ...]:
     ports = sorted({integer(item, name) for item in _list(raw)})
-    AddressPolicy.build(allowed_ports=ports)
+    AddressPolicy.build(allowed_ports=ports)  # raises if a port is invalid
     return tuple(ports)
 
 

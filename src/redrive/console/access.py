@@ -60,9 +60,12 @@ class Access:
         self._app = app
         self._resolve_actor = resolve_actor
         self.origin = origin
+        """The console's public URL, if a proxy rewrites the Host header."""
         self._failures: Counter[str] = Counter()
+        """Failed sign-ins by client address during the minute numbered ``_minute``."""
         self._minute = 0
         self._denials = DenialRecorder(app, 1, together=True)
+        """Writes denied requests to the audit log, at most one per minute for all users together."""
 
     @property
     def uses_host_auth(self) -> bool:

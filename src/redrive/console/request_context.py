@@ -301,6 +301,9 @@ class UserContext(RequestContext):
 
         ``told`` lists pauses that the page already describes, which get no banner. When ``state`` changes, the browser
         reloads the whole page instead of updating its live regions.
+
+        Templates receive these helpers: ``called`` names a destination, ``doubted`` counts deliveries that may already
+        have taken effect, and ``repeats_at`` counts the duplicates that a destination reported.
         """
         pauses = [pause for pause in self.pauses if str(pause.number) not in told]
         running_replays = self.app.releases.list_running(actor=self.actor)
@@ -335,6 +338,7 @@ class UserContext(RequestContext):
 
     def describe_destinations(self, view: RedriveView) -> str:
         """Describe a replay's destinations: ``accounting``, ``3 destinations``."""
+        # view.shown is the plan's stored preview, in which "again" counts a group's deliveries to replay.
         return self.name_or_count(group["destination"] for group in view.shown.get("groups", ()) if group["again"])
 
     def name_or_count(self, destinations: Iterable[str]) -> str:

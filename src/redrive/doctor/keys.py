@@ -33,6 +33,7 @@ def stem_key(key: str, at: int) -> tuple[str, str]:
     def mask_timestamp(match: re.Match[str]) -> str:
         nonlocal kinds
         digits = match[0].partition(".")[0]
+        # Scale seconds or milliseconds to 16-digit microseconds. Keep a longer number, or one that is far from ``at``.
         if abs(int(digits) * 10 ** (16 - len(digits)) - at) > _NEAR_US if len(digits) <= 16 else True:
             return match[0]
         kinds += "T"
@@ -50,6 +51,10 @@ def is_specific(text: str) -> bool:
 
 
 def describe_difference(keys: Iterable[tuple[str, int]]) -> str:
-    """Describe how most of the keys differ, or return '' if unclear. Each key comes with its creation time."""
+    """Name the parts, timestamps or random values, in which most of the keys differ. Return '' if that is unclear.
+
+    Each key comes with its creation time. Keys are grouped by their text without those parts (the stem), and the
+    largest group must have more keys than there are groups.
+    """
     ((_, kinds), count), *other_stems = Counter(stem_key(key, at) for key, at in keys).most_common()
     return " and ".join(_PART_LABELS[kind] for kind in reversed(kinds)) if count > 1 + len(other_stems) else ""

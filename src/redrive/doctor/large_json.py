@@ -26,7 +26,10 @@ class TooLarge(ValueError):
 
 
 def decode(text: str, at: int) -> tuple[Any, int]:
-    """Return the value at offset ``at`` and its end. Raises :class:`TooLarge`, or ValueError for invalid JSON."""
+    """Return the value at offset ``at`` and its end. Raises :class:`TooLarge`, or ValueError for invalid JSON.
+
+    Tries ever larger slices of the text (``WINDOWS``), so that a huge value is never decoded in full.
+    """
     for size in WINDOWS:
         try:
             value, length = _DECODER.raw_decode(text[at : at + size])
@@ -47,6 +50,7 @@ class JsonMembers:
     """
 
     def __init__(self, text: str, at: int, holds_entries: Callable[[str], bool]) -> None:
+        """Start at offset ``at`` of ``text``. ``holds_entries`` tells whether an object key may contain log entries."""
         self._text, self._holds_entries = text, holds_entries
         self.at = at
 

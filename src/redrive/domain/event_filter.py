@@ -56,6 +56,7 @@ class EventFilter:
         if not patterns:
             return True
         segments = event_type.split(".")
+        # A filter that ends in ** needs at least one further segment. Any other needs exactly as many as it has.
         if len(segments) <= len(patterns) if self._matches_suffix else len(segments) != len(patterns):
             return False
         return all(pattern in ("*", segment) for pattern, segment in zip(patterns, segments, strict=False))

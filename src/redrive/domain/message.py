@@ -102,6 +102,7 @@ def _tag(value: Any) -> Any:
 
 
 def _untag(document: dict[str, Any]) -> Any:
+    """Restore a value that :func:`_tag` wrote as an object such as ``{"$bytes": ...}``. Keep other objects as is."""
     tag = next(iter(document), "")
     return _TAGS[tag](document[tag]) if tag in _TAGS else document
 

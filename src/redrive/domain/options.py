@@ -128,7 +128,10 @@ def errors_at(path: str = "", *, param: str | None = None, kind: type[InvalidInp
 
 
 def _instance(kind: Any, expected: str, unquoted: str | None = None) -> Reader:
-    """Return a reader for a type. Text that matches ``unquoted`` would be valid without its quotes."""
+    """Return a function that checks that a setting's value is of type ``kind``, described as ``expected``.
+
+    If the value is a string that matches the pattern ``unquoted``, the error suggests removing its quotes.
+    """
 
     def read(raw: object, name: str) -> Any:
         if not isinstance(raw, kind) or (isinstance(raw, bool) and kind is not bool):

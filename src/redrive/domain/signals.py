@@ -80,6 +80,7 @@ class Postponed(Retry):
     """
 
     def __init__(self, after: timedelta | str, *, alone: bool = False) -> None:
+        """Delay the whole destination by ``after``, or with ``alone`` only this delivery."""
         super().__init__(after, block=not alone)
 
 

@@ -26,7 +26,9 @@ class ScrapeQueue:
     def __init__(self, render: Callable[[], str]) -> None:
         self._render = render
         self._lock = threading.Lock()
+        """Lets one metrics request render at a time."""
         self._slots = threading.BoundedSemaphore(_MAX_SCRAPES)
+        """Limits the number of requests that are rendering or waiting to."""
 
     def answer(self) -> tuple[int, str]:
         """Run one scrape and return its HTTP status and body."""

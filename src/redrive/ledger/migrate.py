@@ -50,7 +50,7 @@ class SchemaMigration:
 
     @property
     def breaking(self) -> bool:
-        """Whether this migration locks out older releases and therefore belongs to the second phase."""
+        """Whether this migration locks out older releases, and therefore waits for ``redrive migrate --finish``."""
         return any(line.strip() == "-- breaking" for line in self.text.splitlines())
 
     @property
@@ -101,7 +101,11 @@ def pending_migrations(known: Sequence[SchemaMigration], version: int, *, finish
 
 
 def check_usable(known: Sequence[SchemaMigration], version: int, where: str) -> None:
-    """Raise :class:`LedgerVersion` if the ledger lacks a migration that this release requires."""
+    """Raise :class:`LedgerVersion` if the ledger lacks a migration that this release requires.
+
+    Breaking migrations, which lock out older releases, wait for ``migrate --finish``. They are required only if a
+    compatible migration follows them.
+    """
     required_version = max(migration.version for migration in known if not migration.breaking or migration.version == 1)
     if version >= required_version:
         return

@@ -72,6 +72,7 @@ def prepare_job(
     """Validate a job and build its delivery. ``known`` is its handler, if registered in this application."""
     name = spec.handler
     tenant, scope, destination, key = spec.tenant, spec.scope, spec.destination, spec.key
+    # Only plain strings use the cached check, because other values may be unhashable.
     are_strings = type(name) is type(tenant) is type(destination) is str and (scope is None or type(scope) is str)
     (_check_names_cached if are_strings else _check_names)(name, tenant, scope, destination)
     if name == WEBHOOK:
@@ -117,6 +118,7 @@ def prepare_job(
     )
     if spec.if_pending is not None or spec.debounce is not None or spec.max_wait is not None:
         delivery = _apply_merge_options(spec, delivery)
+    # Built-in queue handlers have an admit hook, which validates and completes the delivery.
     return delivery if known is None or known.admit is None else known.admit(delivery)
 
 

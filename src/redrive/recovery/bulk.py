@@ -113,6 +113,7 @@ class Bulk:
         return _BulkRun(self._ledger, deliveries, actor, reason=reason).report(seen)
 
     def _rate(self, requested_rate: Rate | str | None, actor: str) -> Rate:
+        """Return the retry rate. The role's maximum caps the default, and a faster explicit rate is refused."""
         rate = Rate.parse(requested_rate) if isinstance(requested_rate, str) else requested_rate or DEFAULT_RATE
         role_limit = self._rules.ceiling(role_of(actor))
         if role_limit is None or rate.interval_ns >= role_limit.rate.interval_ns:
@@ -139,16 +140,22 @@ class _BulkRun:
     def __init__(
         self, ledger: Ledger, deliveries: Deliveries, actor: str, *, rate: Rate | None = None, reason: str | None = None
     ) -> None:
+        """Prepare a retry if ``rate`` is given, or else a cancellation. Without a ``reason``, it is only a preview."""
         check_label(actor, "actor")
         self._ledger, self._deliveries = ledger, validate(deliveries)
         if isinstance(filters := self._deliveries, DeliveryFilter):
             self._deliveries = ledger.read_sync(lambda tx: lookup.restrict_filters(tx, actor, filters))
         self._actor, self._rate, self._reason = actor, rate, reason
         self._next_slot_ns = self._as_of = 0
+        """The due time for the next retried delivery, and the time (microseconds) at which the selection was made."""
         self._ids = None if isinstance(self._deliveries, DeliveryFilter) else set(self._deliveries)
 
     def report(self, preview: BulkReport | None = None) -> BulkReport:
-        """Process every batch and return the totals."""
+        """Process every batch and return the totals.
+
+        The run is a retry if it has a rate, and otherwise a cancellation. Without a reason, it changes nothing.
+        ``preview`` is an earlier report, and excludes the deliveries accepted since then from a filter's matches.
+        """
         as_of = (
             preview.selected_at
             if preview
@@ -199,7 +206,7 @@ class _BulkRun:
     def _batches(self, as_of: int) -> Iterator[_Batch]:
         """Preview or apply the bulk action in batches, then handle rows that were locked one at a time."""
         for seqs in batches(self._ledger, self._deliveries, self._actor, as_of):
-            if self._reason is None:
+            if self._reason is None:  # a preview
                 yield self._ledger.read_sync(partial(self._plan_batch, now=as_of, seqs=seqs))
                 continue
             batch, contended = self._ledger.transact_sync(partial(self._change_unlocked, seqs=seqs))
@@ -248,7 +255,11 @@ class _BulkRun:
                 )
 
     def _plan_batch(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
-        """Decide which deliveries the bulk retry or cancellation changes, and count the reasons for skips."""
+        """Decide which deliveries the bulk retry or cancellation changes, and count the reasons for skips.
+
+        ``seqs`` are the deliveries' sequence numbers. The run is a retry if it has a rate, and otherwise a
+        cancellation.
+        """
         rows = [row for row in load(tx, seqs, self._actor) if self._was_selected(row)]
         batch = _Batch(max(self._next_slot_ns, now * 1000))
         if is_unrestricted_actor(self._actor):
@@ -256,7 +267,7 @@ class _BulkRun:
         scopes = _scope_lookup(tx, now)
         for row in rows:
             skip_reason: str | None
-            if row.disposition > Disposition.LEASED:
+            if row.disposition > Disposition.LEASED:  # neither waiting nor running
                 skip_reason = "dead" if row.disposition == Disposition.DEAD else "finished"
             elif self._rate:
                 skip_reason = self._schedule(
@@ -311,7 +322,10 @@ class _BulkRun:
 
 
 def _count_effects(tx: Tx, rows: Sequence[BulkCandidate]) -> Counter[str]:
-    """Count deliveries by their :class:`Ambiguity`, or by their :class:`EffectVerdict` if it is certain."""
+    """Count deliveries by whether an earlier attempt took effect at the receiver.
+
+    The key is the :class:`EffectVerdict` if that is certain, and otherwise the kind of :class:`Ambiguity`.
+    """
     prefer_index_scans(tx)
     return Counter(
         judgement.ambiguity or judgement.verdict for judgement in assess_effects(tx, [row.seq for row in rows]).values()

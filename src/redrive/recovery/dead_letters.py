@@ -174,6 +174,7 @@ class DeadLetters:
         # A failover can give a number to another dead letter, so each number is paired with its delivery ID.
         dead_letters = set(zip(current.numbers, current.deliveries, strict=True))
         if seen is not None:
+            # Keep only the previewed dead letters. If the preview has no delivery IDs (None), the number must suffice.
             previewed = dict(zip_longest(seen.numbers, seen.deliveries))
             dead_letters = {
                 (number, delivery_id)

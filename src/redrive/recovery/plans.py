@@ -501,6 +501,10 @@ def _restrict_to_actor(tx: Tx, selection: Selection | Resend, actor: str) -> Sel
 
 
 def _store_items(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, bool]]) -> None:
+    """Add dead letters to the replay plan ``number``, unless another replay has taken any of them.
+
+    Each of ``letters`` is (dead letter number, delivery sequence number, whether it may have taken effect).
+    """
     if redrives.other_replays(tx, now, number, (seq for _, seq, _ in letters)):  # planned since the preview
         raise Conflict(
             "some of the selected deliveries are now in another replay",

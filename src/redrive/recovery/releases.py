@@ -371,21 +371,26 @@ class Releases:
 
     def run(self, stop: threading.Event) -> None:
         """Advance all active replays until none is left or ``stop`` is set."""
-        pause_s, rests = 0.0, dict[tuple[str, str], float]()
+        pause_s, step_delays_s = 0.0, dict[tuple[str, str], float]()
         while not stop.wait(pause_s):
             active_replays = self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
             if not active_replays:
                 return
-            # A newly started or resumed replay is not in ``rests``, so it advances immediately.
-            rests = {
-                (redrive_id, state): rests.get((redrive_id, state), 0.0) - pause_s
+            # A newly started or resumed replay has no delay yet, so it advances immediately.
+            step_delays_s = {
+                (redrive_id, state): step_delays_s.get((redrive_id, state), 0.0) - pause_s
                 for redrive_id, state in active_replays
             }
-            rests |= {key: self.step(key[0]) for key, remaining_s in rests.items() if remaining_s <= 0.0}
-            pause_s = min(POLL_INTERVAL_S, *rests.values())
+            step_delays_s |= {
+                key: self.step(key[0]) for key, remaining_s in step_delays_s.items() if remaining_s <= 0.0
+            }
+            pause_s = min(POLL_INTERVAL_S, *step_delays_s.values())
 
     def advance(self) -> bool:
-        """Advance every active replay once, and return whether an idle worker should wait for more deliveries."""
+        """Advance every active replay once, and return whether a worker that exits when idle should keep running.
+
+        It should if a replay made progress or has more to send. Without progress, first sleep until a step is due.
+        """
         active_replays = self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
         steps = {redrive_id: self._step(redrive_id) for redrive_id, _ in active_replays}
         previous_progress, self._last_progress = (

@@ -62,6 +62,7 @@ class _Pool:
     def __init__(self, start: Callable[[], JobProcess]) -> None:
         self._start = start
         self._idle: dict[JobProcess, asyncio.TimerHandle] = {}
+        """Each idle process, with the timer that stops it if it stays unused."""
         self._stopping: set[asyncio.Task[str]] = set()
 
     def reuse(self) -> JobProcess | None:
@@ -132,6 +133,7 @@ class _IsolatedHandler:
         return await self._job.execute(lease, guard, self._call)
 
     async def _call(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
+        """Run the job in an idle or new child process. Return None without running it if its lease is not valid."""
         reused = self._pool.reuse()
         try:
             process = reused or await self._pool.start()

@@ -47,7 +47,9 @@ class FanOut:
 
     def __init__(self) -> None:
         self._revision: int | None = None
+        """The version of the destination registry for which ``_matches`` is valid."""
         self._matches: dict[tuple[str, str], list[Subscriber]] = {}
+        """The subscribed destinations, by (tenant, event type)."""
 
     def refresh(self, tx: Tx) -> None:
         """Clear the cache if the registry has changed. Call once per transaction, before :meth:`subscribers`."""
@@ -79,7 +81,9 @@ class _CacheEntry:
 
     def __init__(self, record: DestinationRecord | None, revision: int) -> None:
         self.record = record
+        """None if no destination has this ID."""
         self.revision = revision
+        """The version of the destination registry at which the record was last read."""
         self.compiled: CompiledDestination | None = None
 
 
@@ -124,11 +128,16 @@ class DestinationCache:
         self._secrets = SecretCache()
         self._state = _RegistryState(None, [], None)
         self._checked_at = self._invalidated_at = float("-inf")
+        """When the ledger was last checked for changes, and when :meth:`invalidate` was last called."""
         self._entries: OrderedDict[str, _CacheEntry] = OrderedDict()
+        """Cached destinations by ID, least recently used first."""
         self._schemas: tuple[list[tuple[str, str]], Schemas] | None = None
+        """The (event type, JSON Schema text) pairs that were last compiled, and the result."""
         self._waiters: list[tuple[str, asyncio.Future[_CacheEntry]]] = []
+        """The destination ID and future of each :meth:`load` call that waits for the ``_loader`` task."""
         self._loader: asyncio.Task[None] | None = None
         self._failure: LedgerError | None = None
+        """The last read's error, which is raised again without a query until ``_retry_at``."""
         self._retry_at = 0.0
 
     def invalidate(self) -> None:
@@ -241,7 +250,7 @@ class DestinationCache:
     ) -> dict[str, _CacheEntry]:
         """Store the result of a read, and return the entries of the destinations that it was for."""
         self._state = update.state
-        if started_at > self._invalidated_at:  # otherwise the read may predate the change that forget() announced
+        if started_at > self._invalidated_at:  # otherwise the read may predate a call of invalidate()
             self._checked_at = started_at
         for destination_id, record in update.records.items():
             entry = self._entries.get(destination_id)

@@ -142,7 +142,7 @@ class OutcomeTable:
         """
         items = acknowledge.split(",") if isinstance(acknowledge, str) else acknowledge
         ranges = [(_parse_status_range(key, "overrides"), kind) for key, kind in (overrides or {}).items()]
-        ranges.sort(key=lambda item: item[0][0] - item[0][1])
+        ranges.sort(key=lambda item: item[0][0] - item[0][1])  # widest first, so that narrower ranges overwrite it
         kinds_by_status: dict[int, OutcomeKind] = {}
         for (low, high), kind in ranges:
             kinds_by_status.update(dict.fromkeys(range(low, high + 1), _parse_kind(kind, "overrides")))
@@ -166,7 +166,7 @@ class OutcomeTable:
         if isinstance(observation, TransportFailure):
             return self._classify_failure(observation)
         status = observation.status
-        base_outcome = self._rows.get(status)
+        base_outcome = self._rows.get(status)  # a cache of outcomes by status
         if base_outcome is None:
             base_outcome = self._rows[status] = self._outcome_for_status(status)
         retry_after: bytes | None = None

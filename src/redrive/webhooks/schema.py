@@ -65,6 +65,7 @@ class CompiledSchema:
         except RecursionError:
             _refuse("the schema is nested too deeply")
         self._validator = _Validator(schema, registry=registry)
+        # Validate a few sample values, to find faults that appear only when the schema is used.
         for probe in _PROBES:
             try:
                 self._validator.is_valid(probe)
@@ -99,6 +100,7 @@ class CompiledSchema:
         return text[:MAX_LOCATION]
 
     def _format_key(self, key: str) -> str:
+        """Format a key for an error's path. A key that the schema does not name is payload data, so it is masked."""
         if key not in self._declared_properties:
             return ".*"
         return f".{key}" if _SIMPLE_KEY.fullmatch(key) else f"[{json.dumps(key)}]"

@@ -24,11 +24,16 @@ class BatchSize:
     def __init__(self, maximum: int) -> None:
         self._maximum = maximum
         self._size = float(maximum)
+        """A moving average of the ideal number of deliveries per claim."""
         self._cpu_s = 0.0
+        """The thread's CPU time at the last claim."""
         self._failures = 0
+        """The worker's total of failed attempts at the last non-empty claim."""
         self._failure_ratio = 0.0
+        """A moving average of the fraction of attempts that fail."""
         self._tenants: set[str] = set()
         self._multi_tenant_until = 0.0
+        """The monotonic time until which the worker counts as serving several tenants."""
 
     @property
     def limit(self) -> int:
@@ -40,6 +45,8 @@ class BatchSize:
         """Adapt the claim size to the CPU time per delivery, given a claim and the total ``failures`` so far.
 
         ``is_backlog`` means that this claim and the previous one were full, so that the worker did not wait in between.
+
+        The size and the failure ratio are moving averages, in which each observation has a weight of one quarter.
         """
         cpu_s = time.thread_time()
         if tenants := {lease.tenant for lease in leases}:

@@ -57,6 +57,11 @@ class ClaimPlanner:
     """
 
     def __init__(self, slots: Slots, routes: Routes, settings: WorkerSettings, siblings: Siblings | None) -> None:
+        """Set up the planning of claims, the queries with which a worker leases due deliveries.
+
+        ``routes`` lists the worker's (handler, payload version) pairs. ``siblings`` reports the load of the other
+        worker processes under the same supervisor.
+        """
         self._slots = slots
         self._routes = routes
         self._settings = settings
@@ -71,14 +76,15 @@ class ClaimPlanner:
         self._batch_size = BatchSize(self._max_size) if settings.has_default_slots else None
         self._last_plan = ClaimPlan(0, ())
         self._was_full = False
+        """Whether the last claim was full, meaning that it may have left due work behind."""
         self._last_full_claim_at = 0.0
-        self._backlogged: frozenset[tuple[str, str]] = frozenset()
-        """The omissions of the last full claim. A claim that omits more is looking past its backlog."""
-        self._drained: frozenset[tuple[str, str]] = frozenset()
+        self._full_claim_omissions: frozenset[tuple[str, str]] = frozenset()
+        """The kinds of work, destinations and tenants that the last full claim omitted for lack of free slots."""
+        self._drained_omissions: frozenset[tuple[str, str]] = frozenset()
         self._drained_until = 0.0
-        """Until this time, a bulk claim that omits ``_drained`` is assumed to find nothing."""
-        self._skipped = 0
-        """The least number of flows that the current search has passed over."""
+        """Until this time, a claim that omits all of ``_drained_omissions`` is assumed to find nothing."""
+        self._scanned_flows = 0
+        """A lower bound on the per-destination queues (flows) that consecutive empty claims have scanned."""
         self.is_pausing = False
         """Whether :meth:`plan` last chose to wait although there was room."""
         self.new_room = asyncio.Event()
@@ -89,11 +95,16 @@ class ClaimPlanner:
         return self._within_limits(self._routes)
 
     def plan(self, starting_count: int = 0) -> ClaimPlan | None:
-        """Plan the next claim, given that ``starting_count`` deliveries are about to start. Return None to wait."""
+        """Plan the next claim, given that ``starting_count`` deliveries are about to start. Return None to wait.
+
+        If a backlog leaves room for only a small claim, try a larger *bulk* claim, which also omits the jobs and
+        destinations that have few free slots.
+        """
         plan = self._plan(starting_count, bulk=False)
+        # If the last full claim has just filled some slots, wait briefly for them before looking for other work.
         self.is_pausing = (
             plan is not None
-            and not plan.omitted <= self._backlogged
+            and not plan.omitted <= self._full_claim_omissions
             and time.monotonic() < self._last_full_claim_at + PAUSE_S
         )
         if plan is None or self.is_pausing:
@@ -105,8 +116,9 @@ class ClaimPlanner:
         return plan
 
     def plan_spare(self) -> ClaimPlan | None:
-        """Plan a claim for the spare slots, for when slow destinations fill the others."""
+        """Plan a claim for the spare slots: extra capacity for other destinations while slow ones fill the worker."""
         count, excluded = self._slots.spare_slot_request()
+        # By default, handlers that run application code may not exceed the configured number of slots.
         routes = self._routes if self._slots.handlers + count <= self._settings.slots else self._spare_routes
         size = self._within_cleanup_limit(count)
         return ClaimPlan(size, self._within_limits(routes), excluded, partial=True) if size else None
@@ -119,14 +131,16 @@ class ClaimPlanner:
     def received(self, claimed: ClaimResult) -> bool:
         """Record the result of the last claim, and return whether more work may be due."""
         is_more_due = len(claimed.leases) == self._last_plan.size or claimed.more
-        self._skipped = self._skipped + _FLOWS_PER_SEARCH if claimed.more and not claimed.leases else 0
-        if self._skipped > len(self._last_plan.excluded) >= _FLOWS_PER_SEARCH:
-            # So many excluded destinations cut every claim short. Stop after one pass over them.
-            is_more_due, self._skipped = False, 0
+        self._scanned_flows = self._scanned_flows + _FLOWS_PER_SEARCH if claimed.more and not claimed.leases else 0
+        if self._scanned_flows > len(self._last_plan.excluded) >= _FLOWS_PER_SEARCH:
+            # The ledger scans a limited number of per-destination queues (flows) per claim. With this many excluded
+            # destinations, every claim reports that more is due, so stop after one pass over them.
+            is_more_due, self._scanned_flows = False, 0
         if is_more_due:
-            self._backlogged, self._last_full_claim_at = self._last_plan.omitted, time.monotonic()
+            self._full_claim_omissions, self._last_full_claim_at = self._last_plan.omitted, time.monotonic()
         elif self._last_plan.partial:
-            self._drained, self._drained_until = self._last_plan.omitted, time.monotonic() + _BULK_PAUSE_S
+            # This claim left out the busiest work and found little else, so do not repeat it immediately.
+            self._drained_omissions, self._drained_until = self._last_plan.omitted, time.monotonic() + _BULK_PAUSE_S
         if self._batch_size is not None:
             self._batch_size.observe(claimed.leases, self._slots.failures, is_backlog=self._was_full and is_more_due)
         self._was_full = is_more_due
@@ -140,15 +154,18 @@ class ClaimPlanner:
                 self.new_room.set()
 
     def jobs_reopened(self) -> bool:
-        """Return whether the last claim omitted jobs and there is room for one now."""
+        """Return whether the last claim left out jobs for lack of capacity, and a job could start now."""
         return self._last_plan.omits_jobs and self._job_capacity() > 0
 
     def _is_drained(self, plan: ClaimPlan) -> bool:
-        """Return whether a recent bulk claim with at least the same scope emptied its backlog."""
-        return time.monotonic() < self._drained_until and plan.omitted >= self._drained
+        """Return whether ``plan`` would probably find nothing, because a recent claim emptied all that it covers."""
+        return time.monotonic() < self._drained_until and plan.omitted >= self._drained_omissions
 
     def _plan(self, starting_count: int, *, bulk: bool) -> ClaimPlan | None:
-        """Size a claim to the free job and webhook slots, omitting a kind that has none. None means wait."""
+        """Size a claim to the free job and webhook slots, omitting a kind that has none. None means wait.
+
+        A ``bulk`` claim stays large by also omitting the jobs and destinations that have few free slots.
+        """
         job_capacity = self._job_capacity() - starting_count
         if self._slots.webhooks is None:
             webhook_capacity, excluded = self._slots.free - starting_count, list[tuple[str, str]]()
@@ -172,6 +189,7 @@ class ClaimPlanner:
         return ClaimPlan(size, routes, excluded, frozenset(omitted), partial=bulk)
 
     def _job_capacity(self) -> int:
+        """Return how many jobs can start: the free slots, or fewer if other worker processes are less busy."""
         if self._siblings is None:
             return self._slots.free
         return min(self._slots.free, self._siblings.room(self._slots.jobs))
@@ -183,7 +201,10 @@ class ClaimPlanner:
         return self._slots.stuck.claimable(routes)
 
     def _within_cleanup_limit(self, count: int) -> int:
-        """Limit a claim's size, because the claim could return nothing but sweep partitions."""
+        """Cap a claim's size at the slots left for cleanup jobs, because it could return nothing but those.
+
+        If none is left, no cap is needed, because :meth:`_within_limits` excludes cleanup jobs from the claim.
+        """
         return min(count, self._cleanup_capacity() or count) if self._limits_cleanup else count
 
     def _cleanup_capacity(self) -> int:

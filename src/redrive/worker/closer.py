@@ -36,6 +36,10 @@ class PendingOutcome:
     __slots__ = ("key", "lost", "valid_until")
 
     def __init__(self, key: LeaseKey) -> None:
+        """Wrap a finished attempt's lease, so that the heartbeat extends it until the outcome is recorded.
+
+        The heartbeat sets ``valid_until`` when it extends the lease, and ``lost`` if the worker no longer holds it.
+        """
         self.key = key
         self.valid_until = 0.0
         self.lost = False
@@ -61,15 +65,18 @@ class OutcomeWriter:
         self.worker = worker
         """The worker's number, which changes if it registers again."""
         self._on_rescheduled = on_rescheduled
+        """Wakes the claim loop after recording outcomes that may have made more work claimable."""
         self._random = random
         self._on_recorded = on_recorded
         self._pending: list[AttemptCompletion] = []
         self._postponed: list[AttemptCompletion] = []
         """Outcomes postponed because another transaction has locked their deliveries."""
         self._wait_s = _RETRY_FIRST_S
+        """The next delay before postponed outcomes are retried."""
         self._processed_count = 0
         """Number of outcomes recorded, permanently rejected or postponed."""
         self._wake = asyncio.Event()
+        """Set while ``_pending`` has outcomes to write."""
         self._shutting_down = asyncio.Event()
         self._all_recorded = asyncio.Event()
         self._all_recorded.set()
@@ -122,6 +129,7 @@ class OutcomeWriter:
                 _attempt_log.info("%s", _summary(self._outcome_counts))
 
     async def _run(self) -> None:
+        """Write queued outcomes in batches, retrying with backoff while the ledger is unavailable."""
         delay_s = _RETRY_FIRST_S
         while True:
             await self._wake.wait()
@@ -151,6 +159,7 @@ class OutcomeWriter:
                 batch = [completion for completion in batch if id(completion) not in postponed_ids]
             if _attempt_log.isEnabledFor(logging.INFO):
                 self._count_and_log(batch)
+            # Wake the claim loop if a failure may have scheduled a retry, or a concurrency limit may have room again.
             if self.hint_always or not set(map(_outcome_kind, batch)).issubset(SUCCESS):
                 self._on_rescheduled()
             if not self._pending:
@@ -166,6 +175,7 @@ class OutcomeWriter:
             await asyncio.wait_for(self._shutting_down.wait(), seconds)
 
     def _postpone(self, postponed: list[AttemptCompletion]) -> None:
+        """Retry, with backoff, the outcomes whose rows another transaction has locked. They share one timer."""
         if not postponed:
             self._wait_s = _RETRY_FIRST_S
             return
@@ -207,7 +217,7 @@ class OutcomeWriter:
 
     async def _close(self, batch: list[AttemptCompletion]) -> list[AttemptCompletion]:
         """Record a batch and return the outcomes to retry later."""
-        hit("execute.after")
+        hit("execute.after")  # tests can crash the process here
         try:
             return await self._record(batch)
         except Exception as exc:

@@ -45,6 +45,7 @@ async def drain(
                     slots.requeue(await leftover())
         elif claim.done() and claim.exception() is None:
             slots.requeue(claim.result().leases)
+    # Stop waiting once no attempt is running, other than those that timed out at least drain_s ago.
     while not slots.all_stuck_since(lease_clock() - drain_s) and loop.time() < drain_deadline:
         slots.freed.clear()
         with contextlib.suppress(TimeoutError):

@@ -103,16 +103,20 @@ class Worker:
     ) -> None:
         self._ledger = ledger
         self._mechanism = mechanism
+        """Claims deliveries, and wakes the worker when more may be due."""
         self._settings = settings
         self._random = random
         self._sync_extend = sync_extend
         self._sync_check = sync_check
         self._is_isolated_child = solo
+        """Whether this process runs only the deliveries that need isolation, one at a time."""
         self._exclusive_attempts = ExclusiveAttempts(on_solo, settings.lease_s)
         self._max_handler_s = held_s
         self._dormant = dormant
         self._siblings = siblings
+        """The load of the other worker processes under the same supervisor, if there is one."""
         self._uses_tickets = uses_tickets
+        """Whether waiting for work consumes a broker's wake-up message, which another worker could have used."""
         self._has_more_work = more
         """A final check for more work before an idle worker exits."""
         self._blocked_claim: ClaimResult | None = None
@@ -152,7 +156,9 @@ class Worker:
         self._claim_task: asyncio.Task[None] | None = None
         self._pending_claim: _PendingClaim | None = None
         self._lanes = Lanes(settings.retry_share)
+        """Divides claims among first attempts, retries and replays."""
         self.burst = Burst(ledger, self._routes, None)
+        """Decides when a worker that exits on idleness has been idle for long enough."""
         self.retired = False
         """Whether all outcomes and the worker's shutdown have been recorded."""
 
@@ -289,8 +295,10 @@ class Worker:
                 earlier_webhooks = self._slots.in_webhook_slots
                 self._start_leases(leases)
                 if is_more_due and self._pending_claim is None:
+                    # Give the new attempts a moment to finish, so that the next claim is a full batch.
                     await self._slots.wait_until_at_most(earlier_webhooks, _GATHER_S)
                 elif not (is_more_due or request.plan.partial):
+                    # The claim covered all work that could start, and nothing more is due.
                     if not leases and await exit_condition.is_met(claimed, self._blocked_claim):
                         return
                     if leases:
@@ -316,19 +324,23 @@ class Worker:
         return None
 
     async def _wait_for_work(self, plan: ClaimPlan, timeout_s: float) -> None:
-        """Wait until there may be work for ``plan``, or room for the work that it omitted."""
+        """Wait until a delivery may be due, or until a slot is free for work that ``plan`` omitted as too busy."""
         if not plan.omitted:
             await self._mechanism.wait(self._planner.routes(), timeout_s)
         elif self._planner.new_room.is_set():
             return
         elif plan.omits_jobs and self._uses_tickets:
-            await self._wait_for_slot(_STUCK_S)  # leave the tickets to workers that can run any delivery
+            # Leave the broker's wake-up messages (tickets) to workers that can run any delivery.
+            await self._wait_for_slot(_STUCK_S)
         else:
-            # A hint is not enough, because the mechanism may postpone it.
+            # Watch for a free slot directly, because the mechanism may postpone a request to wake up.
             await run_unless_stopped(self._planner.new_room, self._mechanism.wait(plan.routes, timeout_s))
 
     async def _publish_load_loop(self) -> None:
-        """Keep this process's load visible to its siblings, and claim jobs again when they have caught up."""
+        """Keep sharing this process's job count with the other worker processes under the same supervisor.
+
+        A process leaves new jobs to less busy ones, so also wake the claim loop when they have caught up.
+        """
         if self._siblings is None:
             return
         try:
@@ -342,6 +354,7 @@ class Worker:
             self._siblings.publish(None)
 
     def _publish_load(self) -> None:
+        """Tell the other worker processes how many jobs this one runs, or None if they should not leave it any."""
         if self._siblings is not None:
             can_claim = (
                 self._heartbeat.healthy
@@ -372,6 +385,7 @@ class Worker:
     def _process_claim_result(self, claimed: ClaimResult) -> None:
         """Update statistics and isolation state from a claim, and remember it if all due work was blocked."""
         self.tally.record_claim(claimed)
+        # If the claim reached a concurrency limit, any finished attempt may allow another claim.
         self._outcome_writer.hint_always = claimed.full
         is_blocked = self._exclusive_attempts.observe_claim(claimed) and not claimed.leases
         self._blocked_claim = claimed if is_blocked else None
@@ -385,6 +399,7 @@ class Worker:
             self._publish_load()
 
     def _close(self, completion: AttemptCompletion) -> None:
+        """Queue a finished attempt's outcome to be written to the ledger."""
         self._outcome_writer.add(completion)
 
     def _on_attempt_ended(self, lease: Lease, duration_s: float) -> None:
@@ -396,9 +411,11 @@ class Worker:
             self._mechanism.hint()  # partitions may have been excluded from the last claim
 
     def _renew(self) -> None:
+        """Extend this worker's leases now, without waiting for the next heartbeat."""
         self._heartbeat.renew()
 
     def _on_slots_empty(self) -> None:
+        """If the worker exits when idle, restart its idle timer and wake the claim loop, now that nothing runs."""
         if self.burst.exits_when_idle:
             self.burst.reset_idle_timer()
             self._mechanism.hint()
@@ -411,6 +428,7 @@ class Worker:
         if not self._heartbeat.healthy:
             return None  # extend leases first, or the claim could revoke their concurrency permits
         outcome_writer, slots = self._outcome_writer, self._settings.slots
+        # A delivery that must run alone is claimed by itself, once the other attempts have ended.
         if self._exclusive_attempts.is_active:
             # An attempt that is stuck or has lost its lease may run for ever.
             stuck = self._slots.stuck.entries
@@ -428,7 +446,10 @@ class Worker:
         return self._planner.plan(starting_count)
 
     async def _stays_full(self) -> bool:
-        """Wait briefly for a free slot. Return True if none was freed and nothing else prevents claiming."""
+        """Wait briefly for a free slot. Return True if none was freed and nothing else prevents claiming.
+
+        True means that slow attempts fill the worker, so the caller may use spare slots for other destinations.
+        """
         is_full = self._slots.free <= 0 and self._slots.webhooks is None
         timeout_s = _STUCK_S if is_full else EXIT_POLL_INTERVAL_S if self._is_isolated_child else 0.1
         if self._planner.is_pausing:
@@ -448,6 +469,7 @@ class Worker:
     async def _receive(self, plan: ClaimPlan) -> ClaimResult:
         """Claim the planned deliveries. If the ledger has lost this worker, register again and return none."""
         is_isolated = self._is_isolated_child or self._exclusive_attempts.is_next
+        # The demand is the claim's size, split among first attempts, retries and replays.
         lane_demand = LaneDemand(1) if is_isolated else self._lanes.wants(plan.size)
         # Hand leases to the heartbeat as soon as they are granted, because the event loop may be blocked.
         on_granted = partial(self._slots.grant, lease_clock() + self._settings.lease_s)

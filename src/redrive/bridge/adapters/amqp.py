@@ -61,7 +61,7 @@ class AmqpConnection:
     """A connection that opens on demand. It rereads the URL each time, so credentials can be rotated."""
 
     def __init__(self, settings: QueueSettings) -> None:
-        _connection_parameters(settings)
+        _connection_parameters(settings)  # reject invalid settings now, although the connection is opened later
         self.settings = settings
         self.failures = BrokerErrorFactory(settings.name)
         self._raw: Any = None
@@ -133,14 +133,18 @@ class AmqpChannel:
     """A channel for one queue or exchange, with one request at a time. It is unusable once ``error`` is set."""
 
     def __init__(self, connection: AmqpConnection, raw: Any, subject: str) -> None:
+        """Start opening a channel on the pika connection ``raw``. ``subject`` names its queue or exchange in errors."""
         self._settings, self._failures, self._subject = connection.settings, connection.failures, subject
         self._loop = asyncio.get_running_loop()
         self._reply: asyncio.Future[Any] = self._loop.create_future()
+        """Resolved by the broker's response to the current request."""
         self._unconfirmed: dict[int, _Unconfirmed] = {}
+        """Published messages that await the broker's ack, by delivery tag (``_publish_count`` when published)."""
         self._publish_count = 0
         self._prefetch = 0
         self._arrived = asyncio.Event()
         self._inbox: deque[tuple[Any, ...]] = deque()
+        """Received messages that :meth:`consume` has not returned yet. ``_arrived`` is set for each one."""
         self.error: BrokerError | None = None
         self.refusal = ""
         """The broker's own reason for closing the channel. It is never logged."""
@@ -254,6 +258,7 @@ class AmqpChannel:
         self._fail(self.error)
 
     def _on_close(self, _: object, reason: BaseException) -> None:
+        """Fail the closed channel with the most specific error that the broker's reason supports."""
         error = self._failures.error(Category.CONNECTION_LOST, type(reason).__name__)
         if isinstance(reason, ChannelClosedByBroker):
             self.refusal = reason.reply_text
@@ -264,6 +269,7 @@ class AmqpChannel:
             elif nothing_confirmed and reason.reply_code == _ACCESS_REFUSED:
                 error = self._failures.error(Category.CREDENTIAL_REFUSED, self._subject)
             elif limit_match := _SIZE_LIMIT.search(reason.reply_text):
+                # Only the messages above the broker's size limit are invalid. The others fail as a lost connection.
                 for message in self._unconfirmed.values():
                     if len(message.body) > int(limit_match[1]):
                         _resolve(message.future, INVALID)
@@ -272,6 +278,7 @@ class AmqpChannel:
         self._fail(error)
 
     def _fail(self, error: BrokerError) -> None:
+        """Mark the channel as failed, fail its unconfirmed messages, and wake anyone awaiting a reply or a message."""
         self.error = self.error or error
         for message in self._unconfirmed.values():
             _resolve(message.future, self._failures.outcome(error, written=True))

@@ -119,6 +119,7 @@ def _death_reason(headers: Mapping[str, Any], queue: str | None) -> str | None:
 
 
 def _content_hash(message: QueueMessage) -> str:
+    """Hash a message without the counter headers that RabbitMQ changes each time that it delivers it."""
     headers = {name: value for name, value in message.headers.items() if name not in _DELIVERY_COUNTERS}
     return _sha256(encode(replace(message, headers=headers)))
 

@@ -79,6 +79,7 @@ def plan(
     largest: list[tuple[int, str, TenantBacklog]] = []
     for due in tenant_counts:
         tenants, removable, held = tenants + 1, removable + due.removable, held + due.held
+        # Keep only the tenants with the most expired rows, in a bounded min-heap.
         (heapq.heappush if len(largest) < MAX_TENANTS_SHOWN else heapq.heappushpop)(
             largest, (due.eligible, due.tenant, due)
         )

@@ -139,6 +139,7 @@ def verify_chain(
                 f"but the ledger is for {ledger.environment!r}",
                 param="checkpoint",
             )
+    # The scan fills in each checkpointed entry's current digest, and each checkpointed digest's current entry number.
     digests: dict[int, bytes] = dict.fromkeys((point.entry for point in sorted_checkpoints), GENESIS)
     numbers: dict[bytes, int] = dict.fromkeys((point.digest for point in sorted_checkpoints), 0)
     newest_entry = checkpoint(ledger).entry

@@ -99,6 +99,7 @@ class _Merger:
         return result
 
     def store(self, *items: NewDelivery) -> list[EnqueueResult]:
+        """Enqueue jobs without merging. Raise if a key is in use with another payload, or if the queue is full."""
         results = self.insert(EnqueueRequest(self.order.path, self.order.producer, items))
         for item, result in zip(items, results, strict=True):
             if result.decided is AcceptResult.CONFLICT:
@@ -124,10 +125,12 @@ class _Merger:
         return None
 
     def _timing(self, job: _PendingJob, item: NewDelivery) -> PendingTiming:
+        """Return a pending job's due time, deadline and maximum age. Reuse ``item``'s policy if it is the job's."""
         policy = item.policy if item.policy.version == job.policy_version else load_policy(self.tx, job.policy_version)
         return PendingTiming(job.due_at, job.deadline_at, policy.max_age, job.attempted)
 
     def _apply_timing(self, job: _PendingJob, timing: PendingTiming, mode: MergeMode, now: int) -> None:
+        """Store a pending job's new due time and deadline, and record each change in its history."""
         if timing.due_at != job.due_at:
             reschedule(self.tx, now, {job.seq: timing.due_at}, actor=self.order.producer, reason=mode.value)
         if extension := timing.deadline_at - job.deadline_at:

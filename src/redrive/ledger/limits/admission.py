@@ -63,10 +63,11 @@ def describe_rejection(
     done: int | None,
     span_us: int,
 ) -> DepthLimitRejection:
-    """Describe a rejected enqueue and estimate when to retry it.
+    """Describe an enqueue that a queue depth limit rejected, and estimate when to retry it.
 
-    ``closed`` is the time until which the scope is paused or blocked, or 0. ``done`` is the number of deliveries
-    processed in the last ``span_us``.
+    ``gate`` is the limited tenant, destination or handler, and ``called`` is its display name. It allows ``ceiling``
+    waiting deliveries, and the enqueue would add ``needed``. ``closed`` is the time until which it is paused or
+    blocked, or 0. ``done`` is the number of deliveries processed in the last ``span_us``.
     """
     if needed > ceiling:
         return DepthLimitRejection(gate, ceiling, waiting, needed, None, called)
@@ -78,7 +79,10 @@ def describe_rejection(
 
 
 def flag_reason(gate: Gate, called: str, ceiling: int, waiting: int) -> str:
-    """Format the reason stored with a delivery accepted above a queue depth limit. Counting stops at the limit."""
+    """Format the reason stored with a delivery accepted above a queue depth limit. Counting stops at the limit.
+
+    ``gate`` is the limited tenant, destination or handler, and ``called`` is its display name.
+    """
     count_text = f"more than {ceiling}" if waiting > ceiling else str(waiting)
     return f"{gate.kind.label} {called}: {count_text} waiting, limit {ceiling}"
 

@@ -80,6 +80,11 @@ class RecordPurge:
         return rows
 
     def _delete(self, statement: str, *params: int | list[int]) -> int:
+        """Run a named DELETE statement in its own transaction, and return the number of deleted rows.
+
+        The ledger forbids deletes except between ``purge_begin`` and ``purge_end``.
+        """
+
         def operation(tx: Tx, now: int) -> int:
             prefer_index_scans(tx)
             tx.rows(sql("purge_begin"))

@@ -37,6 +37,7 @@ class Listener:
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="redrive-listen", daemon=True)
         self._in_use = threading.Lock()
+        """Held while the listener thread or a borrower (see :meth:`lend`) uses the connection."""
         self._session: PostgresSession | None = None
 
     @property
@@ -54,7 +55,7 @@ class Listener:
         return None
 
     def take_back(self) -> None:
-        """End a loan."""
+        """Take back the connection that :meth:`lend` handed out, and process the notifications received meanwhile."""
         try:
             if self.connected and self._session is not None:
                 self._dispatch(self._session.conn)

@@ -24,7 +24,11 @@ class NeedsOneStatement(Exception):
 def accept_parts(
     tx: PsycopgTx, environment: str, parts: Iterable[EnqueueRequest], mode: int
 ) -> dict[int, EnqueueResult]:
-    """Send each part without waiting for the previous one. Return the duplicates by their index in the batch."""
+    """Enqueue a large batch in pipelined parts, and return the duplicates by their index in the whole batch.
+
+    Raises :class:`NeedsOneStatement` on a lock timeout, a deadlock, or any job that is not simply new or a duplicate.
+    The caller must then roll back and send the batch as one statement.
+    """
     pending: dict[int, Callable[[], dict[int, EnqueueResult]]] = {}
     offset = 0
     try:

@@ -41,9 +41,11 @@ class ResumePositions:
 
     def __init__(self, max_interval_s: float) -> None:
         self._max_interval_s = max_interval_s
+        """The longest time between scans from the start of the index."""
         self._positions: dict[int, ResumePosition] = {}
+        """The index position at which scans resume, by the ID of a handler version (route)."""
         self._dead_entries: dict[int, int] = {}
-        """The number of dead entries that each route's last scan from the start passed."""
+        """The number of obsolete, unvacuumed index entries that each route's last scan from the start passed."""
 
     def find(self, routes: Collection[int], now: int) -> ResumePosition | None:
         """Return the index position at which a scan for these handler versions (``routes``) can resume.
@@ -69,7 +71,12 @@ class ResumePositions:
         blocked: bool = False,
         opens_at: int | None = None,
     ) -> None:
-        """Save a resume position after a full index scan that left no work, if it passed many dead entries."""
+        """After a full index scan that left no work, decide whether later scans may skip the start of the index.
+
+        They may, for a while, if two scans in a row passed many ``dead_entries``: obsolete index entries that
+        PostgreSQL keeps for an old snapshot. ``routes`` are the IDs of the scanned handler versions. ``blocked`` means
+        that paused or throttled deliveries were passed, which may become available at ``opens_at``.
+        """
         for route in routes:
             # Without an old snapshot, the first scan marks the entries as dead and the second skips them.
             retained = min(dead_entries, self._dead_entries.get(route, 0))

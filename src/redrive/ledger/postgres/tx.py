@@ -50,9 +50,11 @@ class PostgresTx:
 
     @property
     def after_commit(self) -> list[Callable[[], None]]:
+        """A throwaway list: post-commit callbacks never run if the application owns the transaction."""
         return []
 
     def _text(self, sql: str) -> StatementText:
+        """Render a named statement or literal SQL for this schema, with both ``$1`` and ``%s`` placeholders."""
         return get_statement(sql, self.schema) if type(sql) is StatementName else render_sql(sql, self.schema)
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
@@ -62,6 +64,7 @@ class PostgresTx:
         raise NotImplementedError
 
     def post(self, sql: str, params: Params = ()) -> None:
+        """Run a statement and discard the result. A subclass may send it without waiting for the response."""
         self.run(sql, params)
 
     def many(self, sql: str, params: Sequence[Params]) -> int:
@@ -82,6 +85,7 @@ class PostgresTx:
         self.post(f"RELEASE SAVEPOINT {_SAVEPOINT}")
 
     def refused(self, exc: Exception) -> bool:
+        """Return whether ``exc`` is an integrity constraint violation (SQLSTATE class 23)."""
         return (get_sqlstate(exc) or "")[:2] == "23"
 
 
@@ -190,6 +194,7 @@ class PostgresSqlAlchemyTx(PostgresTx):
         self._uses_numbered_params = connection.dialect.paramstyle.startswith("numeric")
 
     def _execute(self, sql: str, params: Params) -> sa.CursorResult[Any]:
+        """Execute a statement with the placeholders that the driver expects: ``$1`` (dollar) or ``%s`` (percent)."""
         text = self._text(sql)
         if self._uses_numbered_params:
             return self.connection.exec_driver_sql(text.dollar, tuple(params), execution_options=_NO_STREAMING)
@@ -242,6 +247,7 @@ async def run_with_async_driver(work: Callable[[], T]) -> T:
 
 
 def _wait(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Await a coroutine from synchronous code, which must be running under :func:`run_with_async_driver`."""
     from sqlalchemy.util import await_only
 
     result: T = await_only(coroutine)

@@ -39,7 +39,11 @@ def close(tx: RawTx, now: int, worker: int, closings: Sequence[AttemptCompletion
 
 
 def _close_failures(tx: RawTx, now: int, batch_key: FailureBatchKey, failures: Sequence[Failure]) -> bool:
-    """Record one batch of failures. Write nothing and return False if any fails the statement's checks."""
+    """Record failed attempts that share the values in ``batch_key``, and schedule their retries.
+
+    If the key has a ``cause``, the deliveries become dead letters instead. Write nothing and return False if any
+    attempt fails the statement's checks.
+    """
     *attempt_columns, ambiguous, cause, policy_version = batch_key
     rows = {
         closing.seq: (

@@ -36,6 +36,7 @@ class SqliteTx:
 
     @property
     def after_commit(self) -> list[Callable[[], None]]:
+        """A throwaway list: post-commit callbacks never run if the application owns the transaction."""
         return []
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
@@ -45,6 +46,7 @@ class SqliteTx:
         raise NotImplementedError
 
     def post(self, sql: str, params: Params = ()) -> None:
+        """Run a statement and discard the result."""
         self.run(sql, params)
 
     def many(self, sql: str, params: Sequence[Params]) -> int:
@@ -70,6 +72,7 @@ class SqliteTx:
         return True
 
     def refused(self, exc: Exception) -> bool:
+        """Return whether ``exc`` is a violation of a constraint, trigger or unique index."""
         original = getattr(exc, "orig", exc)  # unwrap a SQLAlchemy error
         return isinstance(original, sqlite3.IntegrityError)
 

@@ -59,7 +59,9 @@ class _QueuedWrite(Generic[T]):
     ) -> None:
         self.operation = operation
         self.point = point
+        """The operation's name, for commit listeners and crash tests."""
         self.deliver = deliver
+        """Passes the result or error to the caller. Runs on ``loop``, or in the writer thread if that is None."""
         self.loop = loop
         self.result: T | None = None
         self.error: BaseException | None = None
@@ -214,7 +216,7 @@ class SqliteWriter:
     def _commit(self, jobs: list[_QueuedWrite[Any]], callbacks: list[Callable[[], None]], *, is_last_try: bool) -> bool:
         """Try to commit jobs, and append their post-commit callbacks to ``callbacks``.
 
-        If another connection holds the write lock, return False, or raise if this is the ``is_last_try`` try.
+        If another connection holds the write lock, return False, or raise if ``is_last_try`` is set.
         """
         with self._connection() as conn:
             if not self._begin(conn, is_last_try=is_last_try):
@@ -223,6 +225,7 @@ class SqliteWriter:
                 tx, changed_jobs = self._run_all(conn, jobs)
                 conn.execute("COMMIT" if changed_jobs else "ROLLBACK")
                 callbacks += tx.after_commit
+                # hit() marks a named point at which tests can crash the process.
                 callbacks += [partial(hit, job.point + ".after_commit") for job in changed_jobs if job.error is None]
             except BaseException:
                 self._roll_back(conn)
@@ -246,13 +249,14 @@ class SqliteWriter:
                 self._conn = conn
 
     def _begin(self, conn: sqlite3.Connection, *, is_last_try: bool) -> bool:
+        """Start a write transaction. If the database is locked, return False, or raise on the last try."""
         try:
             conn.execute("BEGIN IMMEDIATE")
         except sqlite3.OperationalError as exc:
             if exc.sqlite_errorcode & 0xFF != sqlite3.SQLITE_BUSY:
                 raise
             if is_last_try:
-                check_lock(self._path)
+                check_lock(self._path)  # raises a clearer error if the lock was inherited through a fork
                 raise
             return False
         return True
@@ -260,7 +264,10 @@ class SqliteWriter:
     def _run_all(
         self, conn: sqlite3.Connection, jobs: list[_QueuedWrite[Any]]
     ) -> tuple[RawTx, list[_QueuedWrite[Any]]]:
-        """Run the jobs. Return the transaction and the jobs that need a commit, which excludes empty polls."""
+        """Run the queued writes, and return the transaction and the writes that need a commit.
+
+        A polling operation, such as a claim, needs none if it changed no row. ``job.point`` is the operation's name.
+        """
         tx = RawTx(conn)
         now = self._advance_clock(conn)
         changed_jobs = []
@@ -274,7 +281,7 @@ class SqliteWriter:
                 changed_jobs.append(job)
         for job in changed_jobs:
             if job.error is None:
-                hit(job.point + ".before_commit")
+                hit(job.point + ".before_commit")  # tests can crash the process here
         return tx, changed_jobs
 
     def _notify_listeners(self, point: str) -> None:
@@ -304,6 +311,7 @@ class SqliteWriter:
                 conn.execute("ROLLBACK")
 
     def _advance_clock(self, conn: sqlite3.Connection) -> int:
+        """Update and return the time stored in the ledger, which never goes back. Warn if it is ahead of the host."""
         now: int = conn.execute(sql("clock_tick"), (self._clock.estimate(),)).fetchone()[0]
         self._clock.observe(now)
         is_ahead = self._clock.skew_us > ALARM_US
@@ -329,6 +337,7 @@ class SqliteWriter:
         self._commits = 0
 
     def _checkpoint(self) -> bool:
+        """Checkpoint the WAL, holding the write lock with an empty transaction. Return False if the lock is taken."""
         with self._connection() as conn:
             if not self._begin(conn, is_last_try=False):
                 return False

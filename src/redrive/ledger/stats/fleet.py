@@ -111,7 +111,8 @@ class Envelopes(Record):
 def count_due(tx: Tx, now: int) -> DueView:
     """Count the due deliveries. The cost grows with their number, up to the cap, but not with future deliveries.
 
-    If some scopes are blocked or limited, extra statements scan the flows to find the deliveries that can start.
+    If a pause or limit blocks some tenants, destinations or handlers (``closed_gates``), extra statements separate the
+    deliveries that can start from the blocked ones.
     """
     prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
@@ -188,10 +189,11 @@ def list_workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
 
 
 def count_by_envelope(tx: Tx, now: int) -> Envelopes:
-    """Count unfinished deliveries by handler, envelope version and policy version, with the workers that can run them.
+    """Count unfinished deliveries by handler, payload (envelope) version and policy version, with their workers.
 
-    Counts with ``more`` are lower bounds. For a large route, only the first deliveries in claim order are scanned, so
-    some policy versions may be missing. If ``complete`` is true, every route is listed.
+    A route is a (handler, payload version) pair. For a large route, only the first deliveries in claim order are
+    scanned, so counts with ``more`` are lower bounds and some policy versions may be missing. If ``complete`` is true,
+    every route is listed.
     """
     prefer_index_scans(tx)
     now = ledger_now(tx, now)
@@ -203,6 +205,7 @@ def count_by_envelope(tx: Tx, now: int) -> Envelopes:
     waiting: dict[Route, int] = {}
     for handler, envelope, _, count, *_ in rows:
         waiting[handler, envelope] = waiting.get((handler, envelope), 0) + count
+    # Columns 7 to 9 count the scanned held rows, leased rows, and per-destination queues (flows) with held rows.
     held_truncated, leased_truncated = (bool(rows) and rows[0][index] > ENVELOPE_CAP for index in (7, 8))
     views = [
         _envelope_view(
@@ -230,6 +233,7 @@ def _envelope_view(
     held_truncated: bool,
     leased_truncated: bool,
 ) -> EnvelopeView:
+    """Build the counts for one handler, payload (envelope) version and policy version, with its live workers."""
     handler, envelope, policy, waiting, held, leased, oldest, *_ = row
     return EnvelopeView(
         handler,

@@ -51,7 +51,7 @@ def planned_items(tx: Tx, redrive: RedriveView) -> Iterator[tuple[ResendItem, st
 
 
 def origin(tx: Tx, event: str, destination: str) -> tuple[str, str | None]:
-    """Return an item's tenant, and the event ID that the publisher supplied unless ledger retention has deleted it."""
+    """Return the tenant of a resent event, and the publisher's own ID for it unless ledger retention deleted that."""
     tenant, event_key = tx.rows(sql("resend_origin"), (from_text("evt", event), destination))[0]
     return tenant, event_key
 
@@ -79,6 +79,7 @@ def insert(
     seq: int = tx.rows(sql("resend_identity"), (delivery_id, event.seq, now))[0][0]
     budget = (policy.version, policy.max_attempts, now + policy.max_age)
     tx.post(sql("resend_delivery"), (seq, delivery_id, event.seq, target, destination.scope, *budget, now))
+    # The IDs that fair scheduling groups by: route (handler version), flow (also destination) and share (tenant).
     route = identity.compute_route_id(WEBHOOK, event.envelope_version)
     flow = identity.compute_flow_id(WEBHOOK, event.envelope_version, target, tenant)
     tx.post(sql("resend_state"), (seq, route, flow, identity.compute_share_id(tenant)))

@@ -89,23 +89,29 @@ class SenderConnection(asyncio.Protocol):
     def __init__(
         self, pools: ConnectionOwner[SenderConnection], pool: Any, sock: socket.socket, *, secure: bool
     ) -> None:
+        """Wrap a socket. ``pools`` manages all connections, and ``pool`` is the group that this one belongs to."""
         self.pools = pools
         self.pool = pool
         self.secure = secure
         self.has_slot = False
+        """Whether the connection counts towards the limit on open connections."""
         self.deadline = NEVER
+        """Event loop time at which the request in flight, or else the idle connection, times out."""
         self.max_age_at = NEVER
+        """Event loop time after which the connection is too old to reuse."""
         self.responded_at: float | None = None
         """Event loop time of the last response after which the connection stayed open."""
         self.requests_served = 0
         self.fault = Fault.LOST
         self.waiter: asyncio.Future[Observation] | None = None
+        """The future for the result of the request in flight, or None if the connection is idle."""
         self._transport: asyncio.Transport | None = None
         self._parser = httptools.HttpResponseParser(self)
         self._poll = select.poll()
         self._poll.register(sock.fileno(), select.POLLIN)
         self._broken: str | None = None
         self._cached_head: _CachedHead | None = None
+        """An earlier response's status line and headers, so that identical ones need no parsing."""
 
     # -- pool interface --------------------------------------------------------------------------
 
@@ -142,6 +148,7 @@ class SenderConnection(asyncio.Protocol):
         transport.close()
 
     def _mark_broken(self, reason: str) -> None:
+        """Mark the connection as unusable, keeping the first reason, and free its place in the connection pool."""
         if self._broken is None:
             self._broken = reason
         self.deadline = NEVER
@@ -168,6 +175,7 @@ class SenderConnection(asyncio.Protocol):
         return waiter
 
     def _start_response(self) -> None:
+        """Reset the parsing state for a new response."""
         self._headers: list[tuple[bytes, bytes]] = []
         self._body: list[bytes] = []
         self._body_size = self._interim_count = self._status = self._reason_size = 0
@@ -251,9 +259,13 @@ class SenderConnection(asyncio.Protocol):
         self.pools.opened(self)
 
     def data_received(self, data: bytes) -> None:
-        """Parse response bytes, and finish the request once the response is complete, too large or malformed."""
+        """Parse response bytes, and finish the request once the response is complete, too large or malformed.
+
+        The head is the status line and headers. A head identical to the cached one skips parsing. One that the strict
+        parser (llhttp) cannot be trusted with is marked as nonstandard and goes to a lenient parser.
+        """
         if self.waiter is None:
-            self._broken = self._broken or "unsolicited"  # 9.2: no request is outstanding
+            self._broken = self._broken or "unsolicited"  # RFC 9112, 9.2: no request is outstanding
             self.abort()
             return
         if not self._bytes_received:
@@ -341,7 +353,7 @@ class SenderConnection(asyncio.Protocol):
         elif isinstance(exc, ssl.SSLError):
             fault, detail = tls_code(exc)
             if fault is Fault.REFUSED:
-                fault = Fault.LOST
+                fault = Fault.LOST  # the connection was already open, so this is not a refusal to connect
         elif isinstance(exc, OSError) and exc.errno is not None:
             detail = errno.errorcode.get(exc.errno, "oserror")
         else:
@@ -353,13 +365,17 @@ class SenderConnection(asyncio.Protocol):
         del self._parser  # break the reference cycle through its callbacks
 
     def _handle_disconnect(self, detail: str, fault: Fault = Fault.LOST) -> None:
+        """Fail or finish the request in flight after the connection closed, and take the connection out of use.
+
+        ``pools.ended`` reports a close between responses, from which the pool learns whether keep-alive is reliable.
+        """
         if self.waiter is not None:
             if not self._head_done:
                 if not self._bytes_received:
                     self.pools.ended(self)
                 self._fail(fault, detail)
                 return
-            # 8: a close-delimited body is complete if the connection closes cleanly.
+            # RFC 9112, 8: a close-delimited body is complete if the connection closes cleanly.
             is_complete = detail == "eof" and self._length is None and not self._chunked
             self._finish_response(truncated=not is_complete, reuse=False)
             return
@@ -377,11 +393,13 @@ class SenderConnection(asyncio.Protocol):
             self._response_started = True
 
     def on_status(self, reason: bytes) -> None:
+        """Measure the status line's reason phrase. A NUL byte in it marks the response for the lenient parser."""
         self._reason_size += len(reason)
         if b"\0" in reason:
             self._is_nonstandard = True
 
     def on_header(self, name: bytes, value: bytes) -> None:
+        """Store a parsed header. An invalid or ambiguous body length marks the response for the lenient parser."""
         if self._head_done:  # ignore trailers and any second message
             return
         name = name.lower()
@@ -392,13 +410,17 @@ class SenderConnection(asyncio.Protocol):
             else:
                 self._length = int(value)
         elif name == b"transfer-encoding":
-            # 6.1: anything but a single chunked coding makes the length ambiguous.
+            # RFC 9112, 6.1: anything but a single chunked coding makes the length ambiguous.
             if self._length is not None or self._chunked or value.strip(b" \t").lower() != b"chunked":
                 self._is_nonstandard = True
             self._chunked = True
         self._headers.append((name, value))
 
     def on_headers_complete(self) -> None:
+        """Accept the final response's status and headers, and decide whether the connection can be reused.
+
+        Interim (1xx) responses are skipped. A response that breaks HTTP/1.x rules is marked for the lenient parser.
+        """
         if self._head_done:
             return
         parser = self._parser
@@ -406,7 +428,7 @@ class SenderConnection(asyncio.Protocol):
         version = parser.get_http_version()
         if status < 200:
             self._interim_count += 1
-            framed = self._chunked or self._length  # 6.1, 6.2: neither may be sent with 1xx
+            framed = self._chunked or self._length  # RFC 9112, 6.1 and 6.2: neither may be sent with 1xx
             if framed or status < 100 or status == 101 or self._interim_count > MAX_INTERIM:
                 self._is_nonstandard = True
         elif status > 599 or (self._chunked and (version == "1.0" or status == 204)):
@@ -445,9 +467,10 @@ class SenderConnection(asyncio.Protocol):
         return sum(len(name) + len(value) + 4 for name, value in self._headers) + self._reason_size + 17
 
     def _ends_with_message(self, data: bytes, had_head: bool) -> bool:
-        """Return whether ``data`` ends exactly where the message does.
+        """Return whether the last read, ``data``, ends exactly where the response does.
 
-        llhttp reports most surplus bytes but silently skips blank lines. A false negative only prevents reuse.
+        ``had_head`` means that the headers were complete before this read. The parser (llhttp) reports most surplus
+        bytes but silently skips blank lines. A false negative only prevents the connection's reuse.
         """
         if self._chunked:
             return data.endswith(b"\r\n\r\n") and not data.endswith(b"\r\n\r\n\r\n")

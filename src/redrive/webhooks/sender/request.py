@@ -185,6 +185,7 @@ class Request:
     """The part of the request head that follows the endpoint's prefix."""
 
     def __post_init__(self) -> None:
+        """Validate the request, and encode its headers into ``head``, adding a default User-Agent if there is none."""
         if self.target not in _known_targets and not _check_target(self.target):
             raise InvalidInput("the request target must be a path of visible ASCII", param="target")
         if self.max_response_head < 64 or self.max_response_body < 0:
@@ -272,6 +273,11 @@ class RequestTemplate:
         max_response_head: int = 65_536,
         max_response_body: int = 65_536,
     ) -> None:
+        """Validate the headers once, and build a ``%`` format string for the whole HTTP request.
+
+        ``names`` lists the headers whose values vary per request, and ``fixed`` the constant ones. ``fresh`` requests a
+        new connection for each request.
+        """
         self.endpoint = endpoint
         self.timeouts = timeouts
         self.fresh = fresh
@@ -289,6 +295,7 @@ class RequestTemplate:
         )
         varying_lines = b"".join([name.replace(b"%", b"%%") + b": %b\r\n" for name in names])
         placeholder_lines = b"".join([name + b": \r\n" for name in names])
+        # Cut the empty variable headers and the Content-Length off the sample, leaving its constant headers.
         fixed_lines = sample_request.head[len(placeholder_lines) : -len(b"Content-Length: 0\r\n\r\n")].replace(
             b"%", b"%%"
         )
@@ -331,6 +338,7 @@ def _check_name(name: bytes) -> bool:
 
 
 def _check_target(target: bytes) -> bool:
+    """Return whether a request's path and query are valid. Cache short valid ones, so that callers can skip this."""
     is_valid = _TARGET.fullmatch(target) is not None
     if is_valid and len(target) <= 256 and len(_known_targets) < _KNOWN_MAX:
         _known_targets.add(target)

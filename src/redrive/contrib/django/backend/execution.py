@@ -45,6 +45,7 @@ class QueueHandler:
     options: dict[str, Any]
 
     def __call__(self, context: Context, payload: object) -> object:
+        """Run a Django task and send its signals. A return after the timeout is not signalled as a success."""
         deadline = time.monotonic() + (app.job_handlers[context.handler].timeout_s or math.inf)
         result = self._load_task(context, payload)
         task_started.send_robust(self.sender, task_result=result)
