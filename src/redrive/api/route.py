@@ -40,9 +40,12 @@ class ApiRoute:
         self.method = method
         self.path = path
         self.act = act
+        """The view function."""
         partition = BY_EVENT_TYPE if by_events else BY_TENANT if by_tenants else AccessPartition.NONE
         self.operation = Operation(role, "use this endpoint", partition)
+        """The required role, and whether callers restricted to some tenants or event types may use the route."""
         self.edits = edits
+        """Whether the route honours If-Match."""
 
     @property
     def name(self) -> str:
@@ -93,7 +96,10 @@ class ApiRoute:
 def service_route(
     method: str, path: str, view: Callable[..., Any], calls: Callable[..., Any], *, edits: bool = False
 ) -> ApiRoute:
-    """Create a route that requires the same access as the service method that its view ``calls``."""
+    """Create a route that requires the same access as the service method that its view ``calls``.
+
+    Set ``edits`` if the route honours If-Match.
+    """
     operation = declaration_of(calls)
     route = ApiRoute(method, path, view, operation.role, edits=edits)
     route.operation = operation

@@ -58,7 +58,7 @@ class ArchiveHolds:
             archived = query.columns(sa.column(ROW_NUMBER), *columns).subquery("archived")
             parameters = rows.parameters(Scope(self._archive.tenant, 0)) | part.parameters
             row_numbers_query = sa.select(archived.c[ROW_NUMBER])
-            # An owner's own columns may hold it, and the guard does not cover those.
+            # Lock the parent rows: a hold can be a column on them, which the tenant's advisory lock does not cover.
             for lock in rows.ancestor_locks(node, archived, sa.true()) if node.owners and graph.is_postgres else ():
                 acquire_locks(db, lock, parameters)
             # Search the archives before the tables, so that a parent that is being restored is found in one of them.
@@ -76,7 +76,10 @@ class ArchiveHolds:
                 yield from (part.records[number] for number in db.scalars(row_numbers_query.where(test), parameters))
 
     def _deleted_nodes(self, layout: Layout, table_exists: bool) -> list[Node]:
-        """Return the paths to a table, preferring those by which its rows were deleted."""
+        """Return the graph nodes for the table of some archived rows, one per foreign key path from the swept table.
+
+        Prefer the paths that end in ``layout.link``, the columns through which the rows were deleted with their parent.
+        """
         table, policy = layout.table, self._archive.policy
         nodes = [node for node in self._rows.graph.nodes if node.table == table]
         if not nodes and (table_exists or table == self._archive.swept_table):
@@ -109,14 +112,15 @@ class ArchiveHolds:
 
 
 def _reset_nodes(graph: Graph, layout: Layout) -> list[Node]:
-    """Return graph nodes for checking legal holds on foreign key values that a deletion reset and archived.
+    """Return the graph nodes with which to check legal holds on archived foreign key values.
 
-    Each value inherits the holds of the surviving row that contained it.
+    Deleting a parent row can reset the references to it, as with ON DELETE SET NULL, and the old values are archived.
+    Each value is held if the surviving row that contained it is held.
     """
     row_key = tuple(layout.row_key or ())
     same_row = OwnerStep((TableLink(layout.table, row_key, layout.table, row_key),))
     nodes = []
-    for node in graph.affected_nodes[len(graph.nodes) :]:
+    for node in graph.affected_nodes[len(graph.nodes) :]:  # the rows that a deletion resets instead of deleting
         is_source = node.table == layout.table and list(node.path[-1].columns) == layout.link
         if is_source and set(row_key) <= set(graph.types[node.table]):
             owners = [Owner((), tuple(node.protections)), *node.owners]
@@ -169,9 +173,10 @@ def _link_has_hold_columns(owner: Owner, protection: Protection, link: TableLink
 
 
 def _hold_tests(rows: Rows, node: Node, archived: sa.FromClause, unarchived_columns: set[str]) -> Iterator[Test]:
-    """Yield the conditions under which an archived row is held, directly or through a row that owns it.
+    """Yield the SQL conditions under which an archived row is under a legal hold, its own or inherited from a parent.
 
-    A source that refers to an ``unarchived_columns`` column protects the row while it has any open hold for the tenant.
+    If holds identify rows by a column that the archive lacks (``unarchived_columns``), they cannot be matched to the
+    row. Any active hold of the tenant in that hold table then protects it.
     """
     for protection, precondition in _sources(node, archived):
         if isinstance(protection.holds, Holds):

@@ -121,7 +121,9 @@ class Cleaner:
         self._targets = targets
         self._ledger = ledger
         self._sizes: dict[str, int] = {}
+        """The next batch size by policy name, adapted to how long recent batches took."""
         self._narrowed_versions: dict[str, tuple[str, str]] = {}
+        """By policy name, the (sweep, policy version) last checked for a lengthened retention period."""
         self._next_health_check_at: dict[str, float] = {}
 
     def clean(self, context: Context, job: Mapping[str, Any]) -> None:
@@ -166,7 +168,8 @@ class Cleaner:
             with target.read_transaction(statement_ms=policy.statement_timeout) as db:
                 return count_pending(db, rows, context.delivery_id, limit)
 
-        bisection, allowance = Bisection(), Allowance(self._ledger(), policy, count_pending_rows)
+        # After the database rejects a batch, the bisection shrinks the next ones to find the offending row.
+        bisection, rate_allowance = Bisection(), Allowance(self._ledger(), policy, count_pending_rows)
         while True:
             if not context.holds_lease():
                 _log.warning(
@@ -176,18 +179,18 @@ class Cleaner:
             self._check_health(context, target, policy)
             started_s = time.monotonic()
             batch = self._run_batch_or_skip(
-                context, target, policy, sweep, bisection, allowance.limit(self._batch_size(policy))
+                context, target, policy, sweep, bisection, rate_allowance.limit(self._batch_size(policy))
             )
-            allowance.spend(batch.chosen)
+            rate_allowance.spend(batch.chosen)
             if batch.result is not None:
                 return batch.result
             if batch.rejected is not None:
                 raise Refused(Category.REJECTED, batch.rejected)
-            if batch.wait_us:
+            if batch.wait_us:  # leave the partition to a worker that has the sweep's version of the policy
                 _log.warning("%s: %s", context.delivery_id, POLICY_MISMATCH)
                 raise Postponed(timedelta(microseconds=batch.wait_us), alone=True)
             selected, deleted = selected + batch.chosen, deleted + batch.deleted
-            if batch.again:
+            if batch.again:  # removable rows remain behind the cursor, so a new pass starts from the beginning
                 if is_full_pass and selected and not deleted:
                     raise Undone
                 is_full_pass, selected, deleted = True, 0, 0
@@ -294,7 +297,10 @@ class Cleaner:
         raise AssertionError("the last try raises")
 
     def _missing_partition_error(self, context: Context, target: SweptDatabase, sweep: str) -> NoOp | Retry:
-        """Return the exception for a delivery that has no partition."""
+        """Return the exception to raise when the swept database has no partition (range of rows) for this job.
+
+        If the whole sweep is unknown there, it may belong to another application, so the job is left to another worker.
+        """
         with target.read_transaction() as db:
             if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is None:
                 return defer_to_other_worker(

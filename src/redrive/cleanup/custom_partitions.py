@@ -23,7 +23,7 @@ _PARTITION_KEYS: Final = frozenset({"key", "tenant", "since", "until"})
 
 
 def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> Iterator[dict[str, Any]]:
-    """Yield the bounds of each partition, in the function's order.
+    """Yield the bounds of each partition (range of rows) that the application's ``divide`` function defines, in order.
 
     One with too many rows becomes several: ``2024``, ``2024+2``, ``2024+3``. Raises :class:`InvalidInput`.
     """
@@ -37,7 +37,7 @@ def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> It
         tenant_info = {tenant: (stored_name, needs_split) for tenant, stored_name, needs_split in tenant_rows}
         for yielded_bounds in chunk:
             stored_name, needs_split = tenant_info[str(yielded_bounds["tenant"])]
-            # The guard locks the tenant's name as the table spells it.
+            # Use the table's spelling of the tenant, because the advisory lock against new legal holds is keyed by it.
             bounds = yielded_bounds if stored_name is None else {**yielded_bounds, "tenant": stored_name}
             bounds |= rows.period_bounds(db, bounds["tenant"], cutoff_at)
             if not needs_split:

@@ -37,6 +37,7 @@ def undeclared_columns(catalog: SchemaCatalog, table: str, policies: Iterable[Re
     for protected, holds in declared_sources(policies):
         if catalog.overlap(holds.table if isinstance(holds, Holds) else protected, table):
             return []
+    # A foreign key counts only if the table that it refers to is also named like a hold.
     references = {name for key in catalog.of(table) for name in key.columns if not matching_names([key.to], HOLD)}
     return [name for name in matching_names(catalog.columns(table), HOLD) if name not in references]
 

@@ -32,7 +32,10 @@ Problem = tuple[bool, str, str | None]
 
 
 def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy) -> list[Problem]:
-    """Return the problems with the policy's hold tables. Leaves the database unchanged."""
+    """Test that the policy's legal hold tables protect rows. Leaves the database unchanged.
+
+    Returns each problem as (whether it prevents sweeps, description, hint).
+    """
     sources: dict[Holds, Protection] = {}
     for protection in rows.graph.root.protections:
         if isinstance(protection.holds, Holds) and protection.holds in policy.all_holds:

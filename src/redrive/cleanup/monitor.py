@@ -24,9 +24,11 @@ class Monitor:
 
     def __init__(self, count: Callable[[str], SweepBacklog]) -> None:
         self._count = count
+        """Counts a policy's overdue rows, given its name. The name is also the key of the dictionaries below."""
         self._results: dict[str, SweepBacklog] = {}
         self._threads: dict[str, threading.Thread] = {}
         self._fresh_until: dict[str, float] = {}
+        """Monotonic time until which a result is reused instead of counted again."""
 
     def read(self, policies: Iterable[str]) -> dict[str, SweepBacklog | None]:
         """Return each policy's latest backlog, or None if the count failed or the first one is still running."""

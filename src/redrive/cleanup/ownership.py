@@ -35,17 +35,23 @@ class Ownership:
         self._catalog = catalog
         self._policy = policy
         self._has_holds = has_holds
+        """Tells whether legal holds apply directly to a table."""
         self._declared_lineages = [
             (candidate, lineage) for candidate in (policy, *peers) for lineage in lineages(candidate.children)
         ]
+        """Each child table that a policy declares, as the policy and the chain of children that leads to the table."""
         self._excluded_columns: list[tuple[str, str]] = []
+        """The (table, column) references through which rows do not inherit legal holds."""
         for name in policy.not_owned_by:
             table, _, column = name.rpartition(".")
             check_columns(catalog, table or policy.table, column)
             self._excluded_columns.append((table or policy.table, column))
         self._links: dict[str, dict[TableLink, bool]] = {}
+        """Cache of each table's links to its parents, with whether deleting the parent deletes the row."""
         self._inherits_holds: dict[str, bool] = {}
+        """Cache of whether a table, or any table that it refers to directly or indirectly, has legal holds."""
         self._step_count = 0
+        """Foreign keys followed so far, limited to ``MAX_STEPS``."""
 
     def paths(self, node: Node) -> Iterator[tuple[OwnerStep, ...]]:
         """Yield each path from a node's table up to a table with holds.
@@ -57,6 +63,7 @@ class Ownership:
                 yield from self._extend_path((step,))
 
     def _is_same_link(self, link: TableLink, other_link: TableLink) -> bool:
+        """Return whether ``link`` joins the same columns as ``other_link``, to the same parent or its partition."""
         return set(link.pairs) == set(other_link.pairs) and link.parent in self._catalog.parts(other_link.parent)
 
     def _extend_path(self, path: tuple[OwnerStep, ...]) -> Iterator[tuple[OwnerStep, ...]]:
@@ -102,6 +109,7 @@ class Ownership:
         return [*steps, OwnerStep(self_references, recursive=True)] if self_references else steps
 
     def _leads_to_holds(self, table: str) -> bool:
+        """Return whether a table, or any table that owns it directly or indirectly, has legal holds."""
         if table not in self._inherits_holds:
             reached = [table]
             for name in reached:

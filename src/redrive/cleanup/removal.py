@@ -46,7 +46,7 @@ def first_statement(
     """Return the statement that selects a batch. For a simple policy on PostgreSQL, it also deletes the rows."""
     if not rows.graph.single_statement:
         return rows.lock_next_query(scope, limit=size)
-    if tables_for(policy):
+    if tables_for(policy):  # with archive or after_delete, the rows are deleted and recorded separately
         return rows.next_positions_query(scope, limit=size)
     inner, outer = hmac_keys(secret)
     return rows.remove_next(scope, limit=size, inner=inner, outer=outer)

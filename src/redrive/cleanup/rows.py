@@ -72,15 +72,19 @@ class Rows:
 
     def __init__(self, policy: RetentionPolicy, schema: Graph, tenant_text: ColumnElement[str] | None = None) -> None:
         self.graph = self.schema = graph = schema
+        """The swept table, its related tables and their legal holds. ``schema`` is an alias."""
         self.policy = policy
         self.conditions = Conditions(graph, tenant_text)
         self.outdated = False
         """Whether a batch has found that the schema has changed since it was read."""
         self.built: dict[tuple[object, ...], Any] = {}
+        """Cache of the statements built by :func:`cached_statement` methods."""
         self._table = self.conditions.table
         self._age = graph.age(policy, graph.root.table, self._table)
+        """The timestamp that determines when a row expires."""
         self._key = [self._table.c[name] for name in graph.key]
         self._order = [self._age, *self._key]
+        """The order in which rows are swept. A row's values for these columns are its position."""
         self._in_tenant = self.conditions.owned_by(self.conditions.tenant)
 
     @classmethod
@@ -97,7 +101,7 @@ class Rows:
 
     @cached_statement
     def next_positions_query(self, scope: Scope) -> Any:
-        """Select the positions of the next removable rows without locking them."""
+        """Select the timestamp and key of the next removable rows without locking them."""
         return self._select_next(scope)
 
     def _select_next(self, scope: Scope) -> Any:
@@ -228,6 +232,7 @@ class Rows:
 
     @cached_property
     def _new_values(self) -> dict[ColumnElement[Any], ColumnElement[Any]]:
+        """The column values that an UPDATE sets: the policy's anonymised values, or its soft-delete flag or time."""
         name = self.policy.soft_delete
         if name is None:
             return {
@@ -281,7 +286,7 @@ class Rows:
 
     @cached_statement
     def tenant_cutoff(self, scope: Scope) -> Any:
-        """Select the cutoff under the tenant's current period, which defaults to the scope's cutoff."""
+        """Select the time before which the tenant's rows have expired, under its own retention period if it has one."""
         return sa.select(self._cutoff(self.conditions.tenant))
 
     def period_bounds(self, db: Connection, tenant: Value, cutoff_at: int) -> dict[str, int]:
@@ -343,7 +348,7 @@ class Rows:
 
     @cached_statement
     def boundary_query(self, scope: Scope) -> Any:
-        """Select the positions of the last row that fits in a partition and of the row after it."""
+        """Select the timestamp and key of the last expired row that fits in one partition, and of the next row."""
         positions = sa.select(*_labelled_values(self._order)).where(self.is_due(scope))
         return positions.order_by(*self._order).limit(2).offset(self.policy.partition - 1)
 
@@ -358,7 +363,7 @@ class Rows:
     # Conditions
 
     def is_removable(self, scope: Scope) -> Test:
-        """Test whether a row is due, and neither held nor blocked."""
+        """Build the SQL condition that a row has expired and no legal hold or related row prevents its removal."""
         return and_(self.is_due(scope), self.conditions.free)
 
     def is_due(self, scope: Scope) -> Test:
@@ -385,6 +390,7 @@ class Rows:
         return and_(has_time, times.is_before(self._age, self.policy.unit, cutoff), condition(self.policy.where))
 
     def _cutoff(self, tenant: ColumnElement[Any]) -> ColumnElement[int]:
+        """Build the SQL expression for the time before which ``tenant``'s rows have expired."""
         return self.conditions.cutoff(self.policy.periods, tenant, _CUTOFF)
 
     @cached_property
@@ -419,7 +425,11 @@ class Rows:
     def parameters(
         self, scope: Scope, keys: Sequence[Key] | None = None, **extra_params: Value | bytes
     ) -> dict[str, Any]:
-        """Return the parameters of a statement over the scope."""
+        """Return the bind parameters for a statement over ``scope``, a range of one tenant's rows.
+
+        ``as_of`` is the time from which retention periods count back. Names are prefixed with ``1`` so that SQLAlchemy
+        never mistakes one for a column's new value in an UPDATE.
+        """
         params: dict[str, Any] = {"tenant": scope.tenant}
         for bound_name, position in (("after", scope.after), ("upto", scope.upto)):
             params |= {f"{bound_name}{n}": value for n, value in enumerate(position or ())}
@@ -482,10 +492,12 @@ def _for_update(query: Any, *, shared: bool = False) -> Any:
 
 
 def _labelled_values(columns: Sequence[ColumnElement[Any]]) -> list[ColumnElement[Any]]:
+    """Prepare columns for selecting: cast to text on PostgreSQL, and labelled by position."""
     return [read(column).label(f"{number}value") for number, column in enumerate(columns)]
 
 
 def _constant(column: ColumnElement[Any], value: Value | None) -> ColumnElement[Any]:
+    """Return ``value`` as a SQL literal for ``column``, cast to its type on PostgreSQL."""
     if value is None:
         return sa.null()
     return sa.cast(sa.literal(str(value), TEXT), column.type) if is_typed(column) else sa.literal(value)

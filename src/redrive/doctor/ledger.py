@@ -86,6 +86,7 @@ def _label(names: ScopeFormatter, handler: str, tenant: str, destination: str) -
 
 
 def _payload_hex(digest: bytes) -> str:
+    """Return a payload's hash in hexadecimal, or "" for an empty payload, which is no evidence of a duplicate."""
     return "" if bytes(digest) in _EMPTY_PAYLOAD_HASHES else bytes(digest).hex()
 
 
@@ -95,6 +96,9 @@ def _entries(
     """Yield log entries for the deliveries' enqueues, replays and attempts. Add destinations to ``targets``.
 
     ``targets`` is keyed by label. Generation 0 is a delivery's original series of attempts, and each replay adds one.
+
+    ``reusable_seqs`` are deliveries whose key and payload are meant to recur, so those must not mark them as
+    duplicates.
     """
     names = ScopeFormatter(tx)
     first_seq = rows[-1][0]
@@ -200,13 +204,14 @@ def _stuck_reason(view: RedriveView, now: int) -> tuple[str, str] | None:
             return None
         cause = "its approval expired" if approval_ended else "it expired"
         return f"{cause} at {clock(view.expires_at)}, before the replay finished", chosen_again(view.selection)
-    if view.awaits_approval and 2 * now > view.created_at + view.expires_at:
+    if view.awaits_approval and 2 * now > view.created_at + view.expires_at:  # past half of its lifetime
         period_text = f"since {clock(view.created_at)}, expires at {clock(view.expires_at)}"
         return f"awaiting approval {period_text}", f"redrive plan approve {view.id} --reason ..."
     since = view.decided_at or view.started_at or now
     if view.state is ReplayState.HALTED and now - since > HOUR:
         reason = f"halted since {clock(since)}: {view.decided_why}"
         return reason, f"redrive release resume {view.id} --reason ..."
+    # Dividing nanoseconds by 500 gives twice the expected duration, in microseconds.
     if view.state is ReplayState.RELEASING and now - since > HOUR + view.selected * view.pace.interval_ns // 500:
         reason = f"releasing since {clock(since)}, more than twice as long as expected at its rate"
         return reason, f"redrive release watch {view.id}"

@@ -102,7 +102,8 @@ def _check_attempts_rise(delivery: LoggedDelivery) -> str | None:
 
 
 def _check_no_limit(delivery: LoggedDelivery) -> str | None:
-    attempts = max((budget.highest for budget in delivery.budgets if budget.allowed is None), default=0)
+    """Report a job that has no attempt limit in the log and exceeded the default limits of common queues."""
+    attempts = max((series.highest for series in delivery.budgets if series.allowed is None), default=0)
     return (
         f"one ID reached attempt {attempts:,}, and the log shows no attempt limit"
         if attempts > DEFAULT_MAX_ATTEMPTS
@@ -150,21 +151,24 @@ def _check_count_reset(delivery: LoggedDelivery) -> str | None:
 
 
 def _check_two_producers(delivery: LoggedDelivery) -> str | None:
-    new_budgets = [budget for budget in delivery.budgets if budget.opened in (SeriesReason.FIRST, SeriesReason.NEW_ID)]
-    producers = list(dict.fromkeys(name for budget in new_budgets if (name := budget.first("producer"))))
+    """Report a delivery that several producers enqueued."""
+    new_series = [series for series in delivery.budgets if series.opened in (SeriesReason.FIRST, SeriesReason.NEW_ID)]
+    producers = list(dict.fromkeys(name for series in new_series if (name := series.first("producer"))))
     return f"{len(producers)} producers enqueued it: {join_truncated(producers)}" if len(producers) > 1 else None
 
 
 def _check_repeated_replay(delivery: LoggedDelivery) -> str | None:
-    replays = [budget for budget in delivery.budgets if budget.opened is SeriesReason.REPLAYED]
+    """Report a delivery that was replayed more than once."""
+    replays = [series for series in delivery.budgets if series.opened is SeriesReason.REPLAYED]
     return f"replayed {len(replays)} times, the last at {clock(replays[-1].at)}" if len(replays) > 1 else None
 
 
 def _check_age_too_short(delivery: LoggedDelivery) -> str | None:
+    """Report a delivery whose next retry was scheduled at or after its expiry."""
     late_entries = [
         entry
-        for budget in delivery.budgets
-        for entry in budget.entries
+        for series in delivery.budgets
+        for entry in series.entries
         if entry.retry_at is not None and entry.expires_at is not None and entry.retry_at >= entry.expires_at
     ]
     expires_at = late_entries[0].expires_at if late_entries else None
@@ -247,6 +251,7 @@ def _find_duplicate_schedulers(
             delivery_by_budget[id(first_budget)] = delivery
     for runs in by_work.values():
         runs.sort(key=lambda budget: budget.at)
+        # A pair is two nearly simultaneous enqueues by different producers, with no other enqueue close to them.
         pairs = [
             (run, next_run)
             for index, (run, next_run) in enumerate(itertools.pairwise(runs))
@@ -255,7 +260,7 @@ def _find_duplicate_schedulers(
             and (index == 0 or run.at - runs[index - 1].at >= APART_US)
             and (index + 2 >= len(runs) or runs[index + 2].at - next_run.at >= APART_US)
         ]
-        if len(pairs) >= 3 and 10 * len(pairs) >= 4 * len(runs):
+        if len(pairs) >= 3 and 10 * len(pairs) >= 4 * len(runs):  # at least 80% of the runs are in a pair
             producers = list(dict.fromkeys(run.first("producer") for pair in pairs for run in pair))
             evidence = f"{len(pairs):,} of its runs were enqueued twice at once, by {join_truncated(producers)}"
             yield (

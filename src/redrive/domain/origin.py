@@ -43,7 +43,10 @@ class Topology:
     bindings: Mapping[str, Mapping[str, Sequence[str]]] = field(default_factory=dict)
 
     def subscribers(self, exchange: str, routing_key: str) -> list[str]:
-        """Return the queues that a route may reach. A queue without declared bindings is never ruled out."""
+        """Return the queues that a message with this exchange and routing key may reach.
+
+        A queue without declared bindings is never ruled out.
+        """
         return [
             queue
             for queue in self.queues
@@ -74,7 +77,11 @@ class _Route(NamedTuple):
 
 
 def locate_origin(message: QueueMessage, topology: Topology) -> Origin:
-    """Find the origin of a RabbitMQ message, or of an SQS message for which SQS reported no source queue."""
+    """Infer from its headers the queue in which a dead-lettered message failed, and its routing key there.
+
+    This serves RabbitMQ messages, and SQS messages for which SQS reported no source queue. ``deaths`` is RabbitMQ's
+    dead-lettering history, and ``doubt`` explains an uncertain result.
+    """
     deaths, route = _parse_x_death(message.headers), _spring_route(message.headers)
     named_queues = {*_republished_from(message, route), *_dead_lettered_from(deaths, topology)}
     queue, doubt = _choose_origin(named_queues, deaths, route, topology)

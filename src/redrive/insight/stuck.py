@@ -28,7 +28,11 @@ class StuckDelivery(Record):
 
 
 def find_stuck_delivery(tx: Tx, now: int, tenant: str | None = None) -> StuckDelivery | None:
-    """Return the oldest due delivery if it is stuck. In a large backlog, only those expiring first are scanned."""
+    """Return the oldest due delivery if it has waited for at least ``STUCK_AFTER_US``.
+
+    This includes deliveries that wait for an isolated process (``SOLO``). In a large backlog, only those expiring first
+    are scanned.
+    """
     groups = load.group_unfinished(tx, now, tenant=tenant)
     oldest = min(
         (groups[kind] for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups),

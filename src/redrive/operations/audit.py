@@ -182,6 +182,7 @@ def csv_lines(records: Iterable[Record], names: Sequence[str] = AUDIT_FIELDS) ->
 
 
 def _escape_cell(value: object) -> object:
+    """Prevent CSV injection by inserting ``'`` wherever a spreadsheet could see the start of a formula."""
     if not isinstance(value, str):
         return value
     text = _EMBEDDED_FORMULA.sub(r"\g<0>'", value)

@@ -96,7 +96,11 @@ class Naming:
 
 
 def _destination_scopes(tx: Tx, actor: str, gate: Gate, tenant: str | None) -> list[Gate]:
-    """Return the scopes that a destination's name can refer to: the webhook destination, then the job destination."""
+    """Return the limit scopes (``Gate``) that a destination's name can refer to.
+
+    The registered webhook destination comes first, by ID. The name itself follows, because jobs can use any name as
+    their destination.
+    """
     if (
         tenant is not None or gate.name.startswith("dst_") or not is_unrestricted_actor(actor)
     ):  # tenants share job destinations

@@ -100,17 +100,19 @@ class Producer:
         self.url = ledger
         self.environment = environment
         self.max_payload_bytes = max_payload_bytes
-        self.path = check_slug(path, "path")
+        self.path = check_slug(path, "path")  # the interface recorded for enqueues, such as "api"
         self._process_name = _process_name()
-        self.producer = producer or self._process_name
+        self.producer = producer or self._process_name  # the caller name recorded for enqueues
         self.rejections = RejectionCounter()
         self._hooks = Hooks()
         self._known_handlers = handlers
         self._clock = clock
         self._ledger: Ledger | None = None
         self._close_within_s: float | None = None
+        """Time limit for the next :meth:`close`, or None to wait until it finishes."""
         self._open_lock = threading.Lock()
         self._fan_out: Any = None
+        """The callback that builds one delivery per subscribed destination. Created by the first publish."""
         fork.register_after_fork(self, type(self)._reset_after_fork)
 
     def _reset_after_fork(self) -> None:
@@ -150,6 +152,7 @@ class Producer:
     @url.setter
     def url(self, url: str) -> None:
         self._url = url
+        # Remember where a relative SQLite path points now. That location is not fixed until the ledger is used.
         self._place, self._in_use = opening.with_absolute_path(url), False
 
     @property
@@ -317,6 +320,7 @@ class Producer:
         return jobs
 
     def _enqueue(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
+        """Enqueue jobs atomically. A large batch is sent in parts while it is prepared, if the ledger allows that."""
         specs = list(specs)
         if connection is None and len(specs) >= LARGE_BATCH:
             started_ns, batch = (
@@ -445,6 +449,10 @@ class Producer:
         return to_publications(request.events, await self._submit_async(request, connection))
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
+        """Validate events and build their publish request.
+
+        The ledger calls ``fan_out`` in its transaction to build one delivery for each subscribed destination.
+        """
         publish = _webhooks()
         fan_out = self._fan_out = self._fan_out or publish.fan_out_callback(publish.FanOut())
         prepared = self.rejections.count_error(
@@ -471,6 +479,11 @@ class Producer:
     # Writing to the ledger.
 
     def _submit(self, request: WriteRequest[T], connection: Any) -> T:
+        """Write a request to the ledger, in the caller's transaction if ``connection`` is given.
+
+        Rejected calls are counted in memory. The counts are stored with the next write that is outside a caller's
+        transaction, where no rollback by the caller can lose them.
+        """
         started_ns = time.time_ns()
         with self.rejections:
             if connection is not None:
@@ -481,6 +494,7 @@ class Producer:
                 return _emit_spans(request, self.ledger.submit(request, counts), started_ns)
 
     async def _submit_async(self, request: WriteRequest[T], connection: Any) -> T:
+        """Write a request to the ledger and count rejected calls, like :meth:`_submit` but without blocking."""
         started_ns = time.time_ns()
         with self.rejections:
             if connection is not None:

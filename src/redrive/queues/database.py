@@ -38,12 +38,16 @@ class DatabaseMechanism:
         self._ledger = ledger
         self._random = random
         self._hint = asyncio.Event()
+        """Set when work may be available, until the next claim. Ends :meth:`wait`."""
         self._wakeup = asyncio.Event()
+        """Ends one sleep within :meth:`wait`. Set by a hint or by the polling timer."""
         self._stamp = ledger.stamp()
+        """The ledger's change counter when last checked. A new value means that there may be new work."""
         self._empty_claim_at: int | None = None
         """Ledger time of the last claim if it was empty or had to skip deliveries, otherwise None."""
         self._last = ClaimResult([], [])
         self._solo = False
+        """Whether the last claim asked only for deliveries that must run in an isolated process."""
         self._is_drained = False
         """Whether the last claim took every due delivery, and no wait has followed it yet."""
         self._last_leased_at = ledger.estimate()
@@ -67,7 +71,11 @@ class DatabaseMechanism:
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
     ) -> ClaimResult:
-        """Claim up to ``wants`` deliveries. Their leases and attempt counts are committed before this returns."""
+        """Claim up to ``wants`` deliveries. Their leases and attempt counts are committed before this returns.
+
+        ``solo`` selects only deliveries that need an isolated process. The result is also kept, so that :meth:`wait`
+        can decide when to claim again.
+        """
         self._hint.clear()
         self._solo = solo
         self._stamp = self._ledger.stamp()
@@ -75,10 +83,12 @@ class DatabaseMechanism:
         claimed = await self._ledger.claim(worker, routes, wants, lease_us, solo=solo, without=without, granted=granted)
         if claimed.leases:
             self._last_leased_at = requested_at
+        # ``look_at`` is when more work becomes claimable. After a long wait, jitter spreads out the workers.
         if claimed.look_at is not None and claimed.look_at != self._last.look_at:
             wait_s = (claimed.look_at - self._last_leased_at) / 1e6
             self._jitter_s = self._random() * min(wait_s / 50, _MAX_JITTER_S) if wait_s > _BLOCKED_POLL_S else 0.0
         self._last = claimed
+        # Due deliveries remain if the scan stopped early (more), or some are throttled (closed) or need isolation.
         self._is_drained = len(claimed.leases) < sum(wants) and not (
             solo or claimed.more or claimed.closed or claimed.solo
         )
@@ -92,8 +102,8 @@ class DatabaseMechanism:
         therefore writes only heartbeats and one empty claim per ``timeout_s``. Deliveries that were due but could not
         be claimed (expired but not yet reaped) are ignored for the first 25 ms.
 
-        A worker that another has overtaken stands by for 100 ms, so that one job does not wake every worker. Hints that
-        arrive meanwhile take effect afterwards.
+        If another worker claimed the work first (``overtaken``), this one sleeps for 100 ms, so that one job does not
+        wake every worker. Calls to :meth:`hint` during that sleep take effect afterwards.
         """
         loop = asyncio.get_running_loop()
         earliest = loop.time() + _MIN_WAIT_S
@@ -120,12 +130,16 @@ class DatabaseMechanism:
             poll_s = min(poll_s * 1.5, _MAX_POLL_S)
 
     async def _next_wake_time(self, routes: Sequence[tuple[str, int]], earliest: float) -> float:
-        """Return the event loop time at which a delivery is next due or unblocked, or infinity if there is none."""
+        """Return the event loop time at which a delivery is next due or unblocked, or infinity if there is none.
+
+        ``earliest``, the start of the wait plus ``_MIN_WAIT_S``, is the soonest retry for a delivery that was due but
+        could not be claimed.
+        """
         last_claim, empty_claim_at = self._last, self._empty_claim_at
         if self._solo:
             # An isolated worker cannot claim ordinary deliveries, so their due times are irrelevant.
             return earliest - _MIN_WAIT_S + _ISOLATED_POLL_S
-        if (last_claim.closed or last_claim.solo) and empty_claim_at is not None:
+        if (last_claim.closed or last_claim.solo) and empty_claim_at is not None:  # throttled, or needs isolation
             # Deliveries due at the last claim are blocked, but newer ones may not be.
             due_at = await self._ledger.next_due(routes, empty_claim_at)
             wake_times = [earliest - _MIN_WAIT_S + _BLOCKED_POLL_S]

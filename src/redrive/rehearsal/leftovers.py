@@ -83,6 +83,7 @@ def _dead_letters(app: Redrive) -> list[str]:
 
 
 def _revoke_lease(delivery_id: str, tx: Tx, now: int) -> None:
+    """Record a delivery's running attempt as lost now, without waiting for its lease to expire."""
     reap_lease(tx, now, timeline.resolve_seq(tx, delivery_id), FOREVER)
 
 

@@ -97,6 +97,10 @@ class JobProcess:
         return f"signal {-status} ({signal.strsignal(-status)})" if status < 0 else f"status {status}"
 
     def _kill_group(self) -> None:
+        """Kill the child's process group through its watchdog process (``_killer``), then directly as a fallback.
+
+        The watchdog kills the group when its standard input, the ``_lifeline`` socket, closes.
+        """
         with contextlib.suppress(OSError):
             self._lifeline.shutdown(socket.SHUT_WR)
             self._lifeline.settimeout(_KILLER_TIMEOUT_S)
@@ -165,8 +169,10 @@ class _ChildLeaseGuard(LeaseGuard):
         self._app = app
         self._lease = lease
         self._started = False
+        """Whether the handler has started. Until then, lease checks are left to the parent worker."""
 
     def start(self) -> None:
+        """Mark the handler as started, so that later lease checks query the ledger."""
         self._started = True
 
     def occupy(self, until: Awaitable[object]) -> None:

@@ -11,6 +11,7 @@ class Bucket:
 
     def __init__(self, rate: Rate, burst: int | None = None) -> None:
         self._full_at_ns = 0
+        """The time at which the token bucket is full again. Each spent token moves it later."""
         self.set_rate(rate, burst)
 
     def set_rate(self, rate: Rate, burst: int | None = None) -> None:

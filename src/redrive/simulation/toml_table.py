@@ -40,6 +40,7 @@ class TomlTable:
         raise InvalidInput(f"{self._key_path(key)} {problem}", param=self._key_path(key), hint=fix) from None
 
     def _read(self, key: str, default: Any, reader: Reader, fix: str) -> Any:
+        """Parse a key's value with ``reader``, or return ``default`` if absent. ``fix`` is the hint for an error."""
         try:
             return reader(self.values[key], self._key_path(key)) if key in self else default
         except InvalidInput as exc:

@@ -100,14 +100,21 @@ class SimulatedReceiver:
         self._throttled = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, 429, destination.retry_after or None)
         self._outage_starts = [outage.at for outage in scenario.outages]
         self._requests = [0] * count
+        """The number of requests so far, indexed by delivery."""
         self._failures = dict.fromkeys(workload.recovering, 0)
+        """The failures so far of each delivery that fails for a while and then recovers."""
         self._took_effect = bytearray(count)
         self._quota = None if destination.quota is None else Bucket(destination.quota, destination.quota.tokens)
-        self.admitted = 0
-        self.duplicates = 0
+        """The receiver's own rate limit, beyond which it returns 429."""
+        self.admitted = 0  # requests that were not throttled
+        self.duplicates = 0  # requests that repeated an effect
 
     def draw(self, delivery: int) -> RandomDraws:
-        """Return the random values of a delivery's next attempt."""
+        """Return the random values of a delivery's next attempt.
+
+        They are four 32-bit numbers from a hash of the seed, delivery and attempt, so every simulated policy gets the
+        same values.
+        """
         self._requests[delivery] = request = self._requests[delivery] + 1
         draw_cache = self._workload.draws
         if (draws := draw_cache.get((delivery, request))) is None:
@@ -162,6 +169,7 @@ class SimulatedReceiver:
         return _ERROR if draws.failure < failures.throttled + failures.transient else None
 
     def _outage(self, now: int, draws: RandomDraws) -> Outage | None:
+        """Return the current outage if it affects this attempt. An outage affects only a fraction (``share``)."""
         if started_count := bisect_right(self._outage_starts, now):
             outage = self._scenario.outages[started_count - 1]
             if now < outage.at + outage.duration and draws.outage < outage.share:

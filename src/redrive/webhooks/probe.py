@@ -78,6 +78,7 @@ class _NoLease(LeaseGuard):
         """Do nothing: a test uses no worker slot."""
 
     def holds(self) -> bool:
+        """Report the lease as held. A test request has no real lease to lose."""
         return True
 
 
@@ -116,7 +117,7 @@ def send(ledger: Ledger, guard: AddressPolicy, destination: Destination, lease: 
     compiled = catalog.destination(destination.destination_id)
     assert compiled is not None
     if compiled.forbidden:
-        destination.settings.target(guard)
+        destination.settings.target(guard)  # raises with the specific reason, if the URL itself is blocked
         raise ForbiddenAddress("SSRF protection blocks this destination", param="url")
     return asyncio.run(_exchange(catalog, lease or new_lease(destination), compiled))
 

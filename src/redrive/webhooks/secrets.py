@@ -159,6 +159,7 @@ class SecretCache:
         self._clock = clock
         self._environ = environ
         self._held: dict[SecretRef, tuple[float, Secret]] = {}
+        """The cached secrets, each preceded by its expiry time."""
 
     def resolve(self, ref: SecretRef) -> Secret:
         """Return the secret, rereading it after the TTL. Raises :class:`SecretUnavailable` if it is unreadable."""

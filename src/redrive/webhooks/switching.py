@@ -25,7 +25,10 @@ _log = logging.getLogger("redrive.webhooks")
 
 
 def set_enabled(tx: Tx, now: int, row: DestinationRow, enabled: bool, actor: str, reason: str | None) -> None:
-    """Record an operator's change to a locked destination. Call :func:`set_holds` after the commit."""
+    """Enable or disable a destination for an operator, with its row locked. Call :func:`set_holds` after the commit.
+
+    Disabling a destination that was disabled automatically makes that manual, so no trial delivery re-enables it.
+    """
     if destinations.set_enabled(tx, row.destination_id, enabled, now, None if enabled else reason):
         if enabled:
             destination_state.record_enabled(tx, now, row.destination_id, f"by {actor}")
@@ -45,7 +48,11 @@ def disable_automatically(
     still: Callable[[Tx], object] | None,
     stop: threading.Event | None,
 ) -> None:
-    """Disable a destination unless ``still`` returns false, and schedule a notification event and a probe."""
+    """Disable a destination, hold its pending deliveries, and schedule a notification event.
+
+    ``still`` checks in the transaction that the reason still applies. After ``probe_us``, a trial delivery tests
+    whether the destination has recovered.
+    """
 
     def operation(tx: Tx, now: int) -> str | None:
         row = destinations.find(tx, destination_id)
@@ -73,7 +80,10 @@ def disable_automatically(
 
 
 def record_probe(ledger: Ledger, destination_id: str, seq: int, *, delivered: bool) -> int | None:
-    """Record a probe's result. If it re-enables the destination, return the number of deliveries released."""
+    """Record the result of a trial delivery (probe) to an automatically disabled destination.
+
+    A success re-enables the destination. Returns the number of held deliveries released in that case, otherwise None.
+    """
 
     def operation(tx: Tx, now: int) -> bool:
         if not tx.run(sql("destination_tried"), (destination_id, seq)):

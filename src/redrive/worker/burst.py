@@ -23,8 +23,11 @@ class Burst:
         self._ledger = ledger
         self.routes = routes
         self._linger_s = linger_s
+        """Idle seconds after which the worker exits, or None if it never does."""
         self._busy_at = time.monotonic()
+        """Monotonic time at which the worker last had work."""
         self._awaits_reaper = False
+        """Whether the exit is postponed until expired leases and deliveries have been processed (reaped)."""
         self.is_finished = False
         """Whether the run ended because no work was left."""
         self.next_due_at: int | None = None
@@ -46,7 +49,11 @@ class Burst:
         self.reset_idle_timer()
 
     def idle_timeout(self, most_s: float, *, closing: bool) -> float:
-        """Return the seconds that an idle worker may wait for work. ``closing`` means that outcomes are pending."""
+        """Return the seconds, up to ``most_s``, that an idle worker may wait before it checks whether to exit.
+
+        Normally this is the rest of its idle time. It polls instead while outcomes are being recorded (``closing``),
+        and polls more slowly while expired leases await recovery.
+        """
         if self._linger_s is None:
             return most_s
         remaining_s = 0.0 if closing else self._busy_at + self._linger_s - time.monotonic()
@@ -55,7 +62,8 @@ class Burst:
     async def should_exit(self, shut: ClaimResult | None, *, solo: bool) -> bool:
         """Return whether an idle worker should exit.
 
-        ``shut`` is the result of the last claim if all due work was blocked, and None otherwise.
+        ``shut`` is the last claim's result if all due work was blocked, and its ``look_at`` is when to try again. An
+        isolated child process (``solo``) exits after its idle time even if other work is due.
         """
         if self._linger_s is None or time.monotonic() < self._busy_at + self._linger_s:
             return False

@@ -26,13 +26,18 @@ class IdleBarrier:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
+        # The start and deadline of the wait for running attempts to finish, and the earliest start of the next wait.
         self._wait_started_at = self._until = self._not_before = 0.0
         self._backoff_factor = INITIAL_BACKOFF_RATIO
+        """After an unsuccessful wait, the next one is delayed by this multiple of its duration."""
         self.was_unsuccessful = False
         """Whether the last exclusive claim was empty, which means that the delivery is blocked."""
 
     def begin(self, within_s: float) -> bool:
-        """Start a wait of up to ``within_s`` seconds. Return False while backing off."""
+        """Start or continue waiting up to ``within_s`` seconds for running attempts to finish.
+
+        Returns False, without starting, during the backoff after an unsuccessful wait.
+        """
         now = self._clock()
         if now < self._not_before:
             return False
@@ -74,7 +79,9 @@ class ExclusiveAttempts:
 
     def __init__(self, on_solo: Callable[[], bool | None] | None, within_s: float) -> None:
         self._request_isolated_child = on_solo
+        """Asks child processes to run a delivery that needs isolation. If none can, this worker runs it alone."""
         self._within_s = within_s
+        """Maximum seconds to wait for the other attempts to finish first."""
         self._idle_barrier = IdleBarrier()
         self.is_next = False
         """Whether the next claim is for an exclusive attempt."""
@@ -88,11 +95,13 @@ class ExclusiveAttempts:
 
     def observe_claim(self, claimed: ClaimResult) -> bool:
         """Decide from a claim result whether the next delivery must run alone. Return whether due work was blocked."""
+        # ``closed`` means that due deliveries are throttled.
         is_blocked = claimed.closed and not self.is_next
         self._is_running = self.is_next and self._idle_barrier.record_claim(bool(claimed.leases))
-        if not claimed.solo:
+        if not claimed.solo:  # no due delivery needs isolation
             self.is_next = False
             return is_blocked
+        # True if child processes run the delivery, None if they found it blocked, False if this worker must run it.
         has_children = False if self._request_isolated_child is None else self._request_isolated_child()
         self.is_next = has_children is False and self._idle_barrier.begin(self._within_s)
         is_futile = has_children is None or (not has_children and self._idle_barrier.was_unsuccessful)

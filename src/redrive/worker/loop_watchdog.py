@@ -26,11 +26,13 @@ class LoopWatchdog:
     def __init__(self, patience_s: float, *, alone: bool = False) -> None:
         self._timeout_s = patience_s
         self._is_isolated = alone
+        """Whether this is an isolated child process, which exits if its event loop is blocked."""
         self._loop = asyncio.get_running_loop()
         self._thread = threading.get_ident()
         self._ping_sent_at: float | None = None
         """When the unanswered ping was sent, or None."""
         self._reported = False
+        """Whether the unanswered ping has already been logged."""
 
     def is_responsive(self) -> bool:
         """Ping the event loop, and return False if a previous ping is overdue."""

@@ -23,9 +23,13 @@ class WebhookSlots:
 
     def __init__(self, count: int, per_destination: int) -> None:
         self._count = count
+        """The total number of slots. A webhook uses one, or several if its payload is large."""
         self._per_destination = per_destination
+        """Maximum requests in flight to one destination."""
         self._requests: Counter[str] = Counter()
+        """Requests in flight, by destination."""
         self._tenant_slots: Counter[str] = Counter()
+        """Slots in use, by tenant."""
         self.free = count
 
     def add(self, lease: Lease) -> None:
@@ -41,6 +45,7 @@ class WebhookSlots:
             del self._tenant_slots[lease.tenant]
 
     def _adjust_usage(self, lease: Lease, step: int) -> None:
+        """Count a webhook in (``step`` 1) or out (-1). A large payload uses extra slots, which bounds memory use."""
         slots = step * (1 + len(lease.payload or b"") // SLOT_BYTES)
         self.free -= slots
         self._requests[lease.destination] += step
@@ -55,8 +60,9 @@ class WebhookSlots:
         if self.free <= 0:
             return 0, []
         limit = min(self._per_destination, self.free)
-        if self.free < self._count // 2:
+        if self.free < self._count // 2:  # over half are in use, so lower the limit per destination
             limit = min(limit, max(1, self.free // 32))
+        # The last quarter of the slots is reserved for destinations with no request in flight.
         exclude_above = 0 if self.free < self._count // 4 else limit // 2 if bulk else limit - 1
         max_in_flight = max(self._requests.values(), default=0)
         excluded = []
@@ -65,7 +71,7 @@ class WebhookSlots:
                 (WEBHOOK, destination) for destination, count in self._requests.items() if count > exclude_above
             ]
             max_in_flight = max((count for count in self._requests.values() if count <= exclude_above), default=0)
-        if self.free <= self._count // 3:
+        if self.free <= self._count // 3:  # stop any tenant that uses twice as many slots as remain free
             excluded += [
                 (TENANT_WEBHOOKS, tenant) for tenant, slots in self._tenant_slots.items() if slots >= 2 * self.free
             ]

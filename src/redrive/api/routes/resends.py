@@ -41,6 +41,7 @@ class ResendSelection(TenantFilter):
 
 
 def _build_selection(caller: Caller, request: ResendSelection) -> Resend:
+    """Convert a request to a resend selection. With both IDs and a tenant, confine the caller to that tenant."""
     filters = {name: value for name in FILTERS if (value := getattr(request, name)) is not None}
     if request.deliveries and request.tenant is not None:  # the IDs must belong to that tenant
         caller.actor = caller.actor.within(filters.pop("tenant"))

@@ -36,11 +36,16 @@ class BullMqAdapter:
         self._queue = bullmq.Queue(settings.queue, {"connection": self._client, "prefix": settings.prefix})
         self._key = self._queue.toKey
         self._cursor_score = -1.0
+        """The score (failure time in Unix milliseconds) up to which the set of failed jobs has been scanned."""
         self._horizon = time.time() * 1000 - _SKEW_MS
+        """The score to rewind to after a pass, because a worker with a slow clock can add jobs behind the cursor."""
         self._recent_entries: set[tuple[str, float]] = set()
+        """The (job ID, score) pairs already listed after the horizon, which a rewind must not list again."""
         self._unread_ids: deque[str] = deque()
+        """IDs of failed jobs that have been listed but not fetched yet."""
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
+        """Add new jobs in bulk, and retry the failed jobs that were imported from BullMQ (those with an ``origin``)."""
         try:
             await self._check_version()
         except BrokerError as error:
@@ -79,7 +84,8 @@ class BullMqAdapter:
         return DELIVERED
 
     async def _retry_job(self, origin: Mapping[str, Any]) -> Outcome:
-        written = False
+        """Retry the failed job that ``origin`` identifies, unless it has been removed or retried since its import."""
+        written = False  # whether the retry may have reached Redis before an error
         try:
             with translate_errors(self._failures):
                 job = await bullmq.Job.fromId(self._queue, origin["job_id"])
@@ -157,6 +163,7 @@ class BullMqAdapter:
         return QueueDepth(sum(waiting_counts), failed_count)
 
     async def retry_window_s(self) -> float | None:
+        """Return None: BullMQ has no queue-wide rule for how long a failing job is retried."""
         return None
 
     async def dead_letter_sources(self) -> list[str]:

@@ -43,6 +43,7 @@ class _ImportTask:
     def __init__(self, ledger: Ledger, queues: Mapping[str, QueueSettings], name: str) -> None:
         self._ledger, self._queues, self._name = ledger, queues, name
         self._register_at = 0.0
+        """Monotonic time at which to record the dead-letter queue's settings in the ledger again."""
 
     async def run(self) -> None:
         """Import the queue's dead letters while auto-import or a replay needs them, unless another worker does."""
@@ -87,4 +88,5 @@ class _ImportTask:
         return await self._ledger.read(query)
 
     async def _acquire_importer_role(self, source: DeadLetterSource, seconds: float) -> bool:
+        """Try to become the one worker that imports from ``source``. Succeeds if none has done so for ``seconds``."""
         return await in_thread(lambda stop: try_acquire_turn(self._ledger, f"import {source.key}", seconds))()

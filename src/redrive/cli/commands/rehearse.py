@@ -73,6 +73,7 @@ def _rehearse(session: CliSession) -> RehearsalReport:
 
 
 def _send_twice(session: CliSession, name: str, *, yes: bool) -> RehearsalReport:
+    """After confirmation, send one test event twice to a destination to check that it deduplicates."""
     from redrive.rehearsal.deduplication import send_twice
     from redrive.webhooks.url import parse_url
 
@@ -80,7 +81,7 @@ def _send_twice(session: CliSession, name: str, *, yes: bool) -> RehearsalReport
     destination = app.destinations.get(name, actor=session.actor)
     origin = parse_url(destination.settings.url).origin
     session.out.confirm(f"Send one redrive.test event twice to {destination.name} at {origin}?", yes=yes)
-    session.status = 1
+    session.status = 1  # the exit code if a closed pipe cuts the run short
     return send_twice(app, destination, session.actor, partial(_print_result, session.out))
 
 

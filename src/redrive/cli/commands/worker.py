@@ -178,6 +178,7 @@ def _reload(session: CliSession, name: str, *, exits_when_idle: bool) -> int:
 
 
 def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractContextManager[None]:
+    """Return a context in which the logs of the application's and its handlers' packages join the worker's log."""
     from redrive.cli.app_logs import application_logs
     from redrive.worker.error_details import package_of
 
@@ -204,6 +205,7 @@ def _run_worker(
         session.out.note(f"redrive {command_name}: {_startup_summary(session, app)}")
     from redrive.runtime.runner import run
 
+    # The command with which this worker starts child processes for deliveries that must run in isolation.
     command = None
     if isolation_pipe is None:
         from redrive.runtime.isolation import BURST_IDLE_S
@@ -217,7 +219,7 @@ def _run_worker(
             linger=linger_s or 0.0,
             solo=isolation_pipe,
             solo_command=command,
-            owned=True,
+            owned=True,  # the process runs only this worker, so it may exit despite leftover threads
             supervised=not announce,
         )
     if announce:
@@ -276,7 +278,10 @@ def _exit_reason(session: CliSession, app: Redrive, burst_result: BurstResult | 
 
 
 def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveries") -> str:
-    """Format ``next due at 10:07:31Z, in 3 min``, adding the date if it is not today."""
+    """Format ``next due at 10:07:31Z, in 3 min``, adding the date if it is not today.
+
+    ``at`` is the due time in Unix microseconds, and ``us`` is the time from now until then.
+    """
     if at is None or us is None:
         return nothing
     now = at - us

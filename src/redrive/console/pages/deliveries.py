@@ -157,11 +157,13 @@ def search(visit: UserContext) -> Response:
         query=query,
         q=search_text,
         held=[row.id for row in rows if row.hold == "operator"],
+        # Whether to offer "Hold all matching".
         loose=bool(query)
         and state in ("due", "waiting")
         and (has_more_to_hold or any(row.hold is None for row in rows)),
         begun=has_more_to_hold,
-        alike=destination_matches,
+        alike=destination_matches,  # destinations whose name is the search text
+        # Filters that the user could remove to get results.
         dropped=relaxed_filters
         if rows or next_cursor or search_text is not None
         else list(_relaxed_filter_counts(visit, state, query)),
@@ -318,6 +320,7 @@ def _find_by_key(visit: UserContext, key: str) -> Sequence[DeliveryView]:
 
 def _in_tab(visit: UserContext, delivery: DeliveryView, state: str) -> bool:
     """Return whether a delivery belongs in the tab ``state``."""
+    # The held tab lists only deliveries on hold, and the due tab only those that are not.
     if state in ("due", "held") and (delivery.hold is not None) is not (state == "held"):
         return False
     if state == "due" and delivery.available_at > visit.now:

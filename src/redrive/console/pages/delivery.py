@@ -181,7 +181,11 @@ def cancel(visit: UserContext) -> Response:
 
 
 def resolve_dead_letter(visit: UserContext) -> Response:
-    """Resolve a dead letter: go on to plan a replay, or discard it as already applied or no longer needed."""
+    """Resolve a dead letter: go on to plan a replay, or discard it as already applied or no longer needed.
+
+    The form's ``effect`` is the user's finding: ``none`` if the delivery did not take effect, or ``applied`` if it did.
+    ``settled`` tells the replay page that this has been checked.
+    """
     view, reason = _form_target(visit)
     check_reason(reason)
     effect = visit.form.get("effect")

@@ -72,7 +72,7 @@ class Headline(NamedTuple):
 
 
 def show(visit: UserContext) -> Response:
-    """Render the overview page."""
+    """Render the overview page, which leads with the main problem and the least healthy destination (``worst``)."""
     since = visit.param("since") or "3h"
     overview = Overview(visit.app.ledger)
     summary = overview.system_summary(duration_us(since, "since"), tenant=visit.tenant)
@@ -94,7 +94,7 @@ def show(visit: UserContext) -> Response:
         "home.html",
         "home",
         "Overview",
-        told=explained_pauses,
+        told=explained_pauses,  # the headline covers these pauses, so they get no banner
         state=f"{summary.cause} {summary.stuck is not None}",
         found=summary,
         headline=headline(visit, summary),
@@ -104,16 +104,17 @@ def show(visit: UserContext) -> Response:
         groups=category_columns(summary.standings),
         since=since,
         windows=WINDOWS,
-        sign=status_badge,
-        link=destination_param,
+        sign=status_badge,  # template helper: destination to badge
+        link=destination_param,  # template helper: destination to query parameter
         failure=describe_last_failure(worst) if worst is not None else "",
         why=suggest_pause_reason(worst) if worst is not None else "",
-        matter=suggest_cause(worst) if worst is not None else "",
+        matter=suggest_cause(worst) if worst is not None else "",  # completes "Check the receiver"
         last=_newest_dead_letter(visit, summary),
+        # Other destinations that are failing or have an open circuit breaker. ``does`` is the health level.
         others=[health for health in summary.standings[1:] if health.does >= HealthLevel.BREAKER],
         paused=blocking_pause,
-        over="" if blocking_pause is None else pause_options(visit, blocking_pause),
-        whose=[] if worst is None else visit.tenant_option(worst.destination),
+        over="" if blocking_pause is None else pause_options(visit, blocking_pause),  # for `redrive resume`
+        whose=[] if worst is None else visit.tenant_option(worst.destination),  # the --tenant option for commands
         tenants=sorted(visit.actor.tenants or ()),
         tenant=visit.tenant,
     )
@@ -183,7 +184,7 @@ def category_columns(standings: Sequence[DestinationSummary]) -> list[tuple[str,
 
 
 def suggest_cause(standing: DestinationSummary) -> str:
-    """Suggest which part of the receiver to check, based on its responses."""
+    """Return the words that complete "Check the receiver", such as "’s URL" after a 404, or "" if there is no hint."""
     responses = standing.answers
     if responses is None or responses.category is None:
         return ""

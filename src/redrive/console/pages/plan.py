@@ -116,7 +116,7 @@ def _preview_with_consent(visit: UserContext, selected: Selection) -> SelectionP
     this set of deliveries.
     """
     preview = _preview(visit, selected)
-    if selected.doubts_settled:
+    if selected.doubts_settled:  # the user asked to include them; the digest identifies the agreed set
         consent_digest = preview.found.digest
         if selected.deliveries or visit.param("settled") == consent_digest:
             return preview._replace(settled=True, consent=consent_digest)
@@ -168,10 +168,10 @@ def _cache_key(visit: UserContext, query: Mapping[str, str]) -> Hashable:
     active_pauses = frozenset((pause.kind, pause.name, pause.paused_at) for pause in visit.pauses)
     access_scope = (visit.actor.tenants, visit.actor.event_types, visit.tenant)
     return (
-        "look",
+        "look",  # distinguishes previews from other background tasks
         *access_scope,
         active_pauses,
-        visit.param("settled"),
+        visit.param("settled"),  # consent to replay deliveries that may have taken effect
         frozenset(query.items() - {("tenant", visit.tenant)}),
     )
 
@@ -179,6 +179,7 @@ def _cache_key(visit: UserContext, query: Mapping[str, str]) -> Hashable:
 def preview_plan(visit: UserContext) -> Response:
     """Preview a replay without changing anything. Large selections are inspected in the background."""
     selected, query = parse_selection(visit), filters.filter_params(visit)
+    # A form submission, or the ``each`` parameter set by the redirect below, looks for a preview already started.
     task = (
         visit.background_queries.find(_cache_key(visit, query))
         if visit.form or visit.param("each") is not None
@@ -234,6 +235,7 @@ def _render_preview(
     previewed_at: int | None = None,
 ) -> Response:
     """Render the preview. ``previewed_at`` is the start time of a background preview."""
+    # These differ only if pauses exclude every dead letter. The page then shows the result after resuming.
     current_preview, shown_preview = preview.now, preview.found
     query = filters.filter_params(visit)
     blockers = [
@@ -260,11 +262,11 @@ def _render_preview(
         waiting=_has_waiting_matches(visit, shown_preview),
         bound=_violated_rule(visit, shown_preview),
         reason=visit.param("reason") or "",
-        mended=_suggested_reason(visit, shown_preview),
-        settled=preview.consent if preview.settled else None,
+        mended=_suggested_reason(visit, shown_preview),  # prefills the reason field
+        settled=preview.consent if preview.settled else None,  # consent to replay possible duplicates
         consent=preview.consent,
         consent_lapsed=selected.doubts_settled and not preview.settled,
-        frozen=frozen_query,
+        frozen=frozen_query,  # the filters, with absolute times
         query=query,
         defaults={
             "rate": DEFAULT_RATE.tokens,
@@ -282,12 +284,12 @@ def _render_preview(
         windows=WINDOWS,
         doubts=AMBIGUITY_CHOICES,
         more_fields=filters.more_fields(),
-        later=bool(shown_preview.selected and not current_preview.selected),
-        kept=blockers[0] if blockers and not current_preview.selected else None,
+        later=bool(shown_preview.selected and not current_preview.selected),  # replayable only after resuming
+        kept=blockers[0] if blockers and not current_preview.selected else None,  # why nothing can be replayed
         **_blocked_destination(visit, current_preview),
         categories=CATEGORIES,
         tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
-        takes=round(shown_preview.selected * 1e6 / DEFAULT_RATE.per_second),
+        takes=round(shown_preview.selected * 1e6 / DEFAULT_RATE.per_second),  # estimated microseconds
     )
 
 
@@ -337,7 +339,7 @@ def _violated_rule(visit: UserContext, preview: PlanPreview) -> str | None:
 
 
 def _suggested_reason(visit: UserContext, preview: PlanPreview) -> str:
-    """Suggest a replay reason from the fixes recorded in the ledger."""
+    """Suggest a replay reason from the pre-flight checks that show a fix, or return "" if any check failed."""
     fixes = [
         shorten_timestamps(evidence.text, visit.now) for evidence in preview.evidence if evidence.name != ORIGIN_DEPTH
     ]
@@ -382,9 +384,9 @@ def create(visit: UserContext) -> Response:
         [submission_key, (str(visit.actor), task_id)],
         create_plan,
         about=PendingPlan(visit.form, total, task_id),
-        good_s=_RESUBMIT_S,
+        good_s=_RESUBMIT_S,  # a resubmission within this time reuses the result
         beside=in_background,
-        decided=True,
+        decided=True,  # the task makes changes, so it does not queue behind previews
     )
     if not in_background:
         return visit.redirect(f"/redrives/{task.result()}")

@@ -36,7 +36,11 @@ def is_adaptive(tx: Tx, gate: Gate) -> bool:
 
 
 def compute_changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate, RateChange]:
-    """Compute the adaptive rate changes that follow from a worker's report."""
+    """Compute adaptive rate limits from a worker's counts of successful and throttled (429) requests by destination.
+
+    A throttled destination or credential gets a rate unless it already has limits (an ``origin``). An existing rate is
+    adjusted at most every ``STEP_US``, and removed after ``QUIET_US`` without an adjustment.
+    """
     current_rates = {
         Gate(GateKind(kind), name): (Rate(tokens, per_us), changed_at)
         for kind, name, tokens, per_us, changed_at in tx.rows(sql("gates_paced"))
@@ -77,6 +81,7 @@ def apply(tx: Tx, now: int, changed: Mapping[Gate, RateChange]) -> None:
             if rate is None
             else (rate.tokens, rate.per_us, rate.interval_ns, rate.default_burst)
         )
+        # After the rate: concurrency, weight, max_waiting, when_full, origin, actor and time of the change.
         row = (int(gate.kind), gate.name, *rate_columns, None, 1, None, 0, origin, None, None if rate is None else now)
         tx.rows(sql("gate_limit_set"), row)
         if is_new and rate is not None:

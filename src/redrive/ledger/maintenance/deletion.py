@@ -42,7 +42,10 @@ class _ExpiredDelivery(NamedTuple):
 
 
 def delete_deliveries(tx: Tx, now: int, seqs: Sequence[int]) -> int:
-    """Delete locked deliveries, leaving tombstones of the keyed ones. Return the number of event payloads deleted."""
+    """Delete deliveries that the caller has locked, and return the number of event payloads deleted with them.
+
+    A delivery that could be submitted again leaves a tombstone, a record of its ID that keeps deduplication working.
+    """
     seq_array = int_array(tx, seqs)
     deliveries = [_ExpiredDelivery(*row) for row in tx.rows(sql("keyless_deliveries"), (seq_array,))]
     events = {delivery.event_seq for delivery in deliveries if delivery.event_seq is not None}
@@ -68,7 +71,10 @@ def _lock_events(tx: Tx, events: Collection[int]) -> None:
 
 
 def _delete_payloads(tx: Tx, now: int, events: Collection[int]) -> tuple[int, set[int]]:
-    """Return the number of payloads deleted, and the keyless events, which are deleted entirely."""
+    """Delete the payloads of events without deliveries. Return their number, and the events deleted entirely.
+
+    Those are the events published without an idempotency key, which need no record for deduplication.
+    """
     event_array = int_array(tx, events)
     payload_count = tx.run(sql("purge_event"), (event_array, now)) if events else 0
     if not payload_count:

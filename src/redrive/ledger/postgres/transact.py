@@ -87,6 +87,8 @@ class Transactions:
         """Run one statement in autocommit mode, or several in one transaction if ``framed`` is set.
 
         This is for the hot path: it does not retry, and omits BEGIN and COMMIT where possible.
+
+        ``point`` names the fault injection points around the commit, which tests use to crash the process.
         """
         tx = PsycopgTx(conn, self.url.schema)
         if not (self._needs_transaction or framed):

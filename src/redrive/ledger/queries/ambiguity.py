@@ -57,6 +57,11 @@ def assess_effects(tx: Tx, seqs: Sequence[int]) -> dict[int, EffectAssessment]:
 
 
 def _classify(history: Sequence[Row], late_success: bool, imported: bool) -> tuple[EffectVerdict, Ambiguity | None]:
+    """Return whether a delivery took effect, given its attempts, and if that is unknown, the reason.
+
+    ``late_success`` means that a success was recorded after the lease ended. ``imported`` means that the delivery is a
+    dead letter imported from a broker.
+    """
     attempts = [AttemptRecord._make(row) for row in history]
     verdict = assess_effect(attempts, reported=late_success, imported=imported).verdict
     return verdict, ambiguity_of(attempts, imported=imported) if verdict is EffectVerdict.IN_DOUBT else None
@@ -76,6 +81,7 @@ def with_effects(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
         for name, value in zip(_DERIVED, values, strict=True):
             object.__setattr__(view, name, value)  # the view is not shared yet, and copying would dominate the cost
         if isinstance(view, DeliveryView):
+            # Count the attempts since the last replay (column 1) whose flags (column 5) show that they were throttled.
             throttled = sum(1 for row in rows if row[1] == view.generation and row[5] & Flag.TOLD_TO_WAIT.value)
             object.__setattr__(view, "throttled", throttled)
         views.append(view)
@@ -84,6 +90,7 @@ def with_effects(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
 
 def _last_result(rows: Sequence[Row], generation: int, category: str | None) -> Row:
     """Return the HTTP status, exception class and location of the last attempt up to ``generation``."""
+    # Columns: 1 generation (the number of replays so far), 4 category, 6 status, 8 exception class, 9 location.
     last = next((row for row in reversed(rows) if row[1] <= generation), None)
     # A different category means that the delivery was deferred after its last attempt.
     if last is None or last[4] != category:

@@ -32,6 +32,7 @@ class LedgerClock:
         self._monotonic = monotonic or (wall if wall is not None else _monotonic_us)
         # A single tuple, so that reader and writer threads can replace it atomically.
         self._anchor = (0, self._monotonic())
+        """The last observed ledger time, and the monotonic time of that observation, in microseconds."""
         self.skew_us = 0
         """How far ledger time was ahead of the host clock at the last observation."""
 

@@ -53,6 +53,7 @@ class GateRow:
 
     @property
     def remaining(self) -> int:
+        """The number of further leases that this scope's limits allow in the current claim."""
         return self.room - self.used
 
 
@@ -79,6 +80,7 @@ class ClaimLimits:
             scopes[index].append(
                 self._gate_rows.get(columns[0]) or self._gate_rows.setdefault(columns[0], GateRow(*columns))
             )
+        # A negative ``room`` means that the number of leases that the scope allows has not been computed yet.
         unmeasured = {
             g.gate: g for rows in scopes for g in rows if g.is_limited and g.room < 0 and not g.closed_until(self._now)
         }
@@ -118,7 +120,11 @@ class ClaimLimits:
             gate.used += len(seqs)
 
     def charge(self, until: int) -> frozenset[int]:
-        """Persist the claim's rate tokens, concurrency permits and circuit breaker probes. Return the probes' seqs."""
+        """Persist the rate tokens and concurrency permits that this claim used.
+
+        Returns the sequence numbers of the deliveries that are trial requests (probes) for a circuit breaker. ``until``
+        is the time at which the leases expire.
+        """
         tx, now = self._tx, self._now
         permits, probes = [], set()
         for gate in self._gate_rows.values():
@@ -172,12 +178,12 @@ class ClaimLimits:
         ``extra_used`` is the number of deliveries that this claim is about to lease but has not counted yet.
         """
         self.closed = True
-        retry_at = self._now + PLACE_US
+        retry_at = self._now + PLACE_US  # poll for a concurrency permit, unless rate tokens have run out
         if gate.interval_ns is not None:
-            tat = gates.spend_tokens(gate.tat_ns, gate.interval_ns, self._now, gate.used + extra_used)
-            if not gates.available_tokens(tat, gate.interval_ns, gate.burst, self._now):
+            bucket_full_ns = gates.spend_tokens(gate.tat_ns, gate.interval_ns, self._now, gate.used + extra_used)
+            if not gates.available_tokens(bucket_full_ns, gate.interval_ns, gate.burst, self._now):
                 token_count = gates.token_batch_size(gate.interval_ns, gate.burst)
-                retry_at = gates.refilled_at(tat, gate.interval_ns, gate.burst, token_count)
+                retry_at = gates.refilled_at(bucket_full_ns, gate.interval_ns, gate.burst, token_count)
         self.record_opening(retry_at)
         self.full = self.full or gate.concurrency is not None
         self._mark_route_blocked(gate)

@@ -184,6 +184,7 @@ def names(version: int) -> set[str]:
 
 @lru_cache(maxsize=4)
 def _names_after(scripts: tuple[str, ...]) -> frozenset[str]:
+    """Run migration scripts on an in-memory database, and return the lowercase names of its schema objects."""
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as conn:
         conn.execute(sql("migration_table"))
         for text in scripts:

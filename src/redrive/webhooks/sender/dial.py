@@ -274,6 +274,7 @@ def _tls_fault(exc: OSError | ValueError) -> tuple[Fault, str]:
 
 
 def _connect_fault(exc: OSError) -> Fault:
+    """Classify a connect error. ``OURS`` means a local problem, such as running out of file descriptors."""
     if exc.errno in _LOCAL_ERRORS:
         return Fault.OURS
     if exc.errno in _CONNECTION_LOST_ERRORS:

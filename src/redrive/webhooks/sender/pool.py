@@ -48,24 +48,27 @@ _Waiter = asyncio.Future[SenderConnection | Slot | None]
 
 
 class EndpointPool:
-    """The connections of one endpoint. ``idle`` is a stack, so the most recently used is reused first.
-
-    ``watched`` connections are open but not yet reusable. ``keeps`` is True once one has served a second request.
-    ``admitted`` counts the requests in flight by destination, and ``queued`` holds those that wait for admission.
-    """
+    """The connections of one endpoint. ``idle`` is a stack, so the most recently used is reused first."""
 
     __slots__ = ("admitted", "endpoint", "idle", "keeps_alive", "queued", "slots_in_use", "trial", "waiters", "watched")
 
     def __init__(self, endpoint: HttpEndpoint) -> None:
         self.endpoint = endpoint
         self.admitted: dict[Hashable, int] = {}
+        """The number of requests in flight, by destination. Several destinations can share an endpoint."""
         self.queued: dict[Hashable, OrderedDict[_Waiter, None]] = {}
+        """Requests that wait because their destination is at its limit, oldest first."""
         self.idle: list[SenderConnection] = []
         self.slots_in_use = 0
+        """The number of connections that are open or being opened."""
         self.waiters: OrderedDict[_Waiter, bool] = OrderedDict()
+        """Admitted requests that wait for a connection, each with whether it needs a new one."""
         self.watched: list[SenderConnection] = []
+        """Open connections that are not reused until the server is known to support keep-alive."""
         self.keeps_alive = False
+        """Whether keep-alive is known to work, because a connection has served a second request."""
         self.trial: SenderConnection | None = None
+        """The one connection that is reused to test keep-alive."""
 
 
 class Pools:
@@ -82,20 +85,25 @@ class Pools:
     ) -> None:
         self.loop = loop
         self.slots_in_use = 0
+        """The number of connections that are open or being opened, in all pools."""
         self._max_connections = max_connections
         self._max_per_endpoint = max_per_endpoint
         self._idle_s = idle_s
         self._max_age_s = max_age_s
         self._pools: dict[HttpEndpoint, EndpointPool] = {}
         self._waiting: OrderedDict[EndpointPool, None] = OrderedDict()
+        """The pools in which a request waits for a connection."""
         self._deadlines: dict[_Waiter, float] = {}
         self._open_connections: set[SenderConnection] = set()
         self._busy: set[SenderConnection] = set()
         self._unused: OrderedDict[SenderConnection, None] = OrderedDict()
         """The idle and watched connections of all pools, least recently used first."""
         self._no_keep_alive: OrderedDict[HttpEndpoint, None] = OrderedDict()
+        """Endpoints that closed a connection soon after a response, oldest first."""
         self._clock: asyncio.TimerHandle | None = None
+        """The timer for the next deadline check."""
         self._closing: asyncio.Future[None] | None = None
+        """Set by :meth:`close`, and resolved when the last connection has closed."""
 
     # -- admission -------------------------------------------------------------------------------
 
@@ -139,6 +147,7 @@ class Pools:
             self._forget_pool(pool)
 
     def _is_full(self, pool: EndpointPool) -> bool:
+        """Return whether a pool is at its connection limit, which grows with its number of active destinations."""
         return pool.slots_in_use >= self._max_per_endpoint * (len(pool.admitted) or 1)
 
     # -- acquiring -------------------------------------------------------------------------------
@@ -263,7 +272,7 @@ class Pools:
                 self._forget_waiter(pool, waiter)
                 if waiter.done():
                     continue
-                if fresh:
+                if fresh:  # the waiter needs a new connection, so give it permission to open one instead
                     self._allocate_slot(pool)
                     connection.close()
                     waiter.set_result(SLOT)
@@ -358,6 +367,7 @@ class Pools:
     # -- connections and the clock ---------------------------------------------------------------
 
     def opened(self, connection: SenderConnection) -> None:
+        """Track a newly opened connection as busy, and set the time after which it is no longer reused."""
         connection.max_age_at = self.loop.time() + self._max_age_s
         self._open_connections.add(connection)
         self._busy.add(connection)
@@ -368,6 +378,7 @@ class Pools:
             self._clock = self.loop.call_later(DEADLINE_CHECK_INTERVAL_S, self._tick)
 
     def closed(self, connection: SenderConnection) -> None:
+        """Stop tracking a closed connection. During shutdown, wake :meth:`close` if it was the last."""
         self._open_connections.discard(connection)
         self._busy.discard(connection)
         if self._closing is not None and not self._open_connections and not self._closing.done():

@@ -133,6 +133,7 @@ def _register(name: str, handler: QueueHandler) -> None:
         job = app.job_handlers[name]
         job.dump_result = plain
         if "policy" not in handler.options:
+            # By default a failed task is not retried, unless its worker was lost or the database was unavailable.
             job.no_retry_policy = job.policy.version
             job.is_outage = is_database_outage
 
