@@ -65,7 +65,10 @@ def only_tenant(actor: str, tenant: str | None = None) -> str | None:
 
 
 def resolve_owner(actor: str, tenant: str) -> str:
-    """Return the tenant of a new object: ``tenant`` if it was passed, the actor's only tenant, or ``default``."""
+    """Return the tenant that owns a new object, which is ``tenant`` if it was passed.
+
+    Otherwise it is ``default`` if the actor has access to that tenant, or else the actor's only tenant.
+    """
     tenant_scope = resolve_tenants(actor, tenant)
     if tenant_scope is None or "default" in tenant_scope:
         return "default"
@@ -133,6 +136,7 @@ def resolve_cursor(tx: Tx, actor: str, after: str | None) -> str | None:
         return after
     with contextlib.suppress(InvalidInput, NotFound):
         seq = timeline.resolve_seq(tx, after.partition(".")[0])
+        # A purged delivery has no state row, so its tenant cannot be checked. Its cursor stays valid.
         if not tx.rows(sql("stands"), (seq,)) or _visible_seqs(tx, actor, None, [seq]):
             return after
     raise InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's next value")
@@ -232,13 +236,15 @@ def resolve_destination(tx: Tx, actor: str, name: str, tenant: str | None = None
 def destination_key(tx: Tx, actor: str, name: str, tenant: str | None = None, handler: str | None = None) -> str:
     """Convert a filter's destination to its stored form: a webhook destination's ID, or a job destination's name.
 
-    Tenants choose their destinations' names, so one of them must not take over a filter on everyone's jobs.
+    Tenants name their own webhook destinations. If such a name is also a job destination's, the filter must not
+    silently match that tenant's webhooks instead of the jobs.
     """
     if name == NO_DESTINATION_LABEL:
         return NO_DESTINATION
     row = find_destination(tx, actor, name, tenant) if name else None
     if row is None or row.destination_id == name:
         return name
+    # In a search across all tenants, a tenant's webhook destination may have the same name as a job destination.
     if resolve_tenants(actor, tenant) is None and row.tenant != "default" and handler != WEBHOOK:
         if not gate_names.is_known_name(tx, Gate(GateKind.DESTINATION, name)):
             return row.destination_id

@@ -53,6 +53,7 @@ class Consumer:
         wait_s: float,
         random: Callable[[], float],
     ) -> None:
+        """Set up the transfer of one broker queue's messages to the ledger. ``prepare`` converts each to a job."""
         self._queue = queue
         self._broker = broker
         self._ledger = ledger
@@ -62,8 +63,9 @@ class Consumer:
         self._wait_s = wait_s
         self._failures = FailureStreak(f"consuming queue {queue.name}", random)
         self._uncommitted: list[tuple[ReceivedMessage, NewDelivery]] = []
-        """Kept across ledger failures. Returning them would use up the broker's delivery limit."""
+        """Messages not yet enqueued. Kept after a ledger failure, as returning them would use up redeliveries."""
         self._unblocked_at = time.monotonic()
+        """When a check last found no pause or full backlog. The consumer disconnects if this gets too old."""
         self.lock = asyncio.Lock()
         """Must be held around :meth:`step`."""
         self.found_messages = False

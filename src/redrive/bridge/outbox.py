@@ -49,10 +49,13 @@ class Outbox:
         self.name = settings.handler
         self._settings = settings
         self._outboxes = outboxes
+        """The publishers of all queues, by handler name. A replayed message may have to go to another queue."""
         self._ledger = ledger
         self._broker = open_broker(settings)
         self._waiting: list[_Attempt] = []
+        """The publish attempts collected for the next batch."""
         self._senders: set[asyncio.Task[None]] = set()
+        """One task for each batch that is being collected or sent. ``_capacity`` limits how many send at once."""
         self._capacity = asyncio.Semaphore(MAX_BATCHES_IN_FLIGHT)
 
     async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
@@ -80,6 +83,7 @@ class Outbox:
         return await outbox._publish(OutgoingMessage(message, delivery_id, lease.generation), guard)
 
     async def _publish(self, outgoing: OutgoingMessage, guard: LeaseGuard) -> Outcome | None:
+        """Add a message to the next batch and wait for its outcome. A batch's first message starts its sender task."""
         if not self._waiting:
             sender = asyncio.create_task(self._send_waiting())
             self._senders.add(sender)
@@ -89,7 +93,10 @@ class Outbox:
         return await outcome
 
     async def _resolve_origin(self, lease: Lease, message: QueueMessage) -> dict[str, Any]:
-        """Find an imported message's origin as a plan would now. The stored one may be an earlier release's guess."""
+        """Return the queue and routing key to which a message imported from a broker's dead-letter queue goes back.
+
+        Both are worked out again, because the values stored with the message may be an older version's guess.
+        """
         origin = {"queue": "", **(message.origin or {})}
         dead_letters = await self._ledger.read(lambda tx: foreign_letters.find(tx, [lease.seq])) if self._ledger else {}
         if dead_letter := dead_letters.get(lease.seq):
@@ -105,6 +112,7 @@ class Outbox:
         return self._outboxes[self._source().owner(origin).handler]
 
     def _source(self) -> DeadLetterSource:
+        """Return this queue's dead-letter queue, with all the configured queues that share it."""
         queues = {outbox._settings.name: outbox._settings for outbox in self._outboxes.values()}
         return DeadLetterSource.of(queues, self._settings.name)
 
@@ -147,9 +155,10 @@ def _start_attempt(attempt: _Attempt) -> bool:
 async def open_outboxes(
     queues: Iterable[QueueSettings], ledger: Ledger | None = None
 ) -> AsyncIterator[dict[str, Outbox]]:
-    """Create a worker's queue handlers, by handler name. Raises :class:`ConfigError` for an unusable queue.
+    """Create a worker's queue publishers, by handler name. Raises :class:`ConfigError` for an unusable queue.
 
-    Without ``ledger``, the origin of an imported message is derived only from its headers and from ``queues``.
+    ``ledger`` helps to find the original queue of a message that was imported from a broker's dead-letter queue.
+    Without it, only the message's headers and ``queues`` are used.
     """
     outboxes: dict[str, Outbox] = {}
     for settings in queues:

@@ -62,7 +62,10 @@ def batch_conditions(sweep: str, tenants: Collection[str] | None) -> list[Column
 
 
 def summary(db: Connection, sweep: str, tenants: Collection[str] | None = None) -> ArchiveView | None:
-    """Total a sweep's archive and outbox. Returns None if it has neither."""
+    """Count the records that a sweep (one run of a cleanup policy) archived, and its pending ``after_delete`` jobs.
+
+    Returns None if it has neither.
+    """
     if not are_installed(db):
         return None
     batch = ARCHIVE.c
@@ -91,7 +94,7 @@ def require_archive(db: Connection, sweep: str, tenants: Collection[str] | None)
 
 
 def layouts(db: Connection, sweep: str, tenants: Collection[str] | None) -> list[Layout]:
-    """Return the distinct layouts of a sweep's archived rows."""
+    """Return the distinct layouts (table name, columns and column types) of a sweep's archived rows."""
     query = sa.select(ARCHIVE_PART.c.layout).join(ARCHIVE, ARCHIVE.c.id == ARCHIVE_PART.c.archive)
     return list(map(Layout.loads, db.scalars(query.where(*batch_conditions(sweep, tenants)).distinct())))
 

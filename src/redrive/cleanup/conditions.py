@@ -90,18 +90,22 @@ class Conditions:
         """Return the SQL conditions under which one legal hold source protects a row. Any one is sufficient."""
         if protection.same_tenant is None:
             return holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant, fold=True))
+        # The row also counts as held if its tenant, in the column ``same_tenant``, differs from the batch's.
         row_tenant = self.tenant_of(row, protection.tenant or TenantPath((), protection.same_tenant), fold=True)
         tenant = normalized_id_sql(self.tenant)
         return [*holds.held(self._graph, node, protection, row, tenant), row_tenant.is_distinct_from(tenant)]
 
     def is_held(self, owner: Owner, protection: Protection, row: FromClause) -> Test:
-        """Test whether one source holds an owner's row."""
+        """Build the SQL condition that a legal hold from ``protection``, a hold table or flag, applies to ``row``.
+
+        ``row`` is in the table of ``owner``, whose legal holds also protect the rows that it owns.
+        """
         return or_(*self._held(owner, protection, row))
 
     def _is_retained(self, node: Node, row: FromClause) -> Test:
         """Build the SQL condition that a child row must be kept under its own table's retention policies.
 
-        It is true if such a policy selects the row, and the row has an age at which it has not expired.
+        It is true if such a policy selects the row, and the row's timestamp is neither missing nor before the cutoff.
         """
         tests = []
         for retention in node.retentions:
@@ -114,6 +118,7 @@ class Conditions:
     def _is_referenced(self, reference: Reference, row: FromClause) -> Test:
         """Build the SQL condition that ``row`` is referenced by another row that would not be deleted along with it."""
         table = self._graph.table(reference.link.table)
+        # ``reference.unless`` lists the tables whose rows are deleted in time, and so do not block the deletion.
         child_filters = {node: node.path[-1].where for node in reference.unless if node.path and node.path[-1].where}
         labels = {
             node: condition(where).label(f"{number}matches")
@@ -181,7 +186,7 @@ class Conditions:
     # Tenants
 
     def tenant_column(self) -> sa.ColumnClause[Any]:
-        """Return the column that stores tenants, on a new clause for its table."""
+        """Return the column that stores the tenant ID, which is in the table being cleaned up or in an ancestor."""
         path = self._graph.tenant
         assert path is not None
         return self._graph.table(path.links[-1].parent if path.links else self._graph.root.table).c[path.column]

@@ -22,7 +22,8 @@ def held(
 ) -> list[ColumnElement[bool]]:
     """Return the SQL conditions under which a legal hold protects a row. Any one suffices, and none is NULL.
 
-    They are kept separate so that PostgreSQL can plan each negation as an anti-join. ``tenant`` is already folded.
+    They are kept separate so that PostgreSQL can plan each negation as an anti-join. ``tenant`` must be normalised and
+    in lower case. A hold's ``object`` is the column or columns that contain the protected row's key.
     """
     holds = protection.holds
     if isinstance(holds, RowHold):
@@ -152,6 +153,7 @@ def _match_without_index(
 
 
 def _not_false(where: str | None, row: sa.FromClause) -> ColumnElement[bool]:
+    """Build the SQL condition that the optional filter ``where`` is true or NULL, so that NULL keeps a hold active."""
     return sa.true() if where is None else func.coalesce(evaluate_on_row(where, row), sa.true())
 
 

@@ -27,9 +27,9 @@ def publications(db: Connection, schema: str) -> list[str]:
 
 
 def problems(db: Connection) -> Iterator[tuple[bool, str, str | None]]:
-    """Yield a finding for ``retention check`` if redrive's installed tables are published.
+    """Yield ``(is_error, message, hint)`` if a PostgreSQL logical replication publication includes redrive's tables.
 
-    It is an error only before the first sweep of an installation by an earlier release, which did not check for this.
+    It is an error only if an older version, which lacked this check, installed the tables and no cleanup has run yet.
     """
     if dialect_of(db) == "sqlite":
         return

@@ -49,12 +49,18 @@ class BatchRestore:
         previewed: set[Hashable],
         index: ArchiveIndex,
     ) -> None:
+        """Prepare to restore one batch of rows that a cleanup deleted and archived.
+
+        ``header`` is the batch's row in the archive table, and each of ``parts`` has rows of one table. ``previewed``
+        has the keys of rows that a dry run has already restored and rolled back. ``index`` finds rows in other batches.
+        """
         self._header, self._index = header, index
         self._db, self._schema, self._parts, self._previewed = db, schema, parts, previewed
         self._is_postgres = db.dialect.name == "postgresql"
         self.conflicts: dict[RecordKey, tuple[str, str, str]] = {}
         """The table, kind and detail of each record's conflict."""
         self.references = 0
+        """The number of rows whose foreign key, which the deletion had reset, has been restored."""
         self._duplicates: set[Hashable] = set()
         """The keys of this batch's rows that live rows now have."""
 
@@ -71,12 +77,16 @@ class BatchRestore:
             pending = orphans if len(orphans) < len(pending) else []
             for key in pending:
                 del self.conflicts[key]
+        # A row whose foreign key the deletion reset may have been archived since. Restore the key in that copy too.
         for part in self._filter_parts(self._parts, records_in(self._parts)):
             if not part.layout.deleted:
                 self.references += self._index.relink(self._db, part, self._may_relink)
 
     def _may_relink(self, batch: ArchivedBatch) -> bool:
-        """Return whether a row in another batch can be the one whose reference this batch reset."""
+        """Return whether foreign keys that this batch's deletion reset may be restored in the rows of ``batch``.
+
+        ``batch`` must have been archived later, and must not belong to another tenant unless the options allow that.
+        """
         tenants = {batch.tenant, self._header.tenant} - {ALL_ROWS}
         return batch.number > self._header.number and (len(tenants) < 2 or self._schema.options.allow_cross_tenant)
 
@@ -155,7 +165,10 @@ class BatchRestore:
                     self._record_conflict([part.records[index]], (link.table, kind, detail))
 
     def _find_unverifiable_tenants(self, parts: Iterable[Part]) -> None:
-        """Reject records without a tenant that would be linked to a tenant's row, which may have reused its key."""
+        """If the batch has no tenant, record a conflict for each row that refers to a live row of a per-tenant table.
+
+        Another tenant may have reused that row's key, and there is no archived tenant to compare it with.
+        """
         for part in parts if self._header.tenant == ALL_ROWS else ():
             table, row_key = part.layout.table, part.layout.row_key
             targets = [(key.to, key.referred, key.columns) for key in self._schema.other_parents(part.layout)]
@@ -242,14 +255,20 @@ class BatchRestore:
         )
 
     def _select_indexes(self, part: Part, columns: Sequence[str], test: str) -> Sequence[int]:
-        """Return the indexes of a part's rows that satisfy a test on ``archived``."""
+        """Return the positions in ``part.rows`` of the archived rows that satisfy the SQL condition ``test``.
+
+        ``test`` refers to a row's ``columns`` through the alias ``archived``.
+        """
         rows = part.as_query(self._db, self._schema.columns[part.layout.table], columns)
         return list(self._execute(part, compose("select_archived", column=ROW_NUMBER, rows=rows, test=test)).scalars())
 
     # Writing
 
     def _write_parts(self, parts: list[Part]) -> int:
-        """Undo the batch's statements in reverse order. Returns the number of references that were set back."""
+        """Undo a deletion in reverse order: insert the deleted rows, and restore the foreign keys that it reset.
+
+        Returns the number of rows whose foreign key was restored.
+        """
         references, parts = 0, [part if part.layout.deleted else self._without_reused_keys(part) for part in parts]
         if self._is_postgres:
             self._db.exec_driver_sql("SET CONSTRAINTS ALL DEFERRED")
@@ -281,7 +300,10 @@ class BatchRestore:
             raise _Rejected(table, ConflictKind.REJECTED, "a trigger or rule skipped the row")
 
     def _relink(self, part: Part) -> int:
-        """Set references back, unless the application has changed them since they were reset."""
+        """Restore the foreign keys that ON DELETE SET NULL or SET DEFAULT reset, and return the number of rows updated.
+
+        Rows in which the application has since set another value are skipped.
+        """
         layout, table_columns = part.layout, self._schema.columns[part.layout.table]
         if not set(layout.columns) <= set(table_columns):
             return 0

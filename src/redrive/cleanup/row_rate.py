@@ -26,6 +26,7 @@ class Throttled(Snooze):
     def __init__(self, wait_us: int) -> None:
         super().__init__(timedelta(microseconds=max(wait_us, MIN_WAIT_US)))
         self.block = True
+        """Also delay the other jobs with the same destination, which work on the same cleanup policy."""
 
 
 class Allowance:
@@ -39,7 +40,9 @@ class Allowance:
         self._ledger = ledger
         self._policy = policy
         self._count_pending = count_pending
+        """Counts the rows that remain to be cleaned up, up to the given limit."""
         self._reserved = 0
+        """The number of rows reserved from the policy's rate limit and not yet processed."""
 
     def limit(self, size: int) -> int:
         """Return the size of the next batch, which is at most ``size``. Raises :class:`Throttled`."""
@@ -67,8 +70,9 @@ def reserve(ledger: Ledger, policy: str, rate: Rate, count: int) -> int:
     bucket, interval_ns, burst = f"row rate {policy}", rate.interval_ns, BURST_BATCHES * batch_limit(rate)
 
     def spend(tx: Tx, now: int) -> int:
+        # The token bucket, with one token per row, is stored as the time at which it will be full again.
         ((full_at,),) = tx.rows(sql("row_rate_lock"), (bucket,))
-        # A bucket is never more than empty, even if it was drained at a lower rate.
+        # Cap that time at one complete refill from now, in case it was stored under a lower rate.
         full_ns = min(full_at * 1000, now * 1000 + burst * interval_ns)
         wait_us = max(0, gates.refilled_at(full_ns, interval_ns, burst, count) - now)
         if not wait_us:

@@ -22,9 +22,12 @@ class TenantLocator:
     """Locates tenants by the policies' ``tenant`` options, then by the column's name, then through owning rows."""
 
     def __init__(self, catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
+        """Collect the ``tenant`` options of ``policy`` and of the other cleanup policies for the same database."""
         self._catalog = catalog
         self._column: str | None = None
+        """The first configured tenant column name, which is also looked for in other tables."""
         self._declared: dict[str, TenantPath] = {}
+        """For each table that those options cover, the foreign keys that lead to its tenant column."""
         for source in (policy, *(peer for peer in policy.peers if peer.database == policy.database)):
             with suppress(ConfigError):  # the schema has changed since the policy was written
                 if (path := tenant_path(catalog, source)) is not None:
@@ -33,7 +36,10 @@ class TenantLocator:
                         self._declared.setdefault(table, TenantPath(path.links[depth:], path.column))
 
     def path(self, table: str) -> TenantPath | None:
-        """Return the shortest path from a table's rows to their tenant, or None if they seem to have none."""
+        """Return the shortest chain of foreign keys from a table to a tenant column, or None if there seems to be none.
+
+        The search is breadth-first. It skips foreign keys that a deletion resets, since they do not imply ownership.
+        """
         catalog, routes = self._catalog, list[tuple[str, tuple[TableLink, ...]]]([(table, ())])
         for name, links in routes:
             for declared, path in self._declared.items():
@@ -48,7 +54,10 @@ class TenantLocator:
 
 
 def tenant_sql(path: TenantPath) -> str:
-    """Return the SQL expression for the tenant at the end of a path from the row ``archived``."""
+    """Return the SQL expression for the tenant of the row with the alias ``archived``.
+
+    Each foreign key in ``path`` becomes a nested subquery on the live parent table.
+    """
     aliases = ["archived", *(f"live{depth}" for depth in range(len(path.links)))]
     value = f"{aliases[-1]}.{quote_identifier(path.column)}"
     for link, child, parent in reversed(list(zip(path.links, aliases, aliases[1:], strict=False))):

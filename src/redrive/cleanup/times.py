@@ -57,6 +57,7 @@ def is_missing(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bo
 
 
 def _to_stored_form(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[Any]:
+    """Convert Unix microseconds to the column's format: a number in ``unit``, or else its date or timestamp type."""
     if unit is not None:
         return instant // UNITS[unit]
     # A cast to the column's own precision, such as timestamp(0), would round the instant.
@@ -69,13 +70,18 @@ def _date_with_offset(instant: ColumnElement[int], offset: int) -> ColumnElement
 
 
 def _parse_instant_sql(column: ColumnElement[Any], date_length: int = DAY - 1) -> ColumnElement[int]:
+    """Build the SQLite expression that parses a text timestamp to Unix microseconds, using :func:`parse_instant`.
+
+    ``date_length`` microseconds are added to a date without a time. By default, it becomes the end of that day.
+    """
     return func.redrive_instant(column, func.julianday(column), date_length, type_=sa.BigInteger())
 
 
 def parse_instant(text: object, julian_day: float | None, date_length: int) -> int | None:
-    """Return SQLite text as an instant, given SQLite's own reading of it, which is rounded to milliseconds.
+    """Convert an ISO 8601 timestamp to Unix microseconds. Return None unless ``text`` begins with a date.
 
-    A date without a time is moved forward by ``date_length``. Returns None unless the text begins with a date.
+    ``julian_day`` is SQLite's ``julianday(text)``. It is rounded to milliseconds, so the fraction of a second is read
+    from the text. ``date_length`` microseconds are added to a date without a time.
     """
     match = _ISO_TIME.match(text) if isinstance(text, str) else None
     if match is None or julian_day is None:

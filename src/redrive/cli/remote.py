@@ -27,7 +27,8 @@ class RemoteApp(Client):
             hint = "create one on a host with database access: redrive token create --role ROLE"
             raise ConfigError("REDRIVE_TOKEN must be set to an API token", param="token", hint=hint)
         super().__init__(settings.ledger, token)
-        if actor is not None and actor.selected_tenant == "default":  # otherwise it would mean the token's own tenant
+        # Send an explicit choice of the tenant "default", or the server would use the token's own tenant instead.
+        if actor is not None and actor.selected_tenant == "default":
             self._http = self._http.acting_as(actor)
         self.max_payload_bytes = settings.max_payload
         self.rejections = RejectionCounter()

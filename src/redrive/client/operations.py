@@ -214,6 +214,7 @@ class RemoteNaming(RemoteService):
         if gate.kind is GateKind.DESTINATION and tenant is not None:
             path = format_path("/destinations/{destination}", destination=gate.name)
             gate = Gate(gate.kind, self._http.acting_as(actor).get(path, tenant=tenant)["destination_id"])
+        # Report the scope as known, with no similar name to suggest and no clash with a job destination's name.
         return ResolvedScopes((gate,), (True,), None, False)
 
     def destination_key(

@@ -421,6 +421,7 @@ def _file_layers(directory: Path, config_file: str | None, profile: str | None) 
 
 
 def _file_layer(file_name: str, table: str, values: Mapping[str, Any]) -> _Layer:
+    """Check the setting names in one TOML table, and return it as a source of values that need no text parsing."""
     location = f"{file_name} [{table}]" if table else file_name
     for name, value in values.items():
         if name not in NAMES:

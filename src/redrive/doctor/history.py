@@ -101,6 +101,7 @@ class _LoggedJob:
 
     @property
     def at(self) -> int:
+        """Time of the job's first log entry. Each of ``budgets`` is one series of attempts."""
         return self.budgets[0].at
 
     @property
@@ -112,11 +113,15 @@ class _LoggedJob:
         return any(budget.delivered_at is not None for budget in self.budgets)
 
     def failed_by(self, at: int) -> bool:
+        """Return whether any attempt of the job had failed by the time ``at``."""
         return any(budget.failed_at is not None and budget.failed_at <= at for budget in self.budgets)
 
 
 def group_deliveries(entries: Iterable[LogEntry]) -> tuple[list[LoggedDelivery], bool]:
-    """Return the deliveries in a log, and whether the event column was ignored because it holds event types."""
+    """Group a queue's logged jobs into deliveries, each of which is one piece of work with all its retries.
+
+    Also return whether the log's event column was ignored because it holds event types rather than IDs.
+    """
     jobs = sorted(_build_jobs(entries), key=lambda job: job.at)
     has_event_types = _events_are_types(jobs)
     jobs_by_id = {(job.id, job.destination): job for job in jobs}
@@ -129,6 +134,7 @@ def group_deliveries(entries: Iterable[LogEntry]) -> tuple[list[LoggedDelivery],
         groups[job.key].append(job)
     delivery_groups: list[list[_LoggedJob]] = []
     for (kind, *_), group in groups.items():
+        # Jobs that share only a payload may be unrelated, so they stay together only if they look like retries.
         is_one_delivery = (
             kind != "payload" or len(group) == 1 or _is_retry_chain(_runs_after_last_success(group), overlapping=True)
         )
@@ -145,6 +151,7 @@ def _merge_groups(groups: Iterable[list[_LoggedJob]]) -> Iterator[list[_LoggedJo
     for group in groups:
         job = group[0]
         id_stem, variable_parts = stem_key(job.event or job.id, job.at)
+        # The stem is the ID with those parts masked. It must name one object: "order-42-*", but not "send-mail-*".
         if not (variable_parts and is_specific(id_stem)):
             id_stem = "" if variable_parts and job.payload else job.event
         if id_stem or job.payload:
@@ -170,6 +177,7 @@ def _grouping_key(job: _LoggedJob) -> tuple[str, ...]:
 
 def _events_are_types(jobs: Sequence[_LoggedJob]) -> bool:
     """Return whether the event column holds types (``order.paid``) rather than IDs (``order-42``)."""
+    # An ID should succeed once per destination. With enough data, many successes per value indicate a type.
     succeeded = [(job.event, job.destination) for job in jobs if job.event and job.delivered]
     return len(succeeded) >= 4 * _MIN_JOBS_PER_TYPE and len(succeeded) >= _MIN_JOBS_PER_TYPE * len(set(succeeded))
 
@@ -200,7 +208,10 @@ def _enqueued_by_failure(job: _LoggedJob, parent: _LoggedJob) -> bool:
 
 
 def _is_retry_chain(jobs: Sequence[_LoggedJob], overlapping: bool) -> bool:
-    """Return whether the jobs form a chain of retries: at least half follow a job that failed and never succeeded."""
+    """Return whether the jobs form a chain of retries: at least half follow a job that failed and never succeeded.
+
+    With ``overlapping``, a job counts even if it began before the last log entry of the failed job.
+    """
     by_id = {job.id: job for job in jobs}
     successions = sum(
         _enqueued_by_failure(job, by_id.get(job.budgets[0].first("replay_of"), previous_job))
@@ -269,6 +280,7 @@ def _split_at_restarts(entries: Sequence[LogEntry]) -> Iterator[tuple[list[LogEn
             # BullMQ requeues an ordinary retry the same way, but then logs no end for the attempt.
             restart_reason = SeriesReason.REPLAYED if run[-1].step is not LogStep.STARTED else None
         elif 0 < attempt < highest_attempt and entry.step is not LogStep.ENQUEUED:
+            # A lower number is a restart unless it is a duplicated log line or is only late because of clock skew.
             earlier_at = first_seen_at.get((entry.step, attempt), entry.at)
             if entry.at - earlier_at >= SECOND or entry.at - highest_at >= _LATE_US:
                 restart_reason = SeriesReason.COUNTED_ANEW

@@ -138,8 +138,9 @@ def health_signal(outcome: Outcome) -> bool | None:
 def evaluate_breaker(
     rules: BreakerRules, now: int, standing: BreakerState, window: BreakerWindow, seen: LatestAttempts
 ) -> BreakerTransition | None:
-    """Return the circuit breaker's next transition, or None if its state does not change.
+    """Return the circuit breaker's next transition from the state ``standing``, or None if it does not change.
 
+    A closed breaker opens once ``rules.volume`` attempts have finished and the fraction ``rules.share`` of them failed.
     A half-open breaker ignores attempts that started before it became half-open.
     """
     if not rules.enabled:
@@ -149,6 +150,7 @@ def evaluate_breaker(
     if standing.breaker is Breaker.CLOSED:
         if window.completed < rules.volume or window.failed < rules.share * window.completed:
             return None
+        # After the first failure, give every worker time to report its attempts.
         if now < window.since + HEARD_US:
             return None
         window_s = max(rules.window_us, now - (window.since or now)) / SECOND

@@ -153,6 +153,7 @@ class Limits:
         )
 
     def _check_scope(self, gate: Gate, actor: str) -> None:
+        """Raise an error unless ``gate`` is a valid limit scope, such as a tenant, that the actor may control."""
         gates.validate_limit(gate, Limit())
         check_label(actor, "actor")
         if has_limited_scope(actor):

@@ -46,32 +46,42 @@ class TicketMechanism(DatabaseMechanism):
     """
 
     def __init__(self, ledger: Ledger, queue: TicketQueue, random: Callable[[], float], *, temporary: bool) -> None:
+        """Set up a worker to claim work when a wake-up message (ticket) arrives on the broker's ``queue``.
+
+        A ``temporary`` worker exits when idle. It always polls the ledger, and never sends tickets.
+        """
         super().__init__(ledger, random)
         self._subscribe = partial(subscribe, ledger, self.hint)
         self._queue = queue
         self._temporary = temporary
         self._has_free_slot = asyncio.Event()
         self._claim_was_full: asyncio.Future[bool] | None = None
-        """Set while a ticket waits for the worker's next claim."""
+        """Set while a ticket waits for the worker's next claim. Resolves to whether that claim got all it asked for."""
         self._empty_claims = 0
+        """The number of consecutive claims that found no work."""
         self._is_broker_down = False
         self._claimed_at = time.monotonic()
         self.ticket_taken = asyncio.Event()
 
     @property
     def idle_s(self) -> float:
-        """Seconds since the mechanism last needed the ledger."""
+        """Seconds since the worker's last claim if it is only waiting for the broker to wake it, otherwise 0."""
         return 0.0 if self._is_polling or not self._has_free_slot.is_set() else time.monotonic() - self._claimed_at
 
     @property
     def _is_polling(self) -> bool:
         """Return whether the worker must poll the ledger instead of waiting for the broker to wake it."""
+        # ``solo`` means that this worker is an isolated process, or that its last claim saw work that needs one.
         return self._temporary or self._is_broker_down or self._solo or self._last.solo
 
     async def receive(
         self, worker: int, routes: Sequence[tuple[str, int]], wants: LaneDemand, lease_us: int, **options: Any
     ) -> ClaimResult:
-        """Claim deliveries from the ledger, and tell the current wake-up message's consumer if the batch filled."""
+        """Claim deliveries from the ledger.
+
+        If a wake-up message is waiting for this claim, tell :meth:`_use_ticket` whether the claim got as many
+        deliveries as it asked for. If it did, more may be due and another worker should be woken.
+        """
         was_full, self._claim_was_full = self._claim_was_full, None
         self._claimed_at = time.monotonic()
         leased = 0
@@ -85,7 +95,7 @@ class TicketMechanism(DatabaseMechanism):
         return claimed
 
     async def wait(self, routes: Sequence[tuple[str, int]], timeout_s: float) -> None:
-        """Wait for a broker wake-up message (ticket), a hint, or a limit to reopen.
+        """Wait until a broker wake-up message (ticket) arrives, :meth:`hint` is called, or throttling ends.
 
         ``timeout_s`` applies only while the worker polls the ledger.
         """
@@ -96,6 +106,7 @@ class TicketMechanism(DatabaseMechanism):
                 return
             # Workers that keep losing the race for a rate limit's tokens stop competing for them.
             # Deliveries that are merely due later get their own ticket.
+            # ``closed`` means that the last claim found deliveries that are throttled until ``look_at``.
             opens_at = self._last.look_at if self._last.closed and self._empty_claims < 2 else None
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(None if opens_at is None else self._at(opens_at) + 0.001):

@@ -41,6 +41,10 @@ class Consumers:
         *,
         bounded: bool,
     ) -> None:
+        """Create a consumer for each broker queue whose handler this worker runs.
+
+        ``bounded`` means that the worker exits when idle, and ``more`` is its other check for work before it exits.
+        """
         self._has_more_work = more
         self._stopping = asyncio.Event()
         self._consumers = [

@@ -32,7 +32,11 @@ RETENTION_TURN_S: Final = 3600.0
 
 
 def background_jobs(app: Application, worker: Worker, disabling: AutoDisabler, *, child: bool) -> list[MaintenanceTask]:
-    """Return a worker's maintenance tasks. An isolated child only reaps and reports statistics."""
+    """Return a worker's periodic maintenance tasks.
+
+    A ``child`` process, which runs deliveries that may crash a worker, only recovers expired leases and deliveries
+    (reaping) and reports statistics.
+    """
     jobs = [
         MaintenanceTask("reaping", app.worker_settings.reap_s, worker.reap),
         MaintenanceTask("reporting statistics", REPORT_S, worker.report, urgent=worker.tally.urgent, per_worker=True),
@@ -112,7 +116,10 @@ def finishing_replays(app: Application, more: Callable[[], Awaitable[bool]] | No
 
 
 def finishing_sweeps(app: Application, more: Callable[[], Awaitable[bool]] | None) -> Callable[[], Awaitable[bool]]:
-    """Extend an idle worker's final check for work, so that it erases expired archives and relays their jobs."""
+    """Wrap ``more``, an idle worker's last check for work before it exits, to do cleanup maintenance first.
+
+    That erases expired archives of deleted rows, and enqueues pending ``after_delete`` jobs.
+    """
 
     async def check() -> bool:
         worked = CLEANUP in app.job_handlers and await in_thread(app.cleanup_policies.upkeep)()

@@ -142,7 +142,7 @@ def usable_slots(scenario: Scenario) -> int:
 def minimum_drain(scenario: Scenario, attempts: int, busy: int, slots: int | None = None, rate_scale: float = 1) -> int:
     """Return the microseconds that ``attempts`` with a total duration of ``busy`` need at maximum throughput.
 
-    ``slots`` replaces the scenario's W, and ``rate_scale`` multiplies its R.
+    ``slots`` overrides the scenario's number of concurrent attempts, and ``rate_scale`` multiplies its rate limits.
     """
     by_rate = [(attempts - burst) * SECOND / (per_second * rate_scale) for per_second, burst in _rates(scenario)]
     return round(max([busy / (slots or usable_slots(scenario)), *by_rate]))
@@ -169,7 +169,7 @@ def _timeline(arrivals: Sequence[int], log: Measurements) -> list[Sample]:
 
 
 def _successes(sorted_latencies: Sequence[int]) -> list[tuple[int, int]]:
-    """Sample the distribution of latencies evenly on a logarithmic scale."""
+    """Return (latency, number of deliveries that succeeded within it) points, spaced evenly on a logarithmic scale."""
     if not sorted_latencies:
         return []
     ages = {

@@ -227,7 +227,10 @@ def attach_requests(ledger: LedgerSnapshot, requests: Iterable[Mapping[str, Any]
 
 
 def attach_effects(ledger: LedgerSnapshot, effects: Iterable[Mapping[str, Any]]) -> list[str]:
-    """Attach each handler step to its delivery. Return the delivery IDs missing from the ledger."""
+    """Attach each line of a handler's log to its delivery. Return the delivery IDs missing from the ledger.
+
+    A line records either that an attempt began, or that its side effect happened, which counts as a success.
+    """
     unknown_ids = []
     for step in effects:
         evidence = ledger.cases.get(step["delivery"])
@@ -235,6 +238,7 @@ def attach_effects(ledger: LedgerSnapshot, effects: Iterable[Mapping[str, Any]])
             unknown_ids.append(step["delivery"])
             continue
         is_effect = step["step"] == "effect"
+        # 0 stands for a fencing token (lease number) that the ledger never issued.
         fencing_token = step["fence"] if step["fence"] <= evidence.newest else 0
         evidence.sightings.append(
             ObservedAttempt(step["at_us"], step["attempt"], fencing_token, not is_effect, is_effect, is_effect)

@@ -193,7 +193,7 @@ class Receiver:
         host: str = "127.0.0.1",
         port: int = 0,
     ) -> None:
-        ResponseScript(script or {})
+        ResponseScript(script or {})  # reject an invalid script before the receiver process starts
         self._temp_dir = tempfile.TemporaryDirectory(prefix="redrive-receiver-") if folder is None else None
         self.folder = Path(self._temp_dir.name if folder is None and self._temp_dir is not None else folder or ".")
         self.folder.mkdir(parents=True, exist_ok=True)

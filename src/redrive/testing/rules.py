@@ -86,6 +86,7 @@ class GuaranteeRules:
         counts: Counter[str] = Counter()
         counts["attempts"] = len(self.case.attempts) + (self.facts["leased_by"] is not None)
         counts[STATE_NAMES[self.facts["disposition"]]] = 1
+        # ``disposition`` is the delivery's state: 0 is waiting, and 2 and 3 are the successful states.
         counts["held"] = int(self.facts["disposition"] == 0 and self.facts["hold"] != 0)
         unknown = [attempt for attempt in self.case.attempts if attempt["outcome"] == "unknown"]
         counts["unknown"] = len(unknown)
@@ -123,7 +124,10 @@ class GuaranteeRules:
                 yield f"fence {fence} was seen {times} times"
 
     def over_budget(self) -> Iterator[str]:
-        """Report attempts beyond the attempt limit or deadline, and a first budget that violates the policy."""
+        """Report attempts beyond the attempt limit or deadline, and an original limit or deadline that is wrong.
+
+        Both come from the retry policy, unless the delivery replaced another one and continues its retry budget.
+        """
         for generation, (max_attempts, deadline, _, _) in self.grants.items():
             attempts = self.case.of(generation)
             starts = [attempt["started_at"] for attempt in attempts]
@@ -216,8 +220,10 @@ class GuaranteeRules:
             starts.append((self.facts["fence"], self.facts["generation"], self.facts["started_at"], None))
         previous: tuple[int, int | None] | None = None
         for fence, generation, start, next_at in starts:
+            # An attempt is due at the previous attempt's retry time, or else when its run (generation) first fell due.
             same_generation = previous is not None and previous[0] == generation
             due_times = [previous[1] or 0 if previous is not None and same_generation else self.grants[generation][3]]
+            # A reschedule since the previous attempt replaces that time. ``fence`` numbers the leases in order.
             reschedule = self._last_reschedule(generation, fence)
             rescheduled_fence = -1 if reschedule is None else reschedule["fence"]
             if reschedule is not None and not any(rescheduled_fence < row["fence"] < fence for row in self.by_fence):
@@ -263,6 +269,7 @@ class GuaranteeRules:
     # Recorded outcomes compared with observed outcomes.
 
     def _successful_sightings(self, fence: int) -> list[ObservedAttempt]:
+        """Return the successes that the receiver or handler logged for the lease with the fencing token ``fence``."""
         return [sighting for sighting in self.seen if sighting.fence == fence and sighting.success]
 
     def untrue(self) -> Iterator[str]:
@@ -368,6 +375,7 @@ class GuaranteeRules:
         max_attempts, deadline, _, _ = self.grants[self.latest]
         final_state = self._final_state(self.latest)
         attempts = self.case.of(self.latest)
+        # ``disposition`` is the state: 0 is waiting and 1 is leased. A generation is the original run or a replay.
         expected = {
             "disposition": 1 if leased else 0 if final_state is None else final_state,
             "generation": self.latest,

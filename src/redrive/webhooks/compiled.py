@@ -74,10 +74,13 @@ class CompiledDestination:
         self._target = target
         self._secret_refs = tuple((parse_ref(secret.ref), secret.until) for secret in settings.secrets)
         self._signer: tuple[list[Secret], Signer] | None = None
+        """The cached signer, with the secrets from which it was built."""
         self._cached_template: (
             tuple[tuple[bytes | None, tuple[tuple[bytes, bytes], ...], bool, bool], RequestTemplate] | None
         ) = None
+        """The cached request template, keyed by (proxy authorization, headers, is signed, is traced)."""
         self._prepared: tuple[RequestTemplate, Signer | None] | None = None
+        """The last result of :meth:`ready`, reused until ``_prepared_until``, when the secrets are read again."""
         self._prepared_until = 0.0
         self.traced = False
         """Whether the request template ends with a trace context header."""

@@ -142,6 +142,7 @@ class AddressPolicy:
     _opened6: _Ranges = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
+        """Validate the settings, and build the IPv4 and IPv6 lookup tables of the allowed private networks."""
         for port in self.allowed_ports:
             if type(port) is not int or not 1 <= port <= 65535:
                 raise ConfigError("an allowed port must be 1 to 65535", param="allowed_ports")

@@ -26,7 +26,9 @@ class BlockedDestinations:
 
     def __init__(self, account: Account | None = None) -> None:
         self._account = account or by_destination
+        """Maps a lease to its account at the receiving service. Destinations with one account are blocked together."""
         self._until: dict[str, float] = {}
+        """When each account's block ends, on the lease clock."""
 
     def record_outcome(self, lease: Lease, outcome: Outcome) -> bool:
         """Block the destination on this worker if an attempt's outcome asks to back off, and return whether it did."""
@@ -51,7 +53,7 @@ class BlockedDestinations:
         return True
 
     def share_account(self, one: Lease, other: Lease) -> bool:
-        """Return whether two leases share a destination or account."""
+        """Return whether two leases have the same destination, or the same account at the receiving service."""
         if one.destination == other.destination:
             return True
         account = self._account(one)

@@ -156,19 +156,22 @@ class WorkerSettings:
 
     @property
     def webhook_limit(self) -> int:
-        """The effective number of webhook slots, if the open-file limit allows them."""
+        """The number of webhooks that can run at once in addition to ``slots``. With 0, they share ``slots`` with jobs.
+
+        The open-file limit may lower it further.
+        """
         if self.webhook_slots is not None:
             return self.webhook_slots
         return WEBHOOK_SLOTS if self.has_default_slots and self.spare_slots is None else 0
 
     @property
     def children(self) -> int:
-        """The effective maximum number of isolated processes."""
+        """The maximum number of child processes for running deliveries that may have crashed a worker."""
         return min(8, self.slots) if self.solo_children is None else self.solo_children
 
     @property
     def spare(self) -> int:
-        """The effective number of spare slots."""
+        """The number of extra slots for other destinations when slow ones occupy all regular slots."""
         if self.spare_slots is not None:
             return self.spare_slots
         return max(1, self.slots // 5) if self.slots > 1 else 0

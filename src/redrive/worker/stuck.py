@@ -29,8 +29,11 @@ class StuckAttempts:
             if isinstance(handler, JobHandler) and handler.timeout_s is not None
         }
         self._limit = limit
+        """The number of stuck attempts (still running after their timeout) at which a handler gets no more work."""
         self._first_seen: dict[RunningAttempt, float] = {}
+        """When a scan first saw each running attempt. Its timeout is measured from then."""
         self._reported = False
+        """Whether the last statistics report included stuck attempts."""
         self.entries: dict[RunningAttempt, float] = {}
         """The stuck attempts, and when each was found."""
 
@@ -41,7 +44,9 @@ class StuckAttempts:
         for entry, since in self._first_seen.items():
             name = entry.lease.handler
             timeout_s = self._timeouts[name]
+            # An attempt that first confirms an earlier unknown outcome makes two calls, each with its own timeout.
             calls = 2 if entry.on_unknown is OnUnknown.CONFIRM else 1
+            # ``occupied`` is set if the handler has already timed out but its thread is still running.
             if entry in self.entries or (entry.occupied is None and now - since <= calls * timeout_s):
                 continue
             self.entries[entry] = now

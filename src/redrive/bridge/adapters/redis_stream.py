@@ -28,7 +28,9 @@ class RedisStreamAdapter:
         self._client = create_client(settings)
         self._consumer = f"redrive-{secrets.token_hex(8)}"
         self._reclaim_from: dict[str, bytes] = {}
+        """For each stream, the cursor of the scan for entries that a consumer left unacknowledged."""
         self._last_read: dict[str, bytes] = {}
+        """For each stream, the ID of the newest entry read. A lost consumer group is recreated at this position."""
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         entries = [{**item.message.headers, STREAM_BODY: item.message.body, ID_HEADER: item.id} for item in batch]
@@ -77,6 +79,7 @@ class RedisStreamAdapter:
         return [_to_received(stream, entry_id, fields, False) for _, entries in reply for entry_id, fields in entries]
 
     async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
+        """Acknowledge messages, logging any failure. Each message's ``receipt`` is its (stream, entry fields)."""
         try:
             with translate_errors(self._failures):
                 for stream in {item.receipt[0] for item in batch}:
@@ -86,6 +89,10 @@ class RedisStreamAdapter:
             self._failures.log(error)
 
     async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
+        """Copy messages to the dead-letter stream, and acknowledge those that were copied.
+
+        Each message's ``receipt`` is its (stream, entry fields).
+        """
         if batch:
             origin = {ORIGIN_HEADER.encode(): self._settings.queue}
             outcomes = await self._add_entries(self._settings.dead_queue, [item.receipt[1] | origin for item in batch])
@@ -105,6 +112,7 @@ class RedisStreamAdapter:
         return QueueDepth(min(max(lags, default=length), length), dead_count)
 
     async def retry_window_s(self) -> float | None:
+        """Return None, because Redis never dead-letters a failing message by itself."""
         return None
 
     async def dead_letter_sources(self) -> list[str]:

@@ -50,9 +50,9 @@ def show(visit: UserContext) -> Response:
         shown=_initial_form_values(destination.settings),
         times=_DURATION_LABELS,
         unknown=[mode.value for mode in OnUnknown if mode is not OnUnknown.CONFIRM or destination.settings.confirm],
-        edition=destination.settings.digest(),
-        whose=visit.tenant_option(destination.destination_id),
-        rotates=may_set_all(visit.actor),
+        edition=destination.settings.digest(),  # submitted with the form, to detect concurrent edits
+        whose=visit.tenant_option(destination.destination_id),  # for the CLI commands that the page shows
+        rotates=may_set_all(visit.actor),  # whether the user may rotate the signing secret
         limits={**_limit_form_values(gate), "limits": _configured_limit(gate).digest},
     )
 

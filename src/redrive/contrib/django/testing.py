@@ -30,6 +30,7 @@ class DjangoSandbox(Sandbox):
                 hint="use TransactionTestCase, or pytest.mark.django_db(transaction=True)",
             )
         discover_tasks()
+        # Make the base class use the test database instead of a temporary file.
         self._given = app.url
         if not opening.is_postgres(app.url):  # a SQLite file holds only one ledger
             app.close()

@@ -95,6 +95,7 @@ class RecoveryEstimate:
         self._tabulate()
 
     def _failures(self) -> Iterator[tuple[int, FailedDelivery]]:
+        """Yield each failed delivery that used the current backoff, preceded by the number of its incident (outage)."""
         for timeline in self.history.timelines.values():
             for failure in timeline.failures():
                 if failure.policy_version in self.policies:
@@ -107,6 +108,7 @@ class RecoveryEstimate:
 
     def _tabulate(self) -> None:
         """Build the survival tables and curves of retry success by attempt number, failure category and age."""
+        # Every incident (outage) has the same total weight. Consecutive ones form blocks for bootstrap resampling.
         block_count = min(self.incidents, _MAX_BLOCKS) or 1
         self._blocks = [LifeTable.empty(self.last_attempt) for _ in range(block_count)]
         block_of = {
@@ -124,7 +126,8 @@ class RecoveryEstimate:
             block_of[incident].add(failure.attempts, weight, recovered, rejected)
             self._categories[failure.category].add(failure.attempts, weight, recovered, rejected)
             self.counts.add(failure.attempts, 1, recovered, rejected)
-            # By age, exhaustion is final. Censoring it would let one long-blocked success speak for every dead letter.
+            # By age, a delivery that ran out of attempts or time counts as never recovering. Otherwise, one very late
+            # success would imply that all such deliveries could have recovered.
             self._ages.add(age_bracket(failure.age_us), weight, recovered, rejected or failure.fate in EXHAUSTED)
             self._category_sizes[failure.category] += 1
             self.fates[failure.fate] += 1
@@ -137,7 +140,11 @@ class RecoveryEstimate:
         return resample(self._blocks) if self.incidents >= MIN_INCIDENTS else []
 
     def by_attempt(self) -> tuple[AttemptRow, ...]:
-        """Return one row per observed retry."""
+        """Return a row for each attempt number from 2, with the deliveries and incidents (outages) that reached it.
+
+        A row also has the successes, the success rate at that attempt (``hazard``), and the cumulative success rate
+        with its confidence interval.
+        """
         at_risk, last_attempts = self.counts.at_risk(), sorted(self._last_attempts.values())
         return tuple(
             AttemptRow(
@@ -163,6 +170,7 @@ class RecoveryEstimate:
         for category, count in self._category_sizes.most_common():
             table = self._categories[category]
             curve = table.curve()
+            # ``hazard`` is the success rate at each attempt, indexed by attempt number. Retries start at index 2.
             rates = [round(rate, 6) for rate, reached in zip(curve.hazard, table.at_risk(), strict=True) if reached]
             rows.append(CategoryRow(names[category], count, round(curve.recovered[-1], 6), tuple(rates[2:])))
         return tuple(rows)

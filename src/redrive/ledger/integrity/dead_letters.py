@@ -20,8 +20,8 @@ def find_mismatches(
 ) -> Iterator[RuleViolation]:
     """Yield the mismatches between a dead letter and the delivery history that led to it.
 
-    ``said`` has additional expected field values. ``brought_back`` is true if a later generation exists and was not
-    withdrawn.
+    ``grant`` is the retry budget of the run that failed, and ``said`` has additional expected field values.
+    ``brought_back`` is true if the delivery was replayed afterwards and that replay was not undone.
     """
     expected: dict[str, object] = {
         "handler": facts.handler,

@@ -22,7 +22,9 @@ class DeadLetterLogger:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._since = 0.0
+        """The monotonic start time of the current one-minute window, in which log lines are limited."""
         self._count = 0
+        """The number of dead letters in that window, whether logged or not."""
 
     def log(self, delivery_id: bytes, handler: str, cause: str, last: str) -> None:
         """Log a new dead letter. Call this after it is committed."""

@@ -61,6 +61,7 @@ def reap(
 
     prefer_index_scans(tx, sort=False)
     cutoff = lost_by(now)
+    # During a grace period, reap only the leases that had expired by the last worker activity before the cutoff.
     if cutoff < now:
         cutoff = tx.rows(sql("worker_there"), (cutoff,))[0][0] or 0
     lease_count = _process_expired(tx, sql("reap_leases"), cutoff, limit, reap_lost)
@@ -134,6 +135,7 @@ def _expire(
     """Dead-letter a waiting delivery that exceeded its maximum age. If it was never attempted, record why."""
     row = StateRow._make(tx.rows(sql("state_find"), (seq,))[0])
     replay = halt.find_unattempted_replay(tx, seq, row.generation) if row.attempt == 0 else None
+    # A replayed delivery that expires before its first attempt gets its previous dead letter back, not a new one.
     if replay is not None:
         tx.run(sql("redrive_withdraw"), (int_array(tx, [seq]),))
         halt.reopen_dead_letter(tx, now, replay, seq, row.generation, row.fence)

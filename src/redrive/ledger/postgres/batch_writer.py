@@ -37,7 +37,9 @@ class PendingWrite:
     ) -> None:
         self.request = order
         self.rejected = rejected
+        """Counts of earlier rejected calls, by error code, to be recorded along with this request."""
         self.deliver = deliver
+        """Passes the result or error to the waiting caller. It is called in ``loop`` if that is set."""
         self.loop = loop
         self.result: Any = None
         self.error: BaseException | None = None
@@ -55,9 +57,12 @@ class RequestWriter:
         self._transactions = transactions
         self._notifier = notifier
         self._ledger_identity = stamped
+        """``environment@creation time`` of the expected ledger. Writes to any other ledger are rejected."""
         self._connections = transactions.connections
         self._stored_policies: set[int] = set()
+        """The versions of the retry policies that this process has already written."""
         self._unrecorded_rejections: Counter[str] = Counter()
+        """Counts of rejected calls, by error code, that are not yet in the database."""
         self._lock = threading.Lock()
 
     def close(self) -> None:

@@ -65,6 +65,7 @@ class CallerTransactions:
         return await run_with_async_driver(bridge)
 
     def _set_clock(self, tx: PostgresTx) -> None:
+        """If a test has supplied a clock, make the transaction use its time instead of the server's."""
         if self._clock is not None:
             tx.rows(sql("transaction_settings"), (str(self._clock()),))
 
@@ -136,6 +137,7 @@ def _connection_errors(where: str) -> Iterator[None]:
         yield
     except (LedgerVersion, InvalidInput, EnvironmentMismatch) as exc:
         state = None if exc.__cause__ is None else get_sqlstate(exc.__cause__)
+        # redrive's SQL functions raise SQLSTATE RD003 if the connection is to another ledger.
         if isinstance(exc, LedgerVersion) or state == "RD003":
             raise _wrong_database_error(f"the ledger {where}") from exc
         raise

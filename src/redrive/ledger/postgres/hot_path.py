@@ -53,6 +53,8 @@ class HotPath:
         self._url = url = transactions.url
         self._notifier = notifier
         self._positions = positions
+        """Where the next claim resumes scanning the queue index, for each route (handler and payload version)."""
+        # These estimate the database's time without a query, and correct that estimate from a query's result.
         self._estimate = transactions.estimate
         self._observe = transactions.observe
         self._statement = transactions.statement
@@ -69,6 +71,7 @@ class HotPath:
         self._claim_pids: dict[int, int] = {}
         """The backend PID that ran each worker's last claim."""
         self._rotations: dict[int, PostgresRotation] = {}
+        """Each worker's position in its round robin over handlers and tenants."""
         self._abandoned_claims = AbandonedClaims()
         self._backlogged_routes: set[int] = set()
         """Routes whose last claim could not take every due delivery."""
@@ -93,9 +96,11 @@ class HotPath:
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = ignore_grant,
     ) -> ClaimResult:
-        """Lease due deliveries to a worker for the handler versions in ``routes``, in one statement.
+        """Lease due deliveries to a worker for the (handler, payload version) pairs in ``routes``, in one statement.
 
-        ``wants`` has the number of first attempts, retries and replays to claim.
+        ``wants`` has the number of first attempts, retries and replays to claim. ``solo`` selects only deliveries that
+        need an isolated process, and ``without`` excludes (handler, destination) pairs. ``granted`` is called with the
+        leases in the claiming thread, so that they can be renewed even while the event loop is busy.
         """
         if sum(wants) <= 0 or not routes:
             return ClaimResult([], [])
@@ -140,7 +145,7 @@ class HotPath:
             leases = leases_from_rows(map(_LEASE_COLUMNS, rows))
             granted(leases)
             rotation.round_robin.record_served(ordered_routes, wants, leases)
-            wait_times = [row[11] - row[23] for row in rows]
+            wait_times = [row[11] - row[23] for row in rows]  # started_at - available_at
             if info is None:
                 return ClaimResult(leases, wait_times, more=True)
             rotation.save_positions(info)
@@ -158,6 +163,7 @@ class HotPath:
                 overtaken=rotation.is_overtaken(info, leases) and self._notifier.listening,
             )
             has_backlog = not info["complete"] and (info["more"] or len(leases) == sum(wants))
+            # ``closed`` means that due deliveries are throttled, and ``full`` that a concurrency limit was reached.
             if has_backlog or claimed.closed:
                 self._backlogged_routes.update(route_ids)
             else:
@@ -169,7 +175,11 @@ class HotPath:
         return await self._abandoned_claims.wait(worker, self._claim_thread.start(claim))
 
     def _due_from(self, routes: Sequence[int], position: ResumePosition | None) -> int | None:
-        """Return the due time from which a claim tries to lease every due delivery, or None if it likely cannot."""
+        """Return the earliest due time that a claim must scan from in order to lease all due deliveries at once.
+
+        That is the saved ``position``, or else the start of the queue. Without a position, return None if the last
+        claim for one of these handler versions (``routes``) left a backlog, because this one probably will too.
+        """
         if position is not None:
             return position.at
         return START if self._backlogged_routes.isdisjoint(routes) else None
@@ -177,9 +187,10 @@ class HotPath:
     def _move_positions(
         self, routes: Sequence[int], position: ResumePosition | None, info: dict[str, Any], claimed: ClaimResult
     ) -> ClaimResult:
-        """Save where the next claim resumes scanning the queue, after one that took every available delivery.
+        """Save where the next claim resumes scanning the queue, after a claim that took every available delivery.
 
-        Return its result, with the status of any blocked deliveries that lie before ``position``.
+        A scan that resumed at ``position`` cannot see throttled deliveries before it. In that case, return ``claimed``
+        with whether there are any (``closed``) and when to claim again (``look_at``).
         """
         if position is None or not info["complete"]:
             opens_at = claimed.look_at if claimed.closed else None
@@ -192,6 +203,7 @@ class HotPath:
         return claimed._replace(closed=position.is_blocked, look_at=look_at)
 
     async def leftover(self, worker: int) -> list[Lease]:
+        """Return the leases that the worker was granted but never received, because its claim was cancelled."""
         return await self._abandoned_claims.pop_leases(worker)
 
     def _await_lost_claim(self, conn: psycopg.Connection[Any], worker: int) -> None:
@@ -239,6 +251,7 @@ class HotPath:
     def _record_successes(
         self, conn: psycopg.Connection[Any], worker: int, group: bulk_close.Group, members: Sequence[AttemptCompletion]
     ) -> set[LeaseKey]:
+        """Record identical successful outcomes in bulk. Return the leases recorded, or none after a lock timeout."""
         has_results = any(map(_RESULT, members))  # they need a second statement in the same transaction
         try:
             return self._statement(
@@ -252,6 +265,10 @@ class HotPath:
     def _record_failures(
         self, conn: psycopg.Connection[Any], worker: int, batch_key: FailureBatchKey, failures: Sequence[Failure]
     ) -> set[LeaseKey]:
+        """Record similar failures in bulk. Return the leases recorded, or none after a lock timeout.
+
+        ``batch_key.cause`` is set if the failures create dead letters.
+        """
         try:
             recorded, now = self._statement(
                 conn, "close", lambda tx: bulk_close.close_failures(tx, worker, batch_key, failures)
@@ -267,6 +284,8 @@ class HotPath:
     def _record_individually(
         self, conn: psycopg.Connection[Any], worker: int, closings: Sequence[AttemptCompletion]
     ) -> list[CompletionStatus]:
+        """Record outcomes one by one in a single transaction (``framed``), pipelined unless a pooler is in use."""
+
         def work(tx: PostgresTx) -> list[CompletionStatus]:
             now: int = tx.rows(sql("clock_read"))[0][0]
             return bulk_close.close_rest(tx, now, worker, closings)
@@ -277,9 +296,14 @@ class HotPath:
             return self._statement(conn, "close", work, framed=True)
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
+        """Renew a worker's leases, and return the sequence numbers of the deliveries that it no longer holds."""
         return (await to_daemon_thread(self.extend_sync, worker, leases, lease_us)).lost
 
     def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> RenewalResult:
+        """Send a worker's heartbeat and renew its leases, on a dedicated connection while it has any.
+
+        Use a pooled connection if there are no leases, or if the server refuses the dedicated one.
+        """
         work = self._extend_operation(worker, leases, lease_us)
         if not leases:
             self._heartbeats.expire_connections(0.0)

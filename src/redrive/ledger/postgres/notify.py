@@ -45,6 +45,7 @@ class Notifier:
         with self._lock:
             if self._listener is not None and not self._workers:
                 self._listener.stop(wait=False)
+                # The pool must also stop borrowing the listener's connection.
                 self._listener = self._transactions.connections.lender = None
 
     def subscribe(self, worker: Callable[[], None]) -> Callable[[], None]:

@@ -140,7 +140,11 @@ def _scan_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
 
 
 def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.ColumnElement[Any]]:
-    """Return the columns that ``DeliveryView.from_row`` expects, in order."""
+    """Return the columns that ``DeliveryView.from_row`` expects, in order.
+
+    ``d``, ``s`` and ``e`` are the columns of the delivery, state and event tables. ``policy`` is a replay's retry
+    policy version, and ``name`` is the name of the worker that holds the lease.
+    """
     return [
         *(d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.key, e.event_id, e.event_type, e.event_key),
         *(s.disposition, s.hold, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.available_at, s.fence),
@@ -241,6 +245,7 @@ def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Dispo
 
 
 def _unary_plus(column: sa.Column[Any]) -> sa.ColumnElement[Any]:
+    """Return ``+column``, which has the same value but stops SQLite from using the column's indexes."""
     return UnaryExpression(column, operator=custom_op("+"), type_=column.type)
 
 
@@ -254,6 +259,7 @@ def unindexed(tx: Tx, column: sa.Column[Any]) -> sa.ColumnElement[Any]:
 
 
 def _within(key: sa.ColumnElement[Any], plan: _SearchPlan) -> list[Clause]:
+    """Return the clauses that restrict ``key`` to the range of delivery sequence numbers that the search covers."""
     return time_range_clauses(key, plan.low, plan.high)
 
 
@@ -348,6 +354,7 @@ def _unfinished_subquery(tx: Tx, plan: _SearchPlan) -> Any:
     position = state.c.seq + _ZERO
     clauses = [state.c.disposition <= _ONE, *plan.states, *_within(position, plan)]
     if plan.start == "leased":
+        # The index is on ``ENDS``, a lease's expiry or else the deadline. This bound skips most waiting deliveries.
         until = tx.rows(sql("clock_read"))[0][0] + LEASE_US
         clauses.append(until >= ENDS)
     unfinished = sa.select(*state.c, position.label("place")).where(*clauses)

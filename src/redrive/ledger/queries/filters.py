@@ -51,9 +51,10 @@ def event_type_clauses(
 
 
 def in_doubt(seq: sa.ColumnElement[Any], *, lost_only: bool = False) -> sa.ColumnElement[bool]:
-    """Build a condition that a delivery's outcome is ambiguous. Mirrors ``EffectAssessment.ambiguous``.
+    """Build a condition that a delivery may have taken effect, although no success was recorded.
 
-    With ``lost_only``, match only ``Ambiguity.NO_RESPONSE``.
+    Attempts do not count if a later check ruled out their effect, or if their handler was declared idempotent. With
+    ``lost_only``, match only lost responses. Keep this consistent with ``EffectAssessment.ambiguous``.
     """
     candidate, later = attempt.alias("one"), attempt.alias("later")
     ruled_out = exists(
@@ -163,9 +164,10 @@ def last_attempt_value(value: sa.ColumnElement[Any], owner: Any) -> sa.ScalarSel
 
 
 def error_clauses(owner: Any, filters: DeadLetterFilter | DeliveryFilter) -> list[Clause]:
-    """Return the clauses for ``error``, ``location`` and ``response_lost``.
+    """Return the clauses that filter by the last attempt's exception class and location, and by lost responses.
 
-    See :func:`last_attempt_value` for ``owner``.
+    ``owner`` has the outer query's ``seq`` and ``generation`` columns. The filter value ``ABSENT`` selects deliveries
+    without an exception class or location, including those that were never attempted.
     """
     clauses: list[Clause] = []
     if filters.response_lost is not None:

@@ -62,6 +62,7 @@ class _Compiler(SQLiteCompiler):
     """A SQLite compiler that supports ``INDEXED BY`` hints."""
 
     def get_from_hint_text(self, table: object, text: str | None) -> str | None:
+        """Emit table hints such as ``INDEXED BY``, which SQLAlchemy omits for SQLite by default."""
         return text
 
 

@@ -102,6 +102,10 @@ def quoted_text(attempt: AttemptView) -> str:
 
 class _Timeline:
     def __init__(self, tx: Tx, seq: int, *, counted: bool) -> None:
+        """Load a delivery's history. A generation is its original run (0) or one replay.
+
+        ``counted`` allows showing dead letter and pause numbers, which reveal totals across tenants.
+        """
         self.tx, self.seq, self.counted = tx, seq, counted
         self.requests = Counter[int]()
         """Attempts listed so far in each generation, including throttled ones."""
@@ -109,12 +113,15 @@ class _Timeline:
         self.view = load_delivery(tx, seq)
         self.attempts = load_attempts(tx, seq)
         self.first = tx.rows(sql("first_budget"), (seq,))[0]
+        """The original attempt limit, deadline, hold and retry policy version."""
         self.generations = tx.rows(sql("generations"), (seq,))
         self.transitions = tx.rows(sql("transitions"), (seq,))
         self.dead = tx.rows(sql("dead_letters"), (seq,))
         self.repeats = tx.rows(sql("repeats"), (seq,))
+        """The first few times that the delivery was enqueued again. ``totals`` counts all (duplicates, conflicts)."""
         self.totals = next(iter(tx.rows(sql("repeats_of"), (seq,))), (0, 0))
         self.budgets = {0: self.first[0], **{row[0]: row[3] for row in self.generations}}
+        """The attempt limit of each generation."""
         self._keyed_entries: list[tuple[tuple[int, int, int], TimelineEntry]] = []
 
     def add(self, at: int, kind: str, text: str, *, fence: int, rank: int, generation: int, **facts: Any) -> None:
@@ -124,12 +131,14 @@ class _Timeline:
         self._keyed_entries.append(((at, fence, rank), entry))
 
     def entries(self) -> list[TimelineEntry]:
+        """Build all of the delivery's timeline entries, oldest first."""
         self._add_accepted()
         self._add_duplicates()
         for attempt in self.attempts:
             self._add_attempt(attempt)
         self._add_running_attempt()
         deferral_counts = self._deferral_counts()
+        # Of the reschedules caused by debouncing, show only the last, with their count. row[0] is a row's number.
         debounced = [row[0] for row in self.transitions if (row[2], row[7]) == ("rescheduled", MergeMode.DEBOUNCE)]
         counts, superseded = deferral_counts | dict.fromkeys(debounced[-1:], len(debounced)), set(debounced[:-1])
         for row in self.transitions:
@@ -283,9 +292,10 @@ class _Timeline:
         )
 
     def _deferral_counts(self) -> dict[int, int]:
-        """Return the number of consecutive deferrals that each deferral entry represents, by transition number.
+        """Map each recorded deferral (a lease returned without an attempt) to the number of deferrals it stands for.
 
-        An entry covers all fencing tokens up to the next deferral entry or attempt.
+        Consecutive deferrals share one row. Every lease increments the fencing token (``fence``), so their count is the
+        gap to the token of the next recorded deferral or attempt.
         """
         deferrals = [(row[4], row[0]) for row in self.transitions if row[2] in ("deferred", "interrupted")]
         end_fences = sorted({fence for fence, _ in deferrals} | {attempt.fence for attempt in self.attempts})
@@ -411,8 +421,9 @@ class _Timeline:
 
     def _waiting_intervals(self) -> list[tuple[int, int | None]]:
         """Return the (start, end) intervals in which the delivery waited. The end is None if it is still waiting."""
+        # Each event is (time, order among equal times, whether the delivery waits from then on).
         events = [(self.view.first_queued_at, 0, True)]
-        events += [(row[5], 2, True) for row in self.generations]
+        events += [(row[5], 2, True) for row in self.generations]  # when each replay requeued it
         for attempt in self.attempts:
             events.append((attempt.started_at, 1, False))
             events.append((attempt.ended_at, 2, attempt.next_at is not None))

@@ -35,16 +35,19 @@ from redrive.ledger.sqlite.tx import Params, Tx
 
 @lru_cache(maxsize=4096)
 def _route(handler: str, envelope_version: int) -> int:
+    """Return the cached ID of a handler and payload version, by which workers select the deliveries they can run."""
     return identity.compute_route_id(handler, envelope_version)
 
 
 @lru_cache(maxsize=16384)
 def _flow(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
+    """Return the cached ID of the queue that these deliveries share for fair scheduling."""
     return identity.compute_flow_id(handler, envelope_version, destination, tenant)
 
 
 @lru_cache(maxsize=16384)
 def _share(tenant: str) -> int:
+    """Return the cached ID under which a tenant takes turns with other tenants."""
     return identity.compute_share_id(tenant)
 
 
@@ -256,6 +259,7 @@ def accept_all(tx: Tx, now: int, items: Sequence[NewDelivery], *, path: str, pro
     needs_savepoint = _may_fail(tx, "identities_known", [item.delivery_id for item in items])
     if needs_savepoint:
         tx.run("SAVEPOINT redrive_accept")
+    # ``admit`` then checks the queue depth limits, from which redrive's own work (``ENGINES_PATH``) is exempt.
     results = accept(tx, now, items, path=path, producer=producer)
     if any(result.decided is AcceptResult.CONFLICT for result in results):
         tx.run("ROLLBACK TO redrive_accept")
@@ -297,6 +301,7 @@ def publish_all(
     if needs_savepoint:
         tx.run("SAVEPOINT redrive_publish")
     accepted = list(zip(events, fan_out(tx, events), strict=True))
+    # ``admit`` then checks the queue depth limits, from which redrive's own work (``ENGINES_PATH``) is exempt.
     results = accept_events(tx, now, accepted, path=path, producer=producer)
     if any(result.decided is AcceptResult.CONFLICT for result in results):
         tx.run("ROLLBACK TO redrive_publish")

@@ -136,6 +136,7 @@ def _scheduled_until(tx: Tx, now: int, *, has_workers: bool) -> int:
 
     A schedule counts as removed if workers are running but none of them defines it.
     """
+    # ``busy`` means that the previous run is unfinished, and ``live`` that a running worker defines the schedule.
     overdue = [
         schedule
         for schedule in schedules.list_schedules(tx, now)

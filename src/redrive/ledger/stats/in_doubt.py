@@ -42,9 +42,8 @@ def find_flow_ranges(
 ) -> list[FlowRange] | None:
     """Return the index ranges that hold the waiting deliveries of a tenant, webhook destination or handler.
 
-    A filter of None matches everything.
-
-    Returns None for a job destination, because its flows do not form a known index range.
+    The index is ordered by hashed IDs of the handler version (route), tenant (share) and queue (flow). A filter of None
+    matches everything. Returns None for a job destination, because its queues do not form a known range.
     """
     share_range = (0, _MAX_INT64) if tenant is None else (identity.compute_share_id(tenant),) * 2
     if destination is not None:
@@ -74,11 +73,11 @@ def retrying_seqs(
 ) -> tuple[list[int], bool]:
     """Return the sequence numbers of deliveries awaiting a retry in these index ranges, and whether more may exist.
 
-    Deliveries with a hold value of ``holds`` or higher are excluded. If there are too many, only those with the
-    ``ambiguous`` flag or a 5xx status are returned. The flag alone is not sufficient, because neither a late outcome
-    nor a 500 response sets it.
+    Deliveries that are held for the reason ``holds``, or a higher-numbered one, are excluded. Above ``MAX_EXAMINED``
+    candidates, only those most likely to have taken effect are returned: the ones with the ``ambiguous`` flag or a 5xx
+    status. The flag alone is not sufficient, because neither a late outcome nor a 500 response sets it.
 
-    The claim index separates retries from first attempts, so a backlog of new work adds no cost.
+    The index separates retries from first attempts, so a backlog of new work adds no cost.
     """
     prefer_index_scans(tx)
     max_hold = len(HoldReason) if holds is None else int(holds)

@@ -55,11 +55,11 @@ def due_work(
 ) -> DueWork:
     """Count the due deliveries that can start and those that are blocked, each up to ``cap``.
 
-    ``mine`` selects the handler versions to include, by route ID.
-
-    ``closed`` is the result of :func:`closed_gates`.
+    ``closed`` maps each blocked limit scope to the time it reopens, and ``mine`` selects handler versions by route ID.
+    A flow is a queue whose deliveries all have the same limit scopes, so it is classified as a whole.
     """
     flows = tx.rows(sql("due_flows"), (now, MAX_FLOWS + 1))
+    # Scheduled and isolated deliveries are outside the ready queue. This query returns them already counted.
     staged_rows = tx.rows(sql("due_aside"), (now, MAX_FLOWS + 1))
     truncated = len(flows) > MAX_FLOWS or sum(count for _, count, *_ in staged_rows) > MAX_FLOWS
     free, blocked, opens_at = _Part(), _Part(), FOREVER
@@ -92,11 +92,16 @@ class _Part:
     since: int | None = None
 
     def add(self, count: int, since: int | None) -> None:
+        """Add ``count`` due deliveries, the oldest of which has been due since the time ``since``."""
         self.count += count
         if since is not None:
             self.since = since if self.since is None else min(since, self.since)
 
     def counted(self, cap: int, truncated: bool) -> Count:
+        """Return the count up to ``cap``, marked as a lower bound if it was capped or the scan was ``truncated``.
+
+        A truncated scan is assumed to have missed at least one delivery, so it never reports 0.
+        """
         return Count(min(max(self.count, int(truncated)), cap), truncated or self.count > cap)
 
 

@@ -55,7 +55,11 @@ class CounterRow(NamedTuple):
 
 
 def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
-    """Add a worker's report to the counters."""
+    """Add a worker's report to the metrics counters and duration histograms.
+
+    ``report.ends`` tallies finished attempts by outcome. ``report.succeeded`` has the time that each successful
+    delivery had left before its deadline, from which its time to completion is derived.
+    """
     if not report.ends:
         return
     labels = _assign_labels(tx, {(outcome.handler, outcome.destination) for outcome in report.ends})
@@ -64,7 +68,7 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
         handler, destination, is_new = labels[outcome.handler, outcome.destination]
         sums[WorkerCounter.ATTEMPTS, handler, destination, f"{outcome.outcome} {outcome.category}"] += outcome.attempts
         if is_new or outcome.duplicates:
-            # This counter marks the slot as used, so it is written even when it is 0.
+            # This counter marks the (handler, destination) labels as in use, so it is written even when it is 0.
             sums[WorkerCounter.RECEIVER_DUPLICATES, handler, destination, ""] += outcome.duplicates
         sums[WorkerCounter.DURATION, handler, destination, SUM] += outcome.duration_us
         if outcome.category == Category.WORKER_LOST:

@@ -63,7 +63,7 @@ def queues(tx: Tx) -> dict[str, ImportedQueue]:
 
 
 def topology(tx: Tx, source: str) -> Topology:
-    """Return the recorded facts about a dead-letter queue."""
+    """Return what is recorded about the broker's dead-letter queue ``source``, such as the queues that feed it."""
     for (document,) in tx.rows(sql("foreign_topology"), (source,)):
         return Topology(**json.loads(document))
     # Earlier releases recorded only the queues.
@@ -78,7 +78,10 @@ def save_topology(tx: Tx, source: str, facts: Topology) -> None:
 
 
 def find(tx: Tx, seqs: Collection[int]) -> dict[int, ImportedDeadLetter]:
-    """Return the imported letters among these deliveries, by seq. Origins follow the current topology."""
+    """Return the details of those deliveries in ``seqs`` that were imported from a broker's dead-letter queue.
+
+    The queue in which each message failed (its origin) is worked out again from the latest recorded queue setup.
+    """
     rows = [_Row._make(row) for row in tx.rows(sql("foreign_find"), (int_array(tx, seqs),))] if seqs else []
     dead_letters = {row.seq: ImportedDeadLetter(row.origin, row.expires_at, row.replays) for row in rows}
     # A BullMQ job never leaves its queue.

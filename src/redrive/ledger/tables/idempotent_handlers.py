@@ -14,7 +14,7 @@ from redrive.ledger.tx import Tx
 
 
 def declare(tx: Tx, worker: int, grants: Iterable[HandlerDefaults]) -> None:
-    """Store a new worker's declarations, and withdraw those that it no longer makes for its handlers."""
+    """Record which of a new worker's handlers are idempotent, and delete that record for its other handlers."""
     for grant in sorted(grants):
         if grant.idempotent:
             tx.run(sql("idempotent_handler_add"), (grant.handler, worker))

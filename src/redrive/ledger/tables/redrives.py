@@ -140,7 +140,7 @@ class RedriveView(Record):
         return self.state is ReplayState.HALTED and (not self.needs_approval or now < self.expires_at)
 
     def standing(self, now: int) -> ReplayState:
-        """Return the state at ``now``. An unreleased plan past ``expires_at`` is expired, whatever state is stored."""
+        """Return the replay's state at ``now``. One that has not started by ``expires_at`` is expired."""
         return ReplayState.EXPIRED if self.state is ReplayState.PLANNED and now >= self.expires_at else self.state
 
     def as_dict(self) -> dict[str, Any]:
@@ -257,7 +257,7 @@ class UnstartedItem(NamedTuple):
 
 
 def unstarted_deliveries(tx: Tx, redrive: int, *, resend: bool = False) -> list[UnstartedItem]:
-    """Return a replay's released deliveries that have no completed attempt, in dead letter order."""
+    """Return the deliveries that a replay has queued and that have no completed attempt, in dead letter order."""
     return [
         UnstartedItem._make(row) for row in tx.rows(sql("resend_unbegun" if resend else "redrive_unbegun"), (redrive,))
     ]
@@ -280,7 +280,11 @@ class ProgressUpdate(NamedTuple):
 
 
 def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) -> ProgressUpdate:
-    """Record the results of up to ``limit`` in-flight items that have finished."""
+    """Record the results of up to ``limit`` finished deliveries of a replay, and return its updated progress.
+
+    ``released`` counts the items that the replay has queued. An item with the result ``to_go`` was taken off the queue
+    unattempted, so the replay's cursor (``reached``) moves back to queue it again.
+    """
     if not redrive.progress.in_flight:
         return ProgressUpdate(redrive.progress, redrive.resumed_from, redrive.reached, 0)
     finished_rows = tx.rows(sql("resend_ended" if redrive.is_resend else "redrive_ended"), (redrive.number, limit))
@@ -299,6 +303,7 @@ def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) ->
             for dead_letter, released_at, reason in imported_rows
         ]
     dead_letters_by_result: dict[tuple[str, str | None], list[int]] = {}
+    # ``earlier_counts`` covers the items queued before the replay was last resumed, which ``resumed_from`` totals.
     counts, earlier_counts = Counter[str](), Counter[str]()
     for dead_letter, released_at, result in results:
         dead_letters_by_result.setdefault(result, []).append(dead_letter)

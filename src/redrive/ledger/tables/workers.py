@@ -35,7 +35,10 @@ def register(
 
 
 def name_of(worker: int) -> str | None:
-    """Return the name that the worker's row must have, or None for a plain number, which is not checked."""
+    """Return the unique name attached to a worker's number, or None for a plain integer.
+
+    After a failover, the number may be given to another worker. Comparing names detects that.
+    """
     return worker.name if isinstance(worker, WorkerId) else None
 
 
