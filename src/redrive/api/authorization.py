@@ -49,11 +49,17 @@ class Caller:
         return self.app.ledger.estimate()
 
     def explicit_tenant(self, tenant: str | None) -> str | None:
-        """Return a destination's tenant, or None if ``default`` stands for the token's only tenant."""
+        """Return the tenant that a request names for a destination, or None if it names none.
+
+        If the API token is limited to one tenant, ``default`` means that tenant, and so also gives None.
+        """
         return None if tenant == "default" and len(self.actor.tenants or ()) == 1 else tenant
 
     def restrict(self, value: Any) -> None:
-        """Apply the ``restrict`` parameter: an object, or its JSON text in a query string."""
+        """Reduce the caller's role, tenants and event types to those in the request's ``restrict`` parameter.
+
+        ``value`` is an object, or its JSON text in a query string. It never grants additional access.
+        """
         with contextlib.suppress(TypeError, ValueError, RecursionError):
             value = json.loads(value)
         restriction, actor = _RESTRICTION.read(value, RESTRICT_PARAMETER, self), self.actor
@@ -99,7 +105,7 @@ def _parse_owner(value: Any, param: str, caller: Caller) -> str:
 
 
 def _parse_destination_owner(value: Any, param: str, caller: Caller) -> str:
-    """Return the tenant in which to look up a destination's name, or the marker for the default tenant."""
+    """Return the tenant in which to look up a destination's name, or ``DEFAULT_TENANT`` if the request names none."""
     return caller.explicit_tenant(_parse_tenant(value, param, caller)) or DEFAULT_TENANT
 
 
@@ -188,6 +194,7 @@ _GATE_SCHEMA: Final[Mapping[str, Any]] = {
 
 
 def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
+    """Parse the scope of a limit or pause, such as one tenant or one destination."""
     if not isinstance(value, dict) or value.get("kind") not in _GATE_KINDS or not value.keys() <= {"kind", "name"}:
         raise InvalidInput(
             f"{param} must be an object with a kind and a name",

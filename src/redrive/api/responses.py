@@ -72,7 +72,9 @@ class ResponseSchemas:
 
     def __init__(self) -> None:
         self.named: dict[str, dict[str, Any]] = {}
+        """The JSON Schema of each dataclass seen so far, by its name in the OpenAPI document."""
         self._names: dict[type, str] = {}
+        """Each dataclass's key in ``named``."""
 
     def of(self, hint: Any, name: str = "") -> dict[str, Any]:
         """Return the schema for the annotation of a field called ``name``."""

@@ -22,7 +22,7 @@ def why_with_queues(
     handler: str | None,
     actor: str = "library",
 ) -> StatusExplanation:
-    """Explain a target like :meth:`Insight.why`, adding a ``queue_STATE`` reason for each queue that it involves."""
+    """Explain why work is waiting, like :meth:`Insight.why`, and add the state of the related broker queues."""
     name = target or destination
     if handler is None:
         related_queues = [queue for queue in queues.values() if name in (None, queue.name)]
@@ -48,6 +48,7 @@ def why_with_queues(
         reasons.append(
             StateReason("queue_consumed", f"for its consumed messages, run: redrive why --handler {consumer}")
         )
+    # If nothing waits in the ledger, a queue that was named or has a problem or backlog becomes the main reason.
     if explanation.code == "nothing" and reasons and (name or queue_statuses[0].problem or queue_statuses[0].messages):
         main_reason = reasons.pop(0)
         explanation = replace(explanation, code=main_reason.code, text=main_reason.text)

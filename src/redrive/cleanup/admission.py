@@ -63,12 +63,12 @@ class SweepPartition:
 
     @cached_property
     def key(self) -> str:
-        """The delivery's idempotency key."""
+        """The idempotency key of the partition's job. ``round`` increases on each resume, which needs a new job."""
         return f"{self.sweep}/{self.name or self.number}" + (f"/{self.round}" if self.round else "")
 
     @cached_property
     def label(self) -> str:
-        """The tenant's name on the ledger, hashed if it is not a valid label."""
+        """The tenant name for the partition's job. A name that the ledger would reject is replaced by a hash."""
         try:
             return check_label(self.tenant, "tenant")
         except InvalidInput:
@@ -307,7 +307,7 @@ def _split_tenant(db: Connection, rows: Rows, remaining: Scope) -> tuple[list[Sc
 
 
 def _partition_row(partition: SweepPartition, bounds: dict[str, Any]) -> dict[str, Any]:
-    """Build the row of a new partition."""
+    """Build the database row of a new partition, with its fencing token and all progress counters at zero."""
     counts = dict.fromkeys(("round", "fence", "batches", "deleted", "children", "held", "narrowed"), 0)
     columns = {
         "sweep": partition.sweep,

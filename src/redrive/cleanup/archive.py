@@ -34,19 +34,26 @@ class Archiver:
     """
 
     def __init__(self, db: Connection, rows: Rows, sweep: str, tenant: str) -> None:
+        """Prepare to copy the rows that one batch deletes. ``rows`` provides the cleanup policy's SQL and schema."""
         self._db, self._rows, self._graph, self._policy = db, rows, rows.graph, rows.policy
         self._origin = {"policy": rows.policy.name, "sweep": sweep, "tenant": tenant}
         self._id = secrets.token_hex(16)
         self._positions = itertools.count()
+        """Numbers the stored groups of rows in order of deletion."""
         self._job_rows: dict[Node, Part] = {}
+        """Deleted rows for the ``after_delete`` jobs, by table node. Used only if the policy has no archive."""
         self._is_archiving = rows.policy.archive_us is not None
+        # rows.built is a cache that batches share, so the jobs are not checked against the schema each time.
         if (AfterDelete,) not in rows.built:
             rows.built[(AfterDelete,)] = resolve_jobs(SchemaCatalog(db), rows.graph)
         self._jobs: list[AfterDelete] = rows.built[(AfterDelete,)]
         use_exact_text(db)
 
     def copies(self, node: Node) -> bool:
-        """Return whether a node's rows must be deleted through :meth:`delete`."""
+        """Return whether the archive or an ``after_delete`` job needs a copy of the rows deleted from a node's table.
+
+        If so, they must be deleted through :meth:`delete`.
+        """
         return self._is_archiving or any(job.table == node.table for job in self._jobs)
 
     def delete(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> list[Key]:
@@ -118,9 +125,10 @@ class Archiver:
     def _layout_and_values(
         self, node: Node, table: Any, names: Sequence[str] | None
     ) -> tuple[Layout, list[ColumnElement[Any]]]:
-        """Return the layout of a node's rows, and the expressions for their values. ``names`` defaults to all columns.
+        """Return the column layout and SELECT expressions for copying the columns ``names`` (default: all) of a table.
 
-        The graph may be a minute old, so the columns are read again, under a lock that keeps them from changing.
+        A child table (one with a ``node.path``) also gets the key of the swept row that each row belongs to. The cached
+        schema may be a minute old, so the columns are read again, under a lock that keeps them from changing.
         """
         self._db.execute(sa.select(1).select_from(table).where(sa.false()))
         table_columns = live_columns(self._db, node.table)
@@ -154,7 +162,10 @@ class Archiver:
         parameters: dict[str, Any],
         copied_rows: Any,
     ) -> Any:
-        """Leave out the rows that a SQLite trigger kept with RAISE(IGNORE)."""
+        """Return ``copied_rows`` without those that still exist because a SQLite trigger ran RAISE(IGNORE).
+
+        Rows of the swept table are matched by key. Rows of a child table (with a ``layout.link``) are matched in full.
+        """
         # The trigger may also have changed a row, for example to soft-delete it, so compare keys where they are known.
         key_positions = range(len(values)) if layout.link else layout.record
         survivors_query = (
@@ -165,6 +176,7 @@ class Archiver:
         return [row for row in copied_rows if identify(row) not in survivors]
 
     def _next_part(self, layout: Layout) -> dict[str, Any]:
+        """Return the identifying columns of this batch's next archive part, which stores one statement's rows."""
         return {"archive": self._id, "position": next(self._positions), "layout": layout.dumps()}
 
     def _store_rows(self, layout: Layout, rows: list[Row]) -> None:
@@ -172,7 +184,11 @@ class Archiver:
             self._db.execute(sa.insert(ARCHIVE_PART), {**self._next_part(layout), "data": dump_rows(rows)})
 
     def _store_from_cte(self, deleted_rows: sa.CTE, layout: Layout, parameters: dict[str, Any]) -> list[Key]:
-        """Archive the rows of a PostgreSQL DELETE without sending them to the worker."""
+        """Archive the rows of a PostgreSQL DELETE without sending them to the worker.
+
+        The CTE's ``cells`` column holds each deleted row as an array. Returns the key of the swept row that each row
+        belongs to, which is at the array positions in ``layout.record``.
+        """
         part = self._next_part(layout)
         data = sa.select(*map(sa.literal, part.values()), sa.cast(sa.func.json_agg(deleted_rows.c.cells), TEXT))
         insert_cte = (

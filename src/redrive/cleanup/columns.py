@@ -78,7 +78,7 @@ def is_typed(column: ColumnElement[Any]) -> bool:
 
 
 def read(column: ColumnElement[Any]) -> ColumnElement[Any]:
-    """Select a column in the form in which Python handles its values."""
+    """Cast a PostgreSQL column to text, so that Python handles every type alike. A SQLite column is unchanged."""
     return sa.cast(column, TEXT) if is_typed(column) else column
 
 

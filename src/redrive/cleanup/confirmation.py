@@ -31,6 +31,7 @@ def confirm_sweep(db: Connection, policy: RetentionPolicy, sweep: str) -> None:
     """Let a sweep that awaits an operator's confirmation start. Raises :class:`Conflict` if it was cancelled."""
     stop_batches(db, sweep)
     load_unconfirmed_sweep(db, policy, sweep)
+    # Awaiting confirmation is stored as a cancellation without an actor.
     cleared_columns = dict.fromkeys(("cancelled_at", "cancelled_by", "cancelled_why"))
     db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**cleared_columns))
 
@@ -45,6 +46,6 @@ def supersede_earlier(db: Connection, policy: str, sweep: str, due_at: int, now:
 
 
 def request_again(db: Connection, sweep: str, reason: str) -> None:
-    """Make a cancelled sweep wait for confirmation."""
+    """Make a cancelled sweep wait for confirmation, a state that is stored as a cancellation without an actor."""
     update_cancelled = sa.update(SWEEP).where(SWEEP.c.sweep == sweep, SWEEP.c.cancelled_at.is_not(None))
     db.execute(update_cancelled.values(cancelled_by=None, cancelled_why=reason))

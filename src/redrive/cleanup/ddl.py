@@ -127,7 +127,10 @@ class Ddl:
         return self._render_script("upgrade_hold_change", create=self._render_template("create_hold_change"))
 
     def count_holds(self, holds: Holds) -> Iterator[str]:
-        """Yield the statement that starts each uncounted tenant's hold version at its number of existing holds."""
+        """Yield the statement that initializes each tenant's counter of legal hold changes to its number of holds.
+
+        Tenants that already have a counter are left unchanged.
+        """
         schema, table = self._schema_of(holds.table), split_name(holds.table)[1]
         counter = self.qualified(HOLD_CHANGE)
         column = sa.literal(EVERY_TENANT) if holds.tenant is None else sa.column(quoted_name(holds.tenant, True))

@@ -59,6 +59,7 @@ def _erase(db: Connection, rows: Rows, archive: Any, index: ArchiveIndex) -> Non
     """
     if not archive.records:
         return
+    # Wait for uncommitted legal holds, and block new ones until this transaction commits.
     share_guard(db, archive.sweep, archive.tenant)
     for guard in rows.graph.guards:
         hold_version(db, guard, archive.tenant)  # raises an error if the guard is not installed

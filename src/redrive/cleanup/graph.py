@@ -208,12 +208,15 @@ class Graph:
 
     @cached_property
     def affected_nodes(self) -> list[Node]:
-        """All nodes, followed by the rows that can be held and would have a column reset."""
+        """The nodes of all tables that a sweep changes and must check for legal holds, starting with :attr:`nodes`.
+
+        The rest are tables that can have legal holds and whose foreign keys the database would reset or update.
+        """
         return [*self.nodes, *(altered for node in self.nodes for altered in node.altered)]
 
     @cached_property
     def inherited_holds(self) -> list[InheritedHold]:
-        """The hold sources that protect affected rows through their owners."""
+        """The legal holds that changed rows inherit from their owners: the rows that they refer to, at any depth."""
         sources = (
             InheritedHold(node.table, link.columns, owner.table, protection.holds)
             for node in self.affected_nodes
@@ -225,7 +228,10 @@ class Graph:
 
     @cached_property
     def owner_links(self) -> list[TableLink]:
-        """The links that batches follow from affected rows to their owners, and on to the owners' tenants."""
+        """The foreign keys that a batch follows to check inherited legal holds.
+
+        They lead from each changed row to its owners (the rows that it refers to), and on to the owners' tenants.
+        """
         owners = [owner for node in self.affected_nodes for owner in node.owners]
         links = [link for owner in owners for step in owner.path for link in step.links]
         links += [link for owner in owners for path in self.tenant_paths(owner) for link in path.links]
@@ -262,10 +268,11 @@ class Graph:
 
     @cached_property
     def locked_nodes(self) -> list[Node]:
-        """The descendant and altered tables whose rows a batch must lock, parents first.
+        """The child tables and other referring tables whose rows a batch must lock, parents first.
 
         A concurrent change to these rows, such as a new legal hold, could make the deletion wrong.
         """
+        # Rows whose references do not block a deletion, because they are deleted first.
         exempt = {
             exempt_node for node in self.nodes for reference in node.references for exempt_node in reference.unless
         }
@@ -316,6 +323,7 @@ class Graph:
     def indexes(self) -> list[tuple[str, tuple[str, ...], int]]:
         """Return the indexes that batches need: the table, the ideal columns, and how many of those are required."""
         tenant_links = self.tenant.links if self.tenant else ()
+        # The columns to search in each table, from the swept table to the one that has the tenant column.
         lookups = [*(link.columns for link in tenant_links), (self.tenant.column,) if self.tenant else ()]
         leading_columns = (*lookups[0], self.policy.age)
         required_count = len(lookups[0]) + len(self.policy.age_columns)
@@ -363,7 +371,7 @@ class Graph:
 
     @property
     def by_text(self) -> frozenset[Holds]:
-        """The hold sources on SQLite that refer to a text column."""
+        """The legal hold tables that identify held rows by a text column. Always empty on PostgreSQL."""
         return frozenset(
             protection.holds
             for node in self.nodes

@@ -25,6 +25,7 @@ class Lifecycle:
     def __init__(
         self, targets: SweptDatabases, policies: Iterable[RetentionPolicy], database: str | None = None
     ) -> None:
+        """Group the cleanup policies by database. ``database``, a URL or ``env:NAME``, selects only that database."""
         self._databases: dict[SweptDatabase, list[RetentionPolicy]] = {}
         for policy in policies:
             self._databases.setdefault(targets.for_policy(policy), []).append(policy)
@@ -81,6 +82,7 @@ class Lifecycle:
         return self._build_script(partial(_plan_uninstall, force=force), or_default=True)
 
     def _default_target(self) -> SweptDatabase:
+        """Return the explicitly selected database, or else the ledger's. The blank policy only carries that choice."""
         return self._targets.for_policy(RetentionPolicy("", "", None, "", 0, None, database=self._database))
 
     def _selected_targets(self, *, or_default: bool) -> list[tuple[SweptDatabase, list[RetentionPolicy]]]:

@@ -159,7 +159,10 @@ def _count_violations(db: Connection, graph: Graph, update: _Update, columns: li
 
 
 def _unique_key_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
-    """Report unique keys that cannot contain the same replacement value in many anonymised rows."""
+    """Report unique keys that would be violated by writing the same replacement value to many anonymised rows.
+
+    Yields ``(whether it prevents sweeps, message, hint)``. It does if the key has only replaced and tenant columns.
+    """
     table, values = graph.root.table, dict(graph.policy.anonymise)
     for key in catalog.unique_keys(table) if values else ():
         replaced_columns = [name for name in key if name in values]
@@ -171,7 +174,10 @@ def _unique_key_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Probl
 
 
 def _rejected_statements(db: Connection, rows: Rows) -> Iterator[Problem]:
-    """Plan the statements of a batch, so that the database reports any other reason to reject them."""
+    """Run EXPLAIN on a batch's statements with placeholder values, and report the first that the database rejects.
+
+    Yields ``(whether it prevents sweeps, message, hint)``.
+    """
     if rows.policy.function is not None:
         return
     scope = Scope(PLACEHOLDER_TENANT, FAR_FUTURE)

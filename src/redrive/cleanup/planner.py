@@ -57,7 +57,7 @@ class Planner:
         return next((index.name for index in indexes if not index.valid), None)
 
     def searches(self, table: str, query: Asked) -> dict[str, list[Search]]:
-        """Plan a query, and return the index searches on each of the table's :meth:`partitions`."""
+        """Run EXPLAIN on a query, and return the columns by which it searches each index, per table partition."""
         if not self._catalog.is_postgres:
             return {self._catalog.canonical_name(table): self._sqlite_searches(split_name(table)[1], query)}
         savepoint = self._catalog.db.begin_nested()
@@ -69,17 +69,20 @@ class Planner:
         return {part: self._postgres_searches(part, nodes) for part in self.partitions(table)}
 
     def _postgres_searches(self, table: str, nodes: list[dict[str, Any]]) -> list[Search]:
+        """Return the leading columns by which the EXPLAIN plan ``nodes`` search each of the table's indexes."""
         # PostgreSQL also uses an index for a condition on a later key, but then reads the whole index.
         indexes, searches = {index.name: index for index in self._postgres_indexes(table)}, []
         for node in nodes:
             if index := indexes.get(node.get("Index Name", "")):
                 words = set(re.findall(r"\w+", _CONSTANTS.sub("", node.get("Index Cond", ""))))
+                # Keep the leading keys that the condition names. Expression keys match any non-empty condition.
                 keys = tuple(takewhile((words and words | {EXPRESSION}).__contains__, index.keys))
                 if keys or index.partial:
                     searches.append(keys)
         return searches
 
     def _sqlite_searches(self, table: str, query: Asked) -> list[Search]:
+        """Run EXPLAIN on a query, and return the columns by which it searches each of the table's indexes."""
         db, searches = self._catalog.db, []
         partial_indexes = db.scalars(statement("partial_indexes", "sqlite"), {"name": table}).all()
         for step in map(_SQLITE_STEP.fullmatch, explain(db, *query)):

@@ -264,7 +264,7 @@ class RetentionPolicy:
 
     @property
     def sources(self) -> tuple[HoldSource, ...]:
-        """Both :attr:`row_sources` and :attr:`child_sources`."""
+        """The legal hold definitions that any policy declares on this policy's table or on its direct child tables."""
         return (*self.row_sources, *self.child_sources)
 
     @property
@@ -331,6 +331,7 @@ def format_terms(options: Holds | RowHold | Tenants) -> str:
 
 
 def _escaped(text: str) -> str:
+    """Escape semicolons, so that the text cannot split the policy description that is stored with a sweep."""
     return text.replace(";", ";,")  # "; " separates the terms of a subject
 
 

@@ -113,12 +113,15 @@ class Restore:
     def __init__(
         self, target: SweptDatabase, policy: RetentionPolicy, sweep: str, options: RestoreOptions, *, preview: bool
     ) -> None:
+        """Prepare to restore a sweep's archived rows. With ``preview``, each batch is rolled back."""
         self._target, self._sweep, self._preview = target, sweep, preview
         self._policy, self._options = policy, options
         self._totals, self._rows = Counter[str](), Counter[str]()
+        """Counts for the report, and the number of restored rows by table."""
         self._tenants: set[str] = set()
         self._conflicts: list[RestoreConflict] = []
         self._previewed: set[Hashable] = set()
+        """Keys of rows that a preview restored and rolled back. Later batches may still refer to them."""
         self._index = ArchiveIndex()
 
     def run(self, tenants: Collection[str] | None) -> RestoreReport:
@@ -166,6 +169,10 @@ class Restore:
         )
 
     def _restore_batch(self, db: Connection, schema: LiveSchema, archive: str) -> None:
+        """Restore one archived batch and add it to the totals. Records with a conflict stay in the archive.
+
+        A record is a row of the swept table together with the rows that were deleted or changed with it.
+        """
         # The lock excludes erasure and other restores.
         header = db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == archive).with_for_update()).one()
         use_exact_text(db)
@@ -183,6 +190,7 @@ class Restore:
             keep_only(db, archive, parts, batch.conflicts, **changes)
         for part in parts:
             count = len(part.of(restored_records).rows)
+            # These rows were not deleted, but had a foreign key reset.
             if not part.layout.deleted:
                 self._totals["resets"] += count
             elif count:

@@ -74,6 +74,7 @@ class SqliteWriteLock:
         self._started_at = time.monotonic()
 
     def __exit__(self, *exc: object) -> None:
+        """Pause before releasing the lock, so that other SQLite writers, which poll, get a turn."""
         time.sleep(WRITER_PAUSE_RATIO * (time.monotonic() - self._started_at))
         self._lock.release()
 
@@ -88,7 +89,9 @@ class SweptDatabase:
             else _sqlite_engine(url, is_ledger_file=_is_ledger_file(url, ledger))
         )
         self._rows: dict[RetentionPolicy, tuple[float, Rows]] = {}
+        """Each policy's cached SQL statements, as (monotonic expiry time, statements)."""
         self._write_turn: AbstractContextManager[Any] = nullcontext() if is_postgres(url) else SqliteWriteLock()
+        """Held during each write transaction. Only SQLite needs a lock."""
         self._url = url
         fork.register_after_fork(self, SweptDatabase._after_fork)
         if not is_postgres(url):

@@ -30,15 +30,18 @@ class TriggerChanges:
     """Collects the statements that change one database's guard triggers."""
 
     def __init__(self, db: Connection, ddl: Ddl) -> None:
+        """Read the installed legal hold triggers, and the policies that are recorded as needing each of them."""
         self._db = db
         self._ddl = ddl
         self._drop_statements: dict[Trigger, str] = {}
         self._legacy_triggers: set[Trigger] = set()
+        """Triggers that still call an earlier release's function."""
         for table, name, drop, is_legacy in db.execute(statement("installed_triggers", dialect_of(db))):
             self._drop_statements[Trigger(table, name)] = drop
             if is_legacy:
                 self._legacy_triggers.add(Trigger(table, name))
         self._changes: dict[Trigger, list[str]] = {}
+        """The planned DDL statements for each trigger."""
         self._recorded_users: dict[Trigger, set[str]] = defaultdict(set)
         for policy, table, name in db.execute(sa.select(GUARD)) if ddl.exists(GUARD) else ():
             self._recorded_users[Trigger(table, name)].add(policy)

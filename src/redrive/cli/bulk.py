@@ -61,7 +61,11 @@ def select(session: CliSession, options: Mapping[str, Any], ids: Sequence[str] |
 def confirm_and_apply(
     session: CliSession, preview: BulkReport, apply: Callable[..., BulkReport], reason: str | None, *, yes: bool
 ) -> int:
-    """Print a preview. With a reason, also ask for confirmation and pass it to ``apply``. Return the exit code."""
+    """Preview a bulk retry or cancellation. Given a ``reason``, also ask for confirmation and call ``apply``.
+
+    Only a retry's report has a ``rate``. Returns the exit code, which is 5 if the action had to skip deliveries that
+    still need attention.
+    """
     output, result = session.out, preview
     if reason is not None:
         check_reason(reason)

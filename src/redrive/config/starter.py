@@ -22,7 +22,7 @@ default_retention_since = "{since}"
 
 
 def has_config_file(settings: Settings) -> bool:
-    """Return whether any setting comes from a file. Such a project may already have other ledgers."""
+    """Return whether any setting comes from a configuration file, in which case the project is not new."""
     return any(not origin.startswith(("flag ", "env ", "app ")) for origin in settings.origins.values())
 
 

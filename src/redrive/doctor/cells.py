@@ -186,6 +186,7 @@ def _parse_local_time(match: re.Match[str], text: str, location: str, day_first:
 
 
 def _to_microseconds(moment: datetime) -> int:
+    """Convert to Unix microseconds, assuming UTC by default. Return 0 for placeholder dates that mean null or never."""
     if moment.year in (1, 9999) or moment.replace(tzinfo=None) in _NULL_DATES:
         return 0
     return utc_us(moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC))

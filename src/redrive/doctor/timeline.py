@@ -16,7 +16,10 @@ Line = tuple[int | None, str]
 
 
 def timeline(delivery: LoggedDelivery) -> Iterator[Line]:
-    """Yield (time in microseconds, text) lines. A line without a time marks omitted items."""
+    """Yield a logged delivery's history as (time in microseconds, text) lines.
+
+    A budget is one series of attempts, numbered from 1. A line without a time replaces the middle of a long list.
+    """
     budgets = delivery.budgets
     omitted_count = len(budgets) - _HEAD_COUNT - _TAIL_COUNT
     for index, budget in enumerate(budgets):
@@ -57,10 +60,12 @@ def _describe_budget_start(budget: AttemptSeries, previous: AttemptSeries | None
 
 
 def _succeeded_before(previous: AttemptSeries, budget: AttemptSeries) -> bool:
+    """Return whether the ``previous`` series of attempts had succeeded when the next series, ``budget``, began."""
     return previous.delivered_at is not None and previous.delivered_at <= budget.at
 
 
 def _attempt_lines(budget: AttemptSeries) -> Iterator[Line]:
+    """Yield a (time, text) line for each attempt in a series, omitting the middle of a long series."""
     outcomes = [entry for entry in budget.entries if entry.step in (LogStep.FAILED, LogStep.DELIVERED)]
     entries = outcomes or [entry for entry in budget.entries if entry.step is LogStep.STARTED]
     omitted_count = len(entries) - _HEAD_COUNT - _TAIL_COUNT

@@ -124,7 +124,11 @@ def _decide_deferral(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us:
 def _decide_counted_attempt(
     delivery: DeliverySnapshot, outcome: Outcome, policy: Policy, jitter_sample: float
 ) -> Decision:
-    """Schedule a retry if the outcome and retry budget allow it, otherwise dead-letter the delivery."""
+    """Schedule a retry if the outcome and retry budget allow it, otherwise dead-letter the delivery.
+
+    An attempt flagged ``TOLD_TO_WAIT`` does not use the retry budget. A response that asks us to slow down, such as a
+    429, sets that flag unless the policy has ``count_throttled``.
+    """
     # A handler that raises Retry has used its attempt, and may rely on the attempt number increasing.
     throttled = blocks_destination(outcome) and not outcome.block_destination
     flags = outcome.flags | Flag.TOLD_TO_WAIT if throttled and not policy.count_throttled else outcome.flags

@@ -49,7 +49,8 @@ def is_keyless_event(event_id: bytes, tenant: str, key_text: str) -> bool:
 def _is_generated(raw_id: bytes, key_text: str, derive: Callable[[Key], bytes]) -> bool:
     """Return whether an ID was generated for work that was submitted without an idempotency key.
 
-    The key's text alone is not enough, because a job can use its ``ctx.key`` for another job.
+    The library stores the ID in hexadecimal as the key, while the API client generates a key from which ``derive``
+    computes the ID. The key's format alone is not enough, because a job can use its ``ctx.key`` for another job.
     """
     match = _REQUEST_KEY.fullmatch(key_text)
     return raw_id == derive(request_key(bytes.fromhex(match[1]))) if match else key_text == raw_id.hex()

@@ -130,6 +130,7 @@ def _decode(body: bytes) -> tuple[str, str | None]:
 
 
 def _parse(text: str, *, validate_values: bool, unique_keys: bool) -> tuple[object, str | None]:
+    """Parse JSON. Return ``(value, None)``, or ``(None, error message)`` if it is invalid."""
     hook = _unique_object if unique_keys else _validated_object if validate_values else None
     try:
         value: object = _DECODERS[hook].decode(text)
@@ -154,6 +155,7 @@ def _may_have_invalid_values(body: bytes) -> bool:
     """
     if (b"\\u" in body and (b"\\ud" in body or b"\\uD" in body)) or b"NaN" in body or b"Infinity" in body:
         return True
+    # Turn every digit into 0 and E into e, to find three-digit exponents and very long numbers.
     shape = body.translate(_SHAPE)
     return b"0e000" in shape or b"0e+000" in shape or _LONG_NUMBER in shape
 

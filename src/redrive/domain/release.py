@@ -57,6 +57,7 @@ class ReplayProgress(NamedTuple):
 
     @property
     def remaining(self) -> int:
+        """The number of selected deliveries that the replay has neither queued for sending nor skipped yet."""
         return self.selected - self.released - self.skipped
 
     @property
@@ -73,12 +74,12 @@ class ReplayProgress(NamedTuple):
 def releasable_count(
     progress: ReplayProgress, lately: ReplayProgress, canary: int, rate: Rate, unstarted: int, watched: int = 0
 ) -> int:
-    """Return how many more deliveries may be released now, before applying the rate limit.
+    """Return how many more deliveries a replay may release (queue for sending) now, before applying its rate limit.
 
     ``lately`` is the progress since the replay last started or resumed. Its first ``canary`` deliveries must finish
     before any others are released. ``unstarted`` counts released deliveries not yet attempted, for example during a
-    pause or with no worker running. They hold back the rest, so that a halt can still stop those. ``watched`` counts
-    imported messages that are published but may still fail again. They delay only the end of the canary batch.
+    pause. They hold back the rest, so that a halt can still stop those. ``watched`` counts deliveries exempt from the
+    in-flight limit, such as messages that were returned to a broker and are being monitored for another failure.
     """
     if lately.released < canary:
         allowance = canary - lately.released
@@ -91,9 +92,11 @@ def releasable_count(
 
 
 def exceeds_halt_threshold(lately: ReplayProgress, canary: int, halt_percent: int, watched: int = 0) -> bool:
-    """Return whether more than ``halt_percent`` of the finished deliveries failed since the last start or resume.
+    """Return whether a replay must halt because more than ``halt_percent`` of its finished deliveries failed.
 
-    A watched message fails at once but succeeds only when its watch ends, so ``watched`` is added to the total.
+    ``lately`` is the progress since the last start or resume, and ``canary`` is the size of the trial batch.
+    ``watched`` counts messages returned to a broker. They can fail at once but succeed only after a waiting period, so
+    they are added to the total.
     """
     sample = min(canary or HALT_SAMPLE, HALT_SAMPLE)
     return lately.ended >= sample and lately.failed * 100 > halt_percent * (lately.ended + watched)

@@ -145,7 +145,11 @@ class Cron:
         return day_matches and weekday_matches if self._requires_both_day_fields else day_matches or weekday_matches
 
     def _due_times_on(self, day: date) -> Iterator[int]:
-        """Yield the due times of one local day. A day with a clock change is scanned minute by minute."""
+        """Yield the due times of one local day. A day with a clock change is scanned minute by minute.
+
+        On such a day, an expression whose minute or hour starts with ``*`` is due whenever the local time matches. A
+        fixed time is due once: at its first occurrence, or just after the change if the clock skipped it.
+        """
         start, end = self._midnight(day), self._midnight(day + _ONE_DAY)
         if end - start == DAY:
             yield from (start + minute * MINUTE for minute in self._minutes)
@@ -228,7 +232,9 @@ def _weekdays(text: str) -> Iterator[tuple[int, int]]:
 
 
 def _parse_number(word: str, field: _Field) -> int:
+    """Parse a number, or a month or weekday name, in a cron field."""
     if word in field.words:
+        # Month names count from 1 (JAN), and weekday names from 0 (SUN).
         return field.words.index(word) + (field.low if field.high == 12 else 0)
     if not word.isdecimal() or not field.low <= int(word[:9]) <= field.high:
         raise _field_error(field, f"{word!r} must be between {field.low} and {field.high}")

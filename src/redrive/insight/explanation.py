@@ -232,6 +232,11 @@ def _describe_confirmation(details: ExplanationInput, is_webhook: bool) -> str:
 
 
 def _explain_waiting(details: ExplanationInput) -> Explanation:
+    """Explain why a delivery is waiting and what happens next.
+
+    The first reason is the main one. The codes ``turn`` and ``in_line`` mean that the delivery is queued, and ``solo``
+    that it needs an isolated process.
+    """
     view, last_attempt = details.view, details.last
     main_reason = details.reasons[0] if details.reasons else StateReason("turn", "")
     label = "held" if view.hold else "paused" if any(cause.code == "paused" for cause in details.reasons) else "waiting"

@@ -167,13 +167,18 @@ class _Snapshot:
         """Read the destinations, limits, pauses and delivery counts that the overview page is computed from."""
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
         self.rows = {row.destination_id: row for row in destinations_table.list_destinations(tx, tenant)}
+        """The registered destinations, by ID."""
         self.gates = {view.name: view for view in gates.list_gates(tx, now) if view.kind == GateKind.DESTINATION.label}
+        """Each destination's limits and circuit breaker state."""
         self.pauses = pauses.list_active(tx, now)
         owner_tenant = self.rows[only].tenant if only in self.rows else tenant
         self.live, self.is_truncated = self._count_all() if owner_tenant is None else self._count_tenant(owner_tenant)
+        """The (waiting, running) counts by destination, and whether counting stopped early."""
         prefer_index_scans(tx)
         self.dead: dict[str, dict[str, int]] = {}
+        """Dead letter counts by destination and failure category."""
         self.newest: dict[str, int] = {}
+        """The time of each destination's newest dead letter."""
         self.dead_letter_filter = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
         for group in count_dead(tx, self.dead_letter_filter):
             by_category = self.dead.setdefault(group.destination, {})
@@ -327,7 +332,10 @@ class _Snapshot:
         return results
 
     def ranked(self, destination_ids: Iterable[str]) -> list[DestinationSummary]:
-        """Return the health of the given destinations, worst first."""
+        """Return the health of the given destinations, worst first.
+
+        The order is by health level (``does``), then by dead letters (``total``) plus waiting deliveries (``waits``).
+        """
         ordered_ids = sorted(
             destination_ids,
             key=lambda dst_id: (-sum(self.dead.get(dst_id, {}).values()), -self.live.get(dst_id, (0,))[0], dst_id),
@@ -350,6 +358,7 @@ class _Snapshot:
 
     def _recheck(self, health: DestinationSummary) -> DestinationSummary:
         """Reassess a failing destination with a larger sample, which includes the first failure and older retries."""
+        # Skip a destination that is not failing, or whose attempts were not sampled.
         if health.does < HealthLevel.BREAKER or health.answers is None:
             return health
         return self._assess_destination(health.destination, assess=True, deliveries=_HISTORY)
@@ -447,7 +456,11 @@ def _sum_by_destination(counts: Iterable[DeadLetterCount]) -> Counter[str]:
 
 
 def _main_cause(summary: SystemSummary, *, has_deliveries: bool) -> OverallStatus:
-    """Choose the overall status to display: the most serious problem in the summary, or ``FINE``."""
+    """Choose the overall status to display: the most serious problem in the summary, or ``FINE``.
+
+    For the least healthy destination, ``does`` is its health level, ``waits`` its waiting deliveries and ``total`` its
+    dead letters. ``unreleased`` means that a started replay has no worker.
+    """
     if not has_deliveries:
         return OverallStatus.EMPTY
     if not summary.workers and (summary.due.count or summary.unreleased):

@@ -71,7 +71,10 @@ class BulkReport(Record):
         return [(count, _SKIP_REASONS.get(reason, reason)) for reason, count in self.skipped.items()]
 
     def notes(self) -> Iterator[str]:
-        """Yield the possible earlier effects that do not need a warning."""
+        """Yield notes on deliveries that may already have taken effect, where the risk is too low for a warning.
+
+        The wording depends on the action: a bulk retry has a ``rate``, and a cancellation has none.
+        """
         for kind in _LOW_RISK:
             if count := self.ambiguities.get(kind):
                 # An idempotent handler makes a retry safe, but cancelling does not undo its changes.

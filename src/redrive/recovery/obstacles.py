@@ -78,7 +78,7 @@ def count_queued(tx: Tx, view: RedriveView) -> list[QueuedGroup]:
 
 
 def blocked_groups(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup]:
-    """Yield each group of queued deliveries that cannot start, with the widest scope that blocks it."""
+    """Yield each group of a replay's queued deliveries that cannot start, with the widest limit scope blocking it."""
     groups = count_queued(tx, view)
     limits = {gate_view.gate: gate_view for gate_view in gates.list_gates(tx, now)} if groups else {}
     has_credentials = any(gate.kind is GateKind.CREDENTIAL for gate in limits)
@@ -87,6 +87,7 @@ def blocked_groups(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup
         scope_limits = [(gate, limits.get(gate)) for gate in (Gate(GateKind.ALL), *_scopes(group))]
         if has_credentials and (credential := gates.credential_of(tx, group.handler, group.destination)):
             scope_limits.append((destination_gate, limits.get(Gate(GateKind.CREDENTIAL, credential))))
+        # A group has a backlog once it fills half of its even share of the replay's allowance of unattempted work.
         has_backlog = group.unstarted >= view.pace.per_second * MAX_QUEUED_S / 2 / len(groups)
         causes = (
             BlockedGroup(group, gate, *restriction)
@@ -156,11 +157,16 @@ class Scanner:
     """Finds unblocked items. It remembers how far the blocked ones extend, so that steps do not reread them."""
 
     def __init__(self) -> None:
+        """Start with an empty cache of blocked replay items, which lets later scans skip them."""
         self._skipped_ranges: deque[tuple[object, frozenset[Gate], int]] = deque(maxlen=256)
-        """(run, scopes, number): up to that number, the run's unreleased items all belong to those scopes."""
+        """(replay run, limit scopes, item number): those scopes block every item not yet queued, up to that number."""
 
     def next(self, tx: Tx, view: RedriveView, reached: int, avoid: frozenset[Gate], limit: int) -> ReleaseBatch:
-        """Return up to ``limit`` unreleased items after ``reached`` that belong to none of the scopes in ``avoid``."""
+        """Return up to ``limit`` replay items to queue next, skipping those in the blocked limit scopes ``avoid``.
+
+        The scan starts after the item number ``reached``, or after a later one if earlier scans found only blocked
+        items up to there.
+        """
         statement = sql("resend_next" if view.is_resend else "redrive_next")
 
         def read_page(after: int, size: int) -> list[ReleaseCandidate]:

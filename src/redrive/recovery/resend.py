@@ -126,11 +126,14 @@ class _Targets:
     """A cache of destinations and their subscriptions, valid for one transaction."""
 
     def __init__(self, tx: Tx, selection: Mapping[str, Any]) -> None:
+        """Start empty caches, keyed by destination ID, for checking which destinations may get a resent event."""
         self._tx = tx
         self._selection = selection
         self._receipts: dict[str, Receipts] = {}
+        """Deliveries that reached the same URL through the tenant's other destinations."""
         self.rows: dict[str, DestinationRow] = {}
         self._filters: dict[str, list[str]] = {}
+        """The event type patterns that each destination subscribes to."""
 
     def exclusion_reason(self, copy: ResendItem, event_type: str) -> ExclusionReason | None:
         """Load a destination into :attr:`rows`, and return the reason that it must not get an event, if any."""
@@ -161,6 +164,7 @@ class _Targets:
         event = resends.find_event(self._tx, copy)
         if event is None:
             return ExclusionReason.PAYLOAD_DELETED
+        # A backfill, whose items have no original delivery, sends only events that the destination never got.
         if copy.original is None and event.has_delivery:
             return ExclusionReason.ALREADY_SENT
         return self.exclusion_reason(copy, event.event_type) or event
@@ -311,7 +315,11 @@ def store_items(tx: Tx, now: int, *, number: int, copies: Sequence[ResendItem], 
 
 
 def diff_plan(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[str, int], Mapping[str, int], int]:
-    """Compare a plan with the ledger, and return the fields of :class:`~redrive.recovery.plans.PlanDiff`."""
+    """Compare a resend plan with the ledger's current state.
+
+    Returns the planned items that can no longer be sent and the items that the selection would exclude now, both
+    counted by reason, and the number of eligible items that the plan lacks.
+    """
     targets, planned = _Targets(tx, view.selection), dict(resends.planned_items(tx, view))
     check_results = (targets.check(copy) for copy, state in planned.items() if state == "to_go")
     ineligible_counts = dict(Counter(result.value for result in check_results if isinstance(result, ExclusionReason)))

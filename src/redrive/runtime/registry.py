@@ -59,6 +59,7 @@ class HandlerRegistry(Producer):
         self._handlers: dict[str, JobHandler] = {}
         self._schedules: dict[str, Schedule] = {}
         self._confirms: dict[str, Confirm] = {}
+        """Functions that check whether a webhook with an unknown outcome was received, by name."""
         super().__init__(
             ledger,
             environment=environment,
@@ -77,8 +78,10 @@ class HandlerRegistry(Producer):
         self._random = random or _new_random_source()
         self._uses_default_random = random is None
         self._drain_sandbox: Callable[[], Awaitable[None]] | None = None
+        """Runs all pending jobs. Set only inside a test ``Sandbox``, which has no worker."""
         self._pool: Threads | None = None
         self._control: LedgerJobControl | None = None
+        """The ledger access that running jobs use, for example to report progress. Created with the first handler."""
 
     def _reset_after_fork(self) -> None:
         """Reset per-process state after a fork: the thread pool and the default random source."""
@@ -307,6 +310,7 @@ class HandlerRegistry(Producer):
         """API to wait for the return values of jobs."""
         from redrive.operations.results import Results
 
+        # In a test sandbox, waiting runs the pending jobs, unless the caller is itself a job.
         return Results(self.ledger, None if current_context() else self._drain_sandbox)
 
     @property

@@ -35,15 +35,18 @@ class RelayRole:
     def __init__(
         self, app: Application, broker: TicketBroker, claim_locally: Callable[[], None] = lambda: None
     ) -> None:
+        """Prepare to compete for the relay role, whose holder sends wake-up messages to workers through ``broker``."""
         self._ledger = app.ledger
         self._random = app.random
         self._broker = broker
         self.routes = sorted(worker_routes(app))
         schedules = sorted((schedule.name, str(schedule.timing)) for schedule in app.known_schedules.values())
+        # Processes with the same broker, handlers, schedules and retention elect one relay between them.
         fingerprint = (broker.where, self.routes, schedules, str(app.retention))
         self._name = f"relay {hashlib.sha256(repr(fingerprint).encode()).hexdigest()[:16]}"
         self._relay = Relay(app.ledger, broker, self.routes, app.worker_settings.slots, claim_locally)
         self.is_held = False
+        """Whether this process held the role at its last attempt to take or renew it."""
 
     async def acquire(self, unless_renewed_s: float) -> bool:
         """Take or renew the role, unless it was renewed in the last ``unless_renewed_s`` seconds."""
@@ -70,11 +73,10 @@ class RelayRole:
             await asyncio.wait({serve_task})
 
     async def hand_over(self) -> None:
-        """Release the relay role and send a wake-up message (ticket), so that its receiver takes over.
+        """On shutdown, release the relay role and send a wake-up message, so that the worker that gets it takes over.
 
-        If either step fails, the role expires.
-
-        Workers without the role also send a ticket, because they may just have taken the previous relay's.
+        If either step fails, the role expires. A worker without the role sends a message if the broker's queue is
+        empty, because it may just have consumed the previous relay's hand-over message.
         """
         with contextlib.suppress(RedriveError, TimeoutError):
             async with asyncio.timeout(1.0):

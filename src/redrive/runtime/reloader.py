@@ -24,6 +24,7 @@ class _ReloadableWorker:
     """A worker that drains when its pipe closes, which also happens if this process is killed."""
 
     def __init__(self, command: Command) -> None:
+        """Start a worker process that inherits a pipe's read end. Closing ``self.pipe`` shuts it down gracefully."""
         reader, writer = os.pipe()
         self.pipe = os.fdopen(writer, "wb")
         try:

@@ -383,9 +383,9 @@ class Schedules:
         return self._ledger.transact_sync(write)
 
     def _due_before_pause(self, tx: Tx, now: int, state: ScheduleState) -> Sequence[int]:
-        """Return the due times that were waiting when the pause began and should run now.
+        """Return the runs that were already overdue when the pause began, and that ``catch_up`` allows to run now.
 
-        Times at which the application ran without this schedule are excluded.
+        Due times from a period in which the deployed application did not define this schedule are excluded.
         """
         paused_at = state.paused_at or 0
         removed_until = None if state.live else schedules.last_undeclared_at(tx, state)
@@ -457,6 +457,7 @@ def _skip_paused_times(tx: Tx, now: int, state: ScheduleState) -> None:
 def _initial_state(schedule: Schedule, now: int) -> ScheduleState:
     """Return the initial state of a new schedule."""
     first = next(schedule.timing.after(now))
+    # Worker 0 and the two False flags mean that no worker has registered the schedule.
     row = (schedule.name, str(schedule.timing), schedule.handler, 0, False, False, now, first)
     return ScheduleState(
         *row, run_seq=None, busy=False, requested=False, paused_at=None, paused_by=None, paused_why=None

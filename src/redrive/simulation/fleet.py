@@ -39,15 +39,20 @@ class Fleet:
     """
 
     def __init__(self, clock: SimulationClock, settings: Workers, scaling: Scaling, start: int) -> None:
+        """Create the simulated workers. They start on demand, unless the fleet is warm (always running)."""
         self._clock = clock
         self._settings = settings
         self._is_warm = scaling is Scaling.WARM
         self._running = [SimulatedWorker() for _ in range(settings.count if self._is_warm else 0)]
         self._starting = 0
+        """The number of workers that are still starting up."""
         self._uptime = 0
+        """Total microseconds for which workers were starting or running, up to the time ``_counted_until``."""
         self._counted_until = start
         self.available = deque(self._running)
+        """Running workers with a free slot."""
         self.unstarted = settings.count - len(self._running)
+        """The number of further workers that the fleet may start."""
         self.cold_starts = 0
 
     def uptime(self) -> int:

@@ -29,6 +29,7 @@ class Arguments:
     """The parameters of a task's function. Raises :class:`ConfigError` if a job could not supply them."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
+        """Inspect a task function's signature, to convert its arguments to and from a JSON payload."""
         self._function = function
         self._namespace = getattr(inspect.unwrap(function), "__globals__", {})
         signature = _signature(function)
@@ -41,6 +42,7 @@ class Arguments:
         self.signature = signature.replace(parameters=parameters)
         """The signature that callers use, which excludes the context."""
         self._parameters = {_VARIADIC.get(parameter.kind, parameter.name): parameter for parameter in parameters}
+        """The parameters by payload key: their name, or a reserved key for ``*args`` and ``**kwargs``."""
         self._required = {
             parameter.name
             for parameter in parameters

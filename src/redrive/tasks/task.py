@@ -115,6 +115,7 @@ class Task(Generic[P, R]):
         return JobSpec(self.name, self._payload(args, kwargs), **options)
 
     def _payload(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        """Convert a call's arguments to a job payload, counting invalid payloads in the rejection statistics."""
         return self._app.rejections.count_error(lambda: self._arguments.dump(args, kwargs))
 
     if not TYPE_CHECKING:  # type checkers would accept every attribute

@@ -90,6 +90,7 @@ class Sandbox:
         self.app = app
         self.clock = clock or Clock()
         self._given = ledger
+        """The URL of the ledger to use, or None for a temporary SQLite file."""
         self._inboxes: list[SandboxReceiver] = []
         self._drain_lock = threading.Lock()
 

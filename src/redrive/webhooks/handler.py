@@ -103,6 +103,11 @@ class WebhookHandler:
         clock: Callable[[], int] = wall_us,
         envelope_version: int = CURRENT_VERSION,
     ) -> None:
+        """Store the sender and the application's callbacks.
+
+        ``confirms`` check whether an attempt with an unknown outcome arrived. ``on_gone`` disables a destination that
+        returned 410 Gone. ``on_tried(destination, row key, delivered)`` records a trial delivery to a disabled one.
+        """
         self._clock = clock
         self._catalog = catalog
         self._sender = sender
@@ -184,6 +189,10 @@ class WebhookHandler:
         *,
         is_probe: bool,
     ) -> Outcome | None:
+        """Send the request and classify the response. Return None if the lease was lost or withdrawn before sending.
+
+        A probe is a trial delivery to a disabled destination. The ``hit`` calls are fault-injection points for tests.
+        """
         if not guard.holds():
             return None
         hit("connect.before")

@@ -72,6 +72,11 @@ class Heartbeat:
         lives: Callable[[], bool] = lambda: True,
         dormant: Callable[[], bool] = lambda: False,
     ) -> None:
+        """Prepare a thread that calls ``extend`` to renew the leases that ``held()`` returns.
+
+        ``check`` verifies the ledger's schema version, and ``refused`` receives its error. ``lives`` reports whether
+        the event loop responds, and ``dormant`` whether the worker is only waiting on a broker.
+        """
         self._extend = extend
         self._held = held
         self._lease_s = lease_s
@@ -104,10 +109,11 @@ class Heartbeat:
         return not self._failures.count
 
     def proves_loss(self, ledger_us: int) -> bool:
-        """Return whether a lease that expired by ``ledger_us`` proves that its worker is dead. Thread-safe.
+        """Return whether a lease that expired by the ledger time ``ledger_us`` proves its worker dead. Thread-safe.
 
-        All live workers must have had time for a heartbeat since this worker started, since the last ledger outage or
-        suspension of this process (which look the same), and since the last forward jump of ledger time.
+        A live worker's lease can also expire after a ledger outage or a forward clock jump. So this worker's own
+        heartbeats must have been succeeding, with neither event, for long enough that every live worker has renewed its
+        leases. A suspension of this process looks the same as an outage.
         """
         last_beat_at, offset_s, stable_since = (
             self._last_beat_at,
@@ -144,6 +150,7 @@ class Heartbeat:
         """Send one heartbeat, update the health state and check the schema version."""
         if not self._is_loop_alive():
             return
+        # A worker that only waits on a broker and has no leases to extend needs fewer heartbeats.
         if (
             self._is_dormant()
             and self.healthy
@@ -198,6 +205,7 @@ class Heartbeat:
         """Extend every lease that is held now, and mark those that turn out to be lost."""
         started_at = lease_clock()
         held_leases = self._held()
+        # A lease's key is (seq, fencing token, start time), where seq is the delivery's row key.
         # A seq appears twice if it was claimed again after reaping or a failover. Only its latest lease can be valid.
         newest_keys = {key[0]: key for key in sorted((entry.key for entry in held_leases), key=_START_AND_FENCE)}
         lost, untouched = self._extend(list(newest_keys.values()))
@@ -205,5 +213,6 @@ class Heartbeat:
             seq = entry.key[0]
             if seq in lost or entry.key != newest_keys[seq]:
                 entry.lost = True
+            # An untouched lease is still held, but was not extended because another transaction had locked it.
             elif seq not in untouched:
                 entry.valid_until = started_at + self._lease_s

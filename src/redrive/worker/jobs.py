@@ -115,6 +115,11 @@ class JobHandler:
         isolate: bool = False,
         control: JobControl | None = None,
     ) -> None:
+        """Store a job function with its options and its callbacks to the ledger.
+
+        ``close_in`` records an outcome in the handler's own transaction, and ``was_closed`` checks that it was
+        committed. ``stopped`` checks for a pause or block. ``write_version`` is the payload format of new jobs.
+        """
         self.name = name
         self.function = function
         self.policy = policy
@@ -186,6 +191,10 @@ class JobHandler:
                 await self._control.flush_progress(lease)
 
     async def _confirm_and_call(self, call: Call, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
+        """Ask the application's confirm function whether an earlier attempt took effect, and run the job if none did.
+
+        ``OWN_FAULT`` defers the job because of a problem in this worker.
+        """
         if self.confirm is None:
             _log.error("handler %s has no confirm function, but the job's retry policy requires one", self.name)
             return OWN_FAULT
@@ -306,6 +315,10 @@ class JobHandler:
             return False
 
     async def _outcome_of_return(self, context: Context, value: object) -> Outcome | None:
+        """Return the outcome of an attempt whose handler returned ``value``.
+
+        If the handler recorded its own outcome with ``complete_in``, that counts only if its transaction committed.
+        """
         if value is not None and (implied_error := invalid_result_error(value)) is not None:
             return await self._outcome_of_error(context, implied_error)
         recorded_outcome = context._outcome
@@ -323,6 +336,11 @@ class JobHandler:
     async def _outcome_of_error(
         self, context: Context, exc: BaseException, *, timed_out: bool = False
     ) -> Outcome | None:
+        """Return the outcome of an attempt whose handler raised ``exc`` or timed out.
+
+        An outcome that the handler already committed takes precedence. Otherwise ``exc`` is either a signal, such as
+        ``Retry`` or ``Permanent``, or is mapped to one by the handler's ``outcomes``, or is an ordinary failure.
+        """
         if context._outcome is not None and await self._was_closed(context._lease):
             self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
@@ -342,7 +360,7 @@ class JobHandler:
         return self._with_details(database_outage(context.attempt) if is_interrupted else outcome_of(signal), exc)
 
     def is_interrupted(self, context: Context, exc: BaseException) -> bool:
-        """Return whether ``exc`` allows another attempt although the job's policy does not retry failures."""
+        """Return whether ``exc`` is a database outage in a job whose policy retries only lost attempts."""
         return context._lease.policy_version == self.no_retry_policy and self.is_outage(exc)
 
     def _with_details(self, outcome: Outcome, exc: BaseException) -> Outcome:
@@ -383,7 +401,7 @@ class JobHandler:
         return verdict if start_flags else OWN_FAULT  # no thread was available
 
     async def _confirm_in_thread(self, call_confirm: Callable[[], Any], guard: LeaseGuard) -> Any:
-        """Run a sync confirm function in a thread."""
+        """Run a sync confirm function, which checks whether an earlier attempt took effect, in a thread."""
 
         def call() -> tuple[Any, BaseException | None]:
             try:
@@ -398,6 +416,7 @@ class JobHandler:
         try:
             confirm_result, exc = await asyncio.shield(future)
         except asyncio.CancelledError:
+            # A running thread cannot be stopped: keep the lease until it returns, and give the pool another thread.
             if not thread_future.cancel():
                 guard.occupy(future)
                 pool.replace(thread_future)

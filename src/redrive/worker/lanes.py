@@ -14,14 +14,18 @@ class Lanes:
     """
 
     def __init__(self, share: float) -> None:
-        """Start with no credit. ``share`` is the fraction of claims that prefer retries or replays."""
+        """Set the fraction ``share`` of claimed deliveries for which retries or replays are preferred to new work."""
         self._share = share
         self._retry_credit = 0.0
         self._replay_credit = 0.0
-        """Each lane's accumulated credit, in leases."""
+        """The numbers of deliveries that retries and replays are owed, which grow with every claim."""
 
     def wants(self, count: int) -> LaneDemand:
-        """Choose whether the next claim of ``count`` deliveries prefers first attempts, retries or replays."""
+        """Choose whether the next claim of ``count`` deliveries prefers first attempts, retries or replays.
+
+        Retries and replays each earn half of ``share`` of every claim as credit. The one with more credit gets the
+        whole claim once that credit covers half of it.
+        """
         self._retry_credit += count * self._share / 2
         self._replay_credit += count * self._share / 2
         if max(self._retry_credit, self._replay_credit) < count / 2 or not self._share:

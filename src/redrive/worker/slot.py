@@ -34,14 +34,18 @@ class RunningAttempt(LeaseGuard):
         self.key = lease_key(lease)
         self.valid_until = valid_until
         self.lost = False
+        """Whether this worker is known to have lost the lease."""
         self.on_unknown: OnUnknown | None = None
+        """The retry policy's rule for unknown outcomes. Set only if an earlier attempt may have taken effect."""
         self.started = False
         self.dropped = False
         """Whether the worker itself cancelled the task."""
         self.occupied: Awaitable[object] | None = None
+        """A timed-out thread that is still running. The lease is kept until it returns."""
         self.task: asyncio.Task[None] | None = None
         self._lock = lock or threading.Lock()
         self._withdrawn = False
+        """Whether the worker has prevented the attempt from starting."""
 
     def start(self) -> None:
         """Mark the attempt as started, so that it counts against the retry budget. Raise if it was withdrawn."""

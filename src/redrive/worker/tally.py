@@ -27,6 +27,7 @@ class WorkerStatistics:
 
     def __init__(self) -> None:
         self._probes: set[int] = set()
+        """The row keys of claimed deliveries that test whether an open circuit breaker can close."""
         self._recently_failing: dict[str, tuple[int, int]] = {}
         """For each recently failing destination: the reports remaining and the count of rejected credentials."""
         self.urgent = asyncio.Event()
@@ -36,6 +37,7 @@ class WorkerStatistics:
 
     def _clear(self) -> None:
         self._tenants: dict[str, list[int]] = {}
+        """For each tenant: [deliveries claimed, total queue wait, longest queue wait], in microseconds."""
         self._claims = self._empty_claims = self._lock_wait_us = 0
 
     def record_claim(self, claimed: ClaimResult) -> None:
@@ -67,7 +69,11 @@ class WorkerStatistics:
             self.urgent.set()
 
     def drain_report(self) -> WorkerReport | None:
-        """Return a report and reset the counters, or return None if there is nothing to report."""
+        """Return a report and reset the counters, or return None if there is nothing to report.
+
+        A destination that failed stays in the next few reports even without new attempts, so that its circuit breaker
+        is evaluated again. ``refused`` counts its failures due to rejected credentials.
+        """
         destinations = self.counts.destinations()
         reported_names = {tally.destination for tally in destinations}
         destinations += [

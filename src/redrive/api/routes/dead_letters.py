@@ -71,6 +71,9 @@ def selection(
     """Build a selection of dead letters from the request's delivery IDs or filters.
 
     Raises :class:`InvalidInput` if there are neither, so that an empty request cannot select every dead letter.
+
+    For a replay, ``doubts_settled`` includes deliveries that may already have taken effect, and ``generations`` is the
+    maximum number of replays per delivery.
     """
     filter_names = [parameter.name for parameter in PARAMETERS]
     used_filters = [name for name in filter_names if getattr(given, name) is not None]

@@ -50,9 +50,12 @@ class RabbitMqAdapter:
         self._settings = settings
         self._connection = AmqpConnection(settings)
         self._return_exchange = RETURN_EXCHANGE + settings.queue
+        """The exchange through which replayed dead letters reach only this queue."""
         self._channels: dict[tuple[str, bool], AmqpChannel] = {}
+        """Cached channels, by the queue or exchange that they serve and whether they publish."""
         self._channel_lock = asyncio.Lock()
         self._pending_rejects: list[ReceivedMessage] = []
+        """Rejected messages that could not be copied to the dead-letter queue, and are retried later."""
         self._retry_rejects_at = 0.0
         self._unacked: WeakKeyDictionary[Any, set[int]] = WeakKeyDictionary()
         """The delivery tags that each channel has handed to the caller, until they are acknowledged."""
@@ -72,7 +75,11 @@ class RabbitMqAdapter:
         return [outcomes[index] for index in range(len(batch))]
 
     def _route(self, message: QueueMessage) -> tuple[str, str]:
-        """Choose the exchange and routing key. A dead letter avoids its original exchange, which has other queues."""
+        """Choose the exchange and routing key for a message.
+
+        A replayed dead letter, which has an ``origin``, bypasses its original exchange because that could deliver it to
+        other queues too. A dedicated return exchange preserves its routing key.
+        """
         settings = self._settings
         if message.origin is None:
             return (settings.exchange, settings.routing_key) if settings.exchange else ("", settings.queue)
@@ -80,8 +87,10 @@ class RabbitMqAdapter:
         return "" if key == settings.queue else self._return_exchange, key
 
     async def _send(self, exchange: str, messages: Sequence[tuple[str, bytes, dict[str, Any]]]) -> list[Outcome]:
+        """Publish ``(routing key, body, properties)`` messages, and return their outcomes once the broker confirms."""
         subject = f"exchange {exchange} or its binding" if exchange else messages[0][0]
         try:
+            # The exchange for replayed dead letters is auto-deleted, so declare and bind it before each use.
             if exchange == self._return_exchange:
                 async with self._connection.temporary(f"{self._settings.queue} via {exchange}") as channel:
                     await channel.call("exchange_declare", exchange, "fanout", durable=True, auto_delete=True)
@@ -94,6 +103,7 @@ class RabbitMqAdapter:
         return [confirm.result() for confirm in confirms]
 
     async def _get_channel(self, subject: str, *, publishing: bool = False) -> AmqpChannel:
+        """Return a cached channel, or open one. ``subject`` is its queue or exchange, as named in error messages."""
         async with self._channel_lock:
             channel = self._channels.get((subject, publishing))
             if channel is None or not channel.raw.is_open:
@@ -175,6 +185,7 @@ class RabbitMqAdapter:
         return QueueDepth(await self._count(self._settings.queue), await self._count(self._settings.dead))
 
     async def _count(self, queue: str | None) -> int | None:
+        """Count the ready messages in a queue. Without a queue, only check the connection and return None."""
         async with self._connection.temporary(queue or "") as channel:
             if not queue:
                 return None

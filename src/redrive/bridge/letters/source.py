@@ -24,7 +24,10 @@ class DeadLetterSource(NamedTuple):
 
     @classmethod
     def of(cls, queues: Mapping[str, QueueSettings], name: str) -> Self:
-        """Return the source of a queue's dead letters. Raises :class:`ConfigError` if it has none."""
+        """Describe a queue's dead-letter queue, with all configured queues that share it.
+
+        Raises :class:`ConfigError` if the queue is unknown or has no dead letters that can be imported.
+        """
         queue = queues.get(name)
         if queue is None:
             hint = f"the queues are: {', '.join(sorted(queues))}" if queues else f"add [queues.{name}] to redrive.toml"
@@ -70,10 +73,12 @@ def is_importable(queue: QueueSettings) -> bool:
 
 
 def _dead_queue_name(queue: QueueSettings) -> tuple[str, str]:
+    """Return the broker type and the dead-letter queue's name. BullMQ has none, so its prefixed queue is used."""
     return queue.kind, queue.dead or f"{queue.prefix}:{queue.queue}"
 
 
 def _source_key(queue: QueueSettings) -> str:
+    """Hash the broker address and dead-letter queue, so that queues that share a dead-letter queue get the same key."""
     url = urlsplit(queue.resolve_url())
     path = url.path.removesuffix(f"/{queue.queue}") if queue.kind == "sqs" else url.path
     address = (url.hostname, url.port, unquote(path).strip("/"), queue.region, _dead_queue_name(queue))

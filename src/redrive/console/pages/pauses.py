@@ -19,6 +19,7 @@ def list_pauses(visit: UserContext) -> Response:
         "pauses.html",
         "",
         "Pauses",
+        # This page lists every pause, so omit their banners.
         told=[str(pause.number) for pause in visit.pauses],
         state=" ".join(f"{pause.kind} {pause.name} {pause.paused_at}" for pause in visit.pauses),
         found=visit.pauses,

@@ -111,8 +111,12 @@ def _check_sample_size(recovery: RecoveryEstimate) -> tuple[AdviceVerdict, str] 
 
 
 def _check_cut_off(recovery: RecoveryEstimate, attempts: int, target: float) -> tuple[AdviceVerdict, str] | None:
-    """Explain why unobserved recoveries could change the result, or return None if they are unlikely to."""
+    """Explain why the history ends too early to recommend ``attempts``, or return None if it is long enough.
+
+    Deliveries that ran out of attempts, expired or are still pending might have recovered later.
+    """
     curve = recovery.attempt_curve
+    # The share of failures that could recover unobserved without taking the captured share below the target.
     tolerance = curve.recovered[-1] * (1 / target - 1) + EPSILON
     replayed_share = expired_share = 0.0
     exhausted_at = 0
@@ -157,7 +161,7 @@ def _cheapest_cap(recovery: RecoveryEstimate, minimum: int, touch_cost: int) -> 
 
 
 def _build_budget(recovery: RecoveryEstimate, attempts: int, target: float) -> RecommendedBudget:
-    """Complete an attempt cap with the smallest backoff ceiling and age budget that lose none of its recoveries."""
+    """Recommend the smallest backoff ceiling and ``max_age`` that keep every recovery seen within ``attempts``."""
     totals, curve = recovery.history.totals, recovery.attempt_curve
     observed_policy = max(recovery.policies.values(), key=lambda policy: policy.max_attempts)
     # A lower ceiling would move attempts earlier, to times at which the history does not show that they succeed.
@@ -168,7 +172,9 @@ def _build_budget(recovery: RecoveryEstimate, attempts: int, target: float) -> R
         for failure, _ in recovery.weighted()
         if failure.fate == RetryResult.RECOVERED and failure.attempts <= attempts
     )
+    # Round up to a standard age that covers the oldest recovery, and the longest wait plus all retries.
     max_age = AGES_US[age_bracket(max(oldest_us, totals.longest_wait_us + schedule_us) + 1)]
+    # Keep the current max_age if deliveries expired while waiting, or if nothing observed requires raising it.
     if totals.expired_waiting or max(oldest_us, totals.longest_wait_us) < recovery.policy.max_age < max_age:
         max_age = max(recovery.policy.max_age, oldest_us + 1)
     return RecommendedBudget(

@@ -296,6 +296,7 @@ def set_limit(
             None if limit.empty else now,
         ),
     )[0][0]
+    # A concurrency limit is enforced with one permit row per running attempt.
     if limit.concurrency is None:
         tx.run(sql("permits_drop"), (number,))
     elif old_limit.concurrency is None:
@@ -407,6 +408,7 @@ def block(tx: Tx, now: int, gate: Gate, until: int, why: str) -> None:
     row = load_row(tx, gate)
     old_until = 0 if row is None else row.blocked_until
     tx.post(sql("gate_block"), (int(gate.kind), gate.name, now, until, why))
+    # Record a new block in the scope's history, but not a small extension of an active one.
     if until > max(old_until, now) + (_MIN_EXTENSION_US if old_until > now else 0):
         record_event(tx, now, gate, "blocked", why, until)
 

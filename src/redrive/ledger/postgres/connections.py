@@ -53,7 +53,9 @@ class QueryPlans:
         self._schema = schema
         self._checked_at, self._discarded_at = float("-inf"), time.monotonic()
         self._mode = ""
+        """The session's ``plan_cache_mode`` at the last check."""
         self._uses = 0
+        """Uses of the connection since the last check."""
 
     def refresh(self, conn: psycopg.Connection[Any]) -> None:
         """Update the plan cache mode, and discard cached plans if they are old or the mode has changed."""
@@ -110,9 +112,12 @@ class Connections:
         self._in_use = 0
         self._changed = threading.Condition(threading.Lock())
         self._requests: deque[float] = deque([float("-inf")], BUSY_REQUESTS)
+        """The times of the latest requests for a connection, to detect a burst."""
         self._busy_until = self._refused_until = 0.0
+        """Until when load justifies extra connections, and until when to avoid connecting after a server refusal."""
         self._closed = False
         self.lender: ListenConnectionOwner | None = None
+        """The owner of the LISTEN connection, which the pool borrows instead of opening its own."""
 
     @contextlib.contextmanager
     def use(self, *, fresh: bool = False) -> Iterator[psycopg.Connection[Any]]:
@@ -143,6 +148,10 @@ class Connections:
                 lender.take_back()
 
     def _acquire(self, *, fresh: bool) -> _Loan:
+        """Reuse or open a connection. Return it with its lender, which is None if the pool owns it.
+
+        A burst of requests marks the pool as busy, so that it opens more connections instead of sharing one.
+        """
         now = time.monotonic()
         self._requests.append(now)
         if now - self._requests[0] < 1.0:
@@ -164,7 +173,11 @@ class Connections:
         return session, None
 
     def _reuse(self, now: float) -> _Loan | None:
-        """Return an open connection, or None if the request should open another."""
+        """Return an open connection, or None if the caller should open another.
+
+        A busy pool takes an idle connection without waiting. Otherwise threads share one connection, preferably the
+        LISTEN connection, and a wait that times out marks the pool as busy.
+        """
         if now < self._refused_until:
             return self._wait_for_turn(REFUSED_BACKOFF_S)
         if now < self._busy_until:
@@ -177,10 +190,14 @@ class Connections:
         return loan
 
     def _can_borrow(self) -> bool:
+        """Return whether the process has an open LISTEN connection, which the pool can borrow for queries."""
         return (lender := self.lender) is not None and lender.connected
 
     def _wait_for_turn(self, within_s: float) -> _Loan | None:
-        """Wait for one of the open connections. Return None at once if there are none."""
+        """Wait up to ``within_s`` seconds for a pooled connection, or for the LISTEN connection that ``lender`` owns.
+
+        Returns None on timeout, or at once if no connection is open.
+        """
         deadline = time.monotonic() + within_s
         while not (loan := self._pop_idle(0.0)) and (remaining_s := deadline - time.monotonic()) > 0:
             if (lender := self.lender) is not None and lender.connected:
@@ -193,6 +210,7 @@ class Connections:
         return loan
 
     def _pop_idle(self, within_s: float) -> _Loan | None:
+        """Take the most recently used idle connection, waiting up to ``within_s`` seconds. It has no lender."""
         with self._changed:
             if not self._idle and not (within_s and self._changed.wait_for(lambda: self._idle, within_s)):
                 return None
@@ -200,6 +218,7 @@ class Connections:
             return self._idle.pop()[0], None
 
     def _release(self, session: PostgresSession) -> None:
+        """Return a connection to the pool, which keeps several idle ones while busy, none once closed, else one."""
         now = time.monotonic()
         with self._changed:
             self._in_use -= 1
@@ -245,7 +264,10 @@ class DedicatedThread:
         self._closed = False
 
     def _run_with_retry(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
-        """Run ``work``, retrying once on a new connection in case the idle one was closed remotely."""
+        """Run ``work``, retrying once on a new connection in case the idle one was closed remotely.
+
+        The second argument of ``work`` is True if an earlier try may have committed.
+        """
         errors: list[BaseException] = []
         try:
             with self._connections.use() as conn:

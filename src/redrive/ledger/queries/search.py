@@ -353,7 +353,8 @@ def _dead_lettered_between(
 ) -> Clause:
     """Build the condition that restricts a dead letter count to a time range.
 
-    The index has no timestamps, so rows are matched by number, and times are read only near the ends of the range.
+    The index has only dead letter numbers, which increase roughly with time, and ``key_range`` bounds the possible
+    matches. Numbers from ``low`` to ``high`` certainly match, so timestamps are read only for the rows on either side.
     """
     dead, edge_rows = dead_letter.c, dead_letter.alias("near").c
     low, high = keys_between(tx, dead.dead_letter, dead.died_at, *time_range, certain=True)
@@ -370,7 +371,7 @@ def _dead_lettered_between(
 
 
 def resolve_seqs(tx: Tx, deliveries: Sequence[str]) -> list[int]:
-    """Resolve delivery IDs to seqs. Raises :class:`~redrive.errors.NotFound` for an unknown ID."""
+    """Resolve delivery IDs to internal row keys. Raises :class:`~redrive.errors.NotFound` for an unknown ID."""
     resolved = []
     for text, seq in known_seqs(tx, deliveries).items():
         if seq is None:

@@ -156,8 +156,10 @@ def _waiting_tenants(
 
     Returns the weighted attempt count of each unthrottled tenant, and the numbers of starved and throttled tenants.
     """
+    # The queue identifies a tenant by a hash of its name (its share ID), where 0 means no tenant.
     by_share = {compute_share_id(name): amount for name, amount in weighted_attempts.items()}
     oldest_due: dict[int, tuple[int, int]] = {}
+    # Each handler's queue (route) has three lanes: first attempts, retries and replays.
     for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         for lane in range(3):
             for share, seq, due_at in tx.rows(sql("figures_shares"), (route, lane, _MAX_TENANTS)):
@@ -174,6 +176,7 @@ def _waiting_tenants(
 
 
 def _is_throttled(tx: Tx, now: int, seq: int) -> bool:
+    """Return whether a limit, pause, block or circuit breaker holds back the delivery with row key ``seq``."""
     _, handler, tenant, _, destination, *_ = tx.rows(sql("show"), (seq,))[0]
     return any(is_gate_closed(view, now) for view in gates.gates_for_delivery(tx, now, handler, destination, tenant))
 

@@ -15,7 +15,7 @@ EXPIRY_US: Final = 15 * SECOND
 
 
 def record(tx: Tx, now: int, worker: int, counts: Sequence[tuple[str, int]]) -> None:
-    """Replace a worker's stored counts of stuck attempts, given as (handler, count) pairs."""
+    """Replace a worker's counts of attempts still running past their timeout, given as (handler, count) pairs."""
     tx.post(sql("stuck_clear"), (str(worker), now - EXPIRY_US))
     rows = [("stuck", handler, "", str(worker), count) for handler, count in counts]
     tx.post(sql("work_counter_add"), (json.dumps(rows), 0, now))

@@ -92,9 +92,11 @@ class SystemResolver:
     ) -> None:
         self._max_lookups = max_lookups
         self._stale_after_s = patience_s
+        """Seconds after which a slow lookup may be repeated, in case its packets were lost."""
         self._getaddrinfo = getaddrinfo or system_lookup
         self._in_flight: dict[str, list[_Lookup]] = {}
         self._count = 0
+        """The number of running lookups for all hosts."""
         self._threads = _LookupThreads()
 
     async def resolve(self, host: str, port: int) -> list[str]:
@@ -108,6 +110,10 @@ class SystemResolver:
             lookup.waiters.discard(waiter)
 
     def _join_or_start_lookup(self, loop: asyncio.AbstractEventLoop, host: str, port: int) -> _Lookup:
+        """Return the host's running DNS lookup, or start one.
+
+        A slow lookup gets a second one beside it, but only while fewer than half of the threads are in use.
+        """
         running = self._in_flight.get(host, [])
         if running:
             newest = running[-1]

@@ -33,6 +33,7 @@ class Command(BaseCommand):  # type: ignore[misc]
 
     def handle(self, *args: str, **options: Any) -> None:
         """Run a command for ``call_command``, raising ``CommandError`` instead of exiting."""
+        # The CLI marks new jobs as its own. Restore the application's values afterwards.
         attribution = app.path, app.producer
         try:
             with (
