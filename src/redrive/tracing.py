@@ -144,7 +144,7 @@ class Tracing:
     def _emit_root_span(
         self, identity: bytes, name: str, attributes: dict[str, Any], links: list[Link], started_ns: int | None = None
     ) -> Span:
-        """Emit a trace's root span, ending now."""
+        """Emit a trace's root span, ending now. Its IDs are derived from ``identity``, a delivery ID or replay ID."""
         from opentelemetry import context, trace
 
         token = _identity.set(identity)
@@ -177,7 +177,7 @@ class RequestSpan:
         self._span = span
         context = span.get_span_context()
         self.header = b"00-%032x-%016x-%02x" % (context.trace_id, context.span_id, context.trace_flags & 1)
-        """The value of :data:`HEADER`."""
+        """The value of the W3C ``Traceparent`` request header, which lets the receiver join the trace."""
 
     def end(self, outcome: Outcome | None) -> None:
         """End the span with the request's outcome. If it is None, nothing was sent and the span is dropped."""
@@ -199,19 +199,23 @@ class _IdGenerator:
         return getattr(self._fallback, name)
 
     def generate_trace_id(self) -> int:
+        """Derive the ID from the delivery or replay whose root span is starting, or else use the SDK's generator."""
         identity = _identity.get()
         return int(self._fallback.generate_trace_id()) if identity is None else _trace_id_of(identity)
 
     def generate_span_id(self) -> int:
+        """Derive the ID from the delivery or replay whose root span is starting, or else use the SDK's generator."""
         identity = _identity.get()
         return int(self._fallback.generate_span_id()) if identity is None else _span_id_of(identity)
 
 
 def _trace_id_of(identity: bytes) -> int:
+    """Use a delivery ID or replay ID as a trace ID, so that any process can continue the trace."""
     return int.from_bytes(identity)
 
 
 def _span_id_of(identity: bytes) -> int:
+    """Derive a root span's ID from a delivery ID or replay ID. Zero is not a valid span ID."""
     return int.from_bytes(identity[:8]) or 1
 
 

@@ -79,10 +79,12 @@ class Api:
         self._denial_log = DenialRecorder(app)
         self._max_body_bytes = most_bytes or max(8 * _MIB, 2 * app.max_payload_bytes)
         self._apps_by_actor: dict[str, Redrive] = {}
+        """For each user, a copy of the application that records them as the producer of their enqueues."""
         self._token_pool = ThreadPoolExecutor(_TOKEN_THREADS, "redrive-api-tokens")
         paths: dict[str, dict[str, ApiRoute]] = {}
         for route in routes():
             paths.setdefault(route.path, {})[route.method] = route
+        # Literal path segments must be matched before placeholders.
         ordered_paths = sorted(paths, key=lambda path: [part.startswith("{") for part in path.split("/")])
         api_routes = [Route(API_PREFIX + path, _PathHandler(self, paths[path])) for path in ordered_paths]
         public_routes = [
@@ -155,7 +157,9 @@ class Api:
         return await actor_future
 
     def _make_caller(self, request: Request, actor: Actor) -> Caller:
+        """Count the request against the user's rate limit, and build the context that views receive."""
         self._quota.charge(actor)
+        # Each user gets a cached copy of the application that records them as the producer of their enqueues.
         app = self._apps_by_actor.get(actor)
         if app is None or app.ledger is not self._app.ledger:
             if len(self._apps_by_actor) >= 1_000:
@@ -170,6 +174,11 @@ class Api:
             _log.warning("could not record a denied request in the audit log: %s", audit_error)
 
     async def _call_view(self, request: Request, route: ApiRoute, caller: Caller) -> Any:
+        """Parse the parameters and run the route's view, in a thread unless it is async.
+
+        A request can reduce its own role, tenants or event types with the ``restrict`` parameter. It is then authorized
+        again.
+        """
         params = await self._read_params(request, route)
         if RESTRICT_PARAMETER in params:
             caller.restrict(params.pop(RESTRICT_PARAMETER))

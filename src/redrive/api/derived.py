@@ -72,7 +72,11 @@ def derived_routes() -> Iterator[ApiRoute]:
 
 
 def _build_view(attribute: str, method: Callable[..., Any], endpoint: Endpoint) -> Callable[[Caller, Any], Any]:
-    """Build a view function that forwards a request to the method."""
+    """Build a view function that forwards a request to a method of the service at ``app.<attribute>``.
+
+    Parameters named ``*_us`` arrive as duration strings and are converted to microseconds. The view's name, docstring
+    and annotations describe the route in the OpenAPI document.
+    """
     parameters, service_of = request_fields(method), attrgetter(attribute)
     result_type = get_type_hints(method)["return"]
     response_type = _response_type(result_type, endpoint)
@@ -102,7 +106,11 @@ def _build_view(attribute: str, method: Callable[..., Any], endpoint: Endpoint) 
 
 
 def _request_type(method: Callable[..., Any], endpoint: Endpoint) -> type:
-    """Build the dataclass of a route's parameters."""
+    """Build the dataclass of a route's parameters from a service method's signature and docstring.
+
+    Path placeholders, the audit reason, the tenant and durations (``*_us``) get the API's own types, which parse and
+    document them. ``WhyNot`` is an optional audit reason.
+    """
     hints, descriptions = get_type_hints(method), _argument_descriptions(method)
     specs = []
     for name, parameter in request_fields(method).items():
@@ -125,6 +133,7 @@ def _request_type(method: Callable[..., Any], endpoint: Endpoint) -> type:
 
 
 def _duration_text(default: Any) -> Any:
+    """Format a parameter's default, in microseconds, as a duration such as ``5m``. Return non-integers unchanged."""
     if not isinstance(default, int):
         return default
     return f"{default}us" if default % MINUTE else f"{default // MINUTE}m"
@@ -153,4 +162,5 @@ def _argument_descriptions(method: Callable[..., Any]) -> dict[str, str]:
 
 
 def _to_markdown(text: str) -> str:
+    """Convert a docstring's Sphinx cross-references and double backticks to Markdown code spans."""
     return re.sub(r":\w+:`(?:~[\w.]+\.)?", "`", text).replace("``", "`")

@@ -55,7 +55,7 @@ class Layout:
 
     @property
     def deleted(self) -> bool:
-        """Whether the rows were deleted."""
+        """Whether the rows were deleted. Otherwise only a foreign key was reset, and ``row_key`` identifies them."""
         return self.row_key is None
 
     def dumps(self) -> str:
@@ -85,11 +85,11 @@ class Part:
 
     @cached_property
     def records(self) -> list[RecordKey]:
-        """The record to which each row belongs."""
+        """For each row, the key of its record: the row of the swept table whose deletion affected it."""
         return [tuple(row[position] for position in self.layout.record) for row in self.rows]
 
     def of(self, records: Collection[RecordKey]) -> Part:
-        """Return the part with only the rows of some records."""
+        """Return a copy with only the rows that belong to ``records``, which are keys of rows in the swept table."""
         return replace(self, rows=[row for row, key in zip(self.rows, self.records, strict=True) if key in records])
 
     def values(self, columns: Iterable[str]) -> list[tuple[Any, ...]]:
@@ -171,14 +171,17 @@ def load_parts(db: Connection, archive: str) -> list[Part]:
 
 
 def records_in(parts: Iterable[Part]) -> list[RecordKey]:
-    """Return the distinct records of some parts."""
+    """Return the distinct keys of the swept table's rows (records) that these groups of archived rows belong to."""
     return list(dict.fromkeys(key for part in parts for key in part.records))
 
 
 def keep_only(
     db: Connection, archive: str, parts: Iterable[Part], records: Collection[RecordKey], **changes: Any
 ) -> None:
-    """Remove all other records from an archived batch, and apply ``changes`` to its row."""
+    """Reduce an archived batch to ``records``, and apply ``changes`` to the batch's own row.
+
+    A record is a deleted row of the swept table with its dependent rows. ``parts`` store these rows, grouped by table.
+    """
     for part in parts:
         is_this_part = ARCHIVE_PART.c.archive == archive, ARCHIVE_PART.c.position == part.position
         remaining_rows = part.of(records).rows

@@ -45,6 +45,7 @@ class ArchiveIndex:
 
     def __init__(self) -> None:
         self._tables = defaultdict[tuple[str, _Key], _TableKeys](_TableKeys)
+        """For each table and key columns, which archived batch contains each key."""
 
     def find(
         self, db: Connection, table: str, columns: Sequence[str], references: Sequence[Iterable[Any]]
@@ -75,7 +76,12 @@ class ArchiveIndex:
         return keys.batch_by_key
 
     def relink(self, db: Connection, resets: Part, accepts: Callable[[ArchivedBatch], bool]) -> int:
-        """Restore foreign keys that a deletion reset, in rows archived since. Return the number of rows changed."""
+        """Restore foreign keys that a deletion reset, in rows archived since. Return the number of rows changed.
+
+        ``resets`` has the rows whose foreign key columns (``link``) were reset, with their original values. If a later
+        batch archived such a row with NULL there, and ``accepts(batch)`` is true, the archived copy gets the values
+        back.
+        """
         table, row_key, link = resets.layout.table, resets.layout.row_key or (), resets.layout.link
         by_batch = defaultdict[str, dict[_Key, tuple[Any, ...]]](dict)
         keys = resets.values(row_key)
@@ -100,7 +106,7 @@ class ArchiveIndex:
 
 
 def deleted_parts(parts: Iterable[Part], table: str, columns: Sequence[str]) -> list[Part]:
-    """Return the parts with deleted rows of a table, if they have these columns."""
+    """Return the parts (groups of archived rows) that were deleted from ``table`` and have all of ``columns``."""
     return [
         part
         for part in parts

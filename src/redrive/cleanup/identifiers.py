@@ -22,6 +22,7 @@ def normalize_id(value: ColumnElement[Any], is_number: bool = False) -> ColumnEl
     """Convert a value to text. A number loses its leading zeros, and a UUID becomes 32 lower-case digits."""
     if is_number:
         return func.ltrim(func.trim(_as_text(value)), "0")
+    # Untyped columns are SQLite's, where a registered Python function does the work.
     if not is_typed(value):
         return func.redrive_normalised(value)
     return sa.case((may_be_uuid(value), _uuid_digits(value)), else_=_as_text(value))
@@ -29,6 +30,7 @@ def normalize_id(value: ColumnElement[Any], is_number: bool = False) -> ColumnEl
 
 def may_be_uuid(value: ColumnElement[Any]) -> ColumnElement[bool]:
     """Test whether a value has the length of a UUID, ignoring its notation."""
+    # Typed columns are PostgreSQL's, where normalize_id() itself depends on this test.
     return func.length(_uuid_digits(value) if is_typed(value) else normalize_id(value)) == _UUID_DIGITS
 
 
@@ -60,6 +62,7 @@ def ensure_registered(db: sa.Connection) -> None:
 
 
 def _normalise(value: object) -> str | None:
+    """Convert a SQLite value to text, writing a UUID in any notation (or 16 bytes) as 32 lower-case digits."""
     if value is None:
         return None
     if isinstance(value, bytes):
@@ -73,4 +76,5 @@ def _uuid_digits(value: ColumnElement[Any]) -> ColumnElement[Any]:
 
 
 def _as_text(value: ColumnElement[Any]) -> ColumnElement[Any]:
+    """Cast to text. On PostgreSQL (the only dialect with typed columns), also use the default collation."""
     return sa.cast(value, TEXT).collate("default") if is_typed(value) else sa.cast(value, TEXT)

@@ -40,6 +40,7 @@ class ForeignKeys:
     def __init__(self, db: Connection) -> None:
         self.catalog = SchemaCatalog(db)
         self.to, self.of = self.catalog.to, self.catalog.of
+        """``to(table)`` lists the foreign keys that refer to a table, and ``of(table)`` lists the table's own."""
 
     def known_as(self, table: str) -> str:
         """Return a table's canonical name, in lower case on SQLite."""
@@ -81,7 +82,11 @@ def check_children(keys: ForeignKeys, policy: RetentionPolicy) -> None:
 
 
 def keeping_cases(keys: ForeignKeys, policy: RetentionPolicy) -> dict[Holds, ForeignKey]:
-    """Map each legal hold table to its foreign key, if that key prevents a row's deletion even after the hold ends."""
+    """Map each legal hold table to its foreign key, if that key prevents a row's deletion even after the hold ends.
+
+    Such a key leads from the hold's ``object`` columns to the held row (``source.named``), and is not ON DELETE SET
+    NULL. The policy's own table is considered only if redrive deletes its rows.
+    """
     return {
         source.holds: key
         for source in (policy.sources if policy.deletes and policy.function is None else policy.child_sources)
@@ -93,7 +98,11 @@ def keeping_cases(keys: ForeignKeys, policy: RetentionPolicy) -> dict[Holds, For
 
 
 def with_sources_here(db: Connection, policy: RetentionPolicy) -> RetentionPolicy:
-    """Return the policy without the hold sources of same-named tables in other schemas or databases."""
+    """Return the policy with only those legal hold definitions (sources) that apply to this database's tables.
+
+    A policy inherits sources from other policies on a table of the same name. One is kept if it reaches the same rows
+    and, if its policy names another database (``elsewhere``), its columns also exist here.
+    """
     catalog = SchemaCatalog(db)
 
     def local_sources(table: str, sources: Iterable[HoldSource]) -> tuple[HoldSource, ...]:
@@ -143,11 +152,13 @@ def unheld(source: HoldSource, rows: sa.TableClause, schema: Schema | Graph) -> 
     if not (isinstance(holds, Holds) and isinstance(holds.object, str) and isinstance(key_column, str)):
         raise TypeError("unheld() needs a hold table with one object column; use Rows.conditions.free instead")
     hold_table = schema.table(holds.table, columns_of(source, holds.table)).alias()
+    # by_text has the hold tables that refer to a text column on SQLite.
     default = TEXT if holds in schema.by_text else NullType()
     types = {
         table: schema.types.get(table) or dict.fromkeys(columns_of(source, table), default)
         for table in (source.table, holds.table)
     }
+    # held() needs a policy and its graph of tables, so build minimal ones for this table.
     node, tenant = Node(source.table, (), declared=True), rows.c[str(source.tenant)]
     policy = RetentionPolicy("", source.table, source.tenant, source.age, 0, holds)
     graph = Graph(policy, node, as_tuple(source.key), True, None, [], [], types, is_typed(tenant))
@@ -158,6 +169,7 @@ def unheld(source: HoldSource, rows: sa.TableClause, schema: Schema | Graph) -> 
         rows,
         normalized_id_sql(parameter(tenant, "1tenant")),
     )
+    # If the hold table's foreign key prevents deletion, even a released hold protects the row.
     if holds in schema.closed_too:
         tests.append(any_row(hold_table, rows.c[key_column] == hold_table.c[holds.object]))
     return sa.and_(*(~test for test in tests))

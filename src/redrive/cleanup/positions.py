@@ -30,8 +30,9 @@ _log = logging.getLogger("redrive.cleanup")
 def erase_earlier(target: SweptDatabase, policy: str, due_at: int) -> None:
     """Erase the row keys left in a policy's sweeps before ``due_at``. After an error, the next call continues.
 
-    A partition normally erases its own when it finishes. This covers partitions that an earlier release finished, and
-    those that were cancelled, disabled or failed and whose rows a later sweep has removed.
+    Each partition (one job's part of a sweep) stores row keys as its cursor and bounds. They may be personal data, so
+    it normally erases them when it finishes. This covers partitions that an earlier release finished, and those that
+    were cancelled, disabled or failed and whose rows a later sweep has removed.
     """
     columns = PARTITION.c
     unmarked = sa.exists().where(
@@ -51,7 +52,11 @@ def erase_earlier(target: SweptDatabase, policy: str, due_at: int) -> None:
 
 
 def _erase_positions(target: SweptDatabase, sweep: Any, *, is_obsolete: bool) -> None:
-    """Erase the row keys stored in a sweep's finished partitions and, if it ``is_obsolete``, its stopped ones."""
+    """Erase the row keys stored in a sweep's finished partitions and, if it ``is_obsolete``, its stopped ones.
+
+    A partition (one job's part of a sweep) stores row keys as its cursor and bounds, and they may be personal data. A
+    sweep is obsolete once a later one has completed, so it no longer needs them to resume.
+    """
     columns = PARTITION.c
     erasable: Any = columns.result.not_in(RESUMABLE)
     if is_obsolete:
@@ -78,7 +83,12 @@ def _erase_positions(target: SweptDatabase, sweep: Any, *, is_obsolete: bool) ->
 
 
 def _mark_if_erased(db: Connection, sweep_id: str, *, is_obsolete: bool) -> None:
-    """Flag a sweep as erased once its partitions store no row keys and it will create no more partitions."""
+    """Flag a sweep as erased once its partitions store no row keys and it will create no more partitions.
+
+    ``is_obsolete`` means that a later sweep has completed. ``admitted_at`` is set once all partitions exist, and until
+    then ``listed`` has the tenant and row key that partitioning has reached. The flag is stored on partition 1.
+    """
+    # Lock out transactions that would add partitions.
     admit_alone(db, sweep_id)
     columns, this_sweep = PARTITION.c, SWEEP.c.sweep == sweep_id
     sweep = db.execute(sa.select(SWEEP).where(this_sweep)).one()

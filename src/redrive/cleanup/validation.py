@@ -190,7 +190,11 @@ def check_hold_table(
 
 
 def _check_default_names(catalog: SchemaCatalog, table: str, holds: Holds, names: tuple[str, ...]) -> None:
-    """Raise :class:`ConfigError` if a foreign key shows that legal holds refer to columns other than ``names``."""
+    """Raise :class:`ConfigError` if a foreign key shows that legal holds refer to columns other than ``names``.
+
+    ``names`` are the columns of ``table`` that the hold table's ``object`` columns are assumed to match. The right ones
+    follow from a foreign key to ``table``, or from keys of both tables to the same third table.
+    """
     objects, candidates = as_tuple(holds.object), []
     for key in catalog.of(holds.table):
         if set(objects) <= set(key.columns):

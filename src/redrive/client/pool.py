@@ -22,11 +22,13 @@ class _Connection(HTTPConnection):
     _expires_at = 0.0
 
     def connect(self) -> None:
+        """Connect, and make forked children drop their copy of the socket so that they cannot share the connection."""
         super().connect()
         if self.sock is not None:
             fork.register_after_fork(self.sock, fork.detach)
 
     def getresponse(self) -> HTTPResponse:  # type: ignore[override]
+        """Return the response, and restart the idle timer after which this connection is no longer reused."""
         response = super().getresponse()
         self._expires_at = time.monotonic() + _IDLE_S
         return response

@@ -41,6 +41,7 @@ def render_internal_error(visit: UserContext, exc: Exception, *, posted: bool) -
 def _render_without_ledger(context: RequestContext, status: int, **extra_variables: object) -> Response:
     """Render an error page without querying the ledger. Signed-in users still get the navigation."""
     context.error = None
+    # In the template, "ledger" marks a page that must not query the ledger, and "framed" adds the navigation.
     variables = {"ledger": True, "framed": isinstance(context, UserContext), "operator": True, **extra_variables}
     if isinstance(context, UserContext):
         variables |= {"nav": "", "title": _TITLE, "state": "", "pauses": (), "going_out": (), "now": _now(context)}

@@ -46,6 +46,7 @@ def _longer_age_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
 
 
 def _timeline_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
+    """Return the command that shows the history of the job that made the latest series of attempts."""
     return f"redrive timeline {delivery.budgets[-1].job}"
 
 

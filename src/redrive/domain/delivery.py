@@ -231,7 +231,11 @@ class MatchedJob(EnqueueResult):
 
     @classmethod
     def of(cls, result: EnqueueResult, *, state: int | None = None, replaced: bytes | None = None) -> MatchedJob:
-        """Add the earlier job's stored state or ID to ``result``."""
+        """Extend the ``result`` of an enqueue whose key matched an earlier job.
+
+        ``state`` is that job's state if the new one is a duplicate, and ``replaced`` is its ID if the new one replaced
+        it.
+        """
         matched = cls(*result)
         matched.existing = None if state is None else Disposition(state)
         matched.replaced = replaced
@@ -272,7 +276,10 @@ class AttemptCompletion(NamedTuple):
 
     @classmethod
     def of(cls, lease: Lease, outcome: Outcome, u: float, duration_us: int) -> AttemptCompletion:
-        """Build the result of the attempt made under ``lease``."""
+        """Build the result of the attempt made under ``lease``.
+
+        ``u`` is a random number in [0, 1) for retry jitter. ``fence`` is the fencing token, which identifies the lease.
+        """
         # This runs for every attempt, and the generated constructor takes twice as long.
         return tuple.__new__(
             cls,
@@ -286,7 +293,7 @@ class AttemptCompletion(NamedTuple):
                 outcome,
                 u,
                 duration_us,
-                0,
+                0,  # min_delay_us
                 lease.delivery_id,
                 lease,
             ),

@@ -212,6 +212,7 @@ def mark_no_effect(outcome: Outcome) -> Outcome:
     Calling the confirm function starts the attempt, so it is recorded even if the handler never ran. A local fault then
     counts as an attempt, so that a persistent one exhausts the retry budget. A pause does not count.
     """
+    # UNCHARGED kinds are only for attempts that never started. TOLD_TO_WAIT keeps an attempt from being counted.
     if outcome.kind in UNCHARGED:
         flags = Flag.NONE if outcome.category is Category.OWN_FAULT else Flag.TOLD_TO_WAIT
         outcome = replace(outcome, kind=OutcomeKind.RETRYABLE, flags=flags)

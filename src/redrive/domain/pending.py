@@ -47,7 +47,7 @@ class PendingTiming(NamedTuple):
         return self.due_at <= now and self.deadline_at - now <= self.max_age // 4
 
     def debounced(self, due_at: int) -> PendingTiming:
-        """Postpone the first attempt towards ``due_at``, leaving at least half of the age budget."""
+        """Postpone the first attempt towards ``due_at``, leaving at least half of ``max_age`` before the deadline."""
         if self.attempted:
             return self
         return self._replace(due_at=max(self.due_at, min(due_at, self.deadline_at - self.max_age // 2)))

@@ -164,6 +164,7 @@ def seconds(value: timedelta | float | str, param: str = "duration") -> float:
 
 
 def _parse_duration_text(text: str, param: str) -> int:
+    """Parse text such as ``90`` or ``1h30m`` into microseconds. Return -1 if negative, for the caller to reject."""
     trimmed = text.strip(" ")
     if re.match(r"-[0-9]", trimmed):
         return -1
@@ -174,6 +175,7 @@ def _parse_duration_text(text: str, param: str) -> int:
     while position < len(trimmed):
         match = _DURATION_PART.match(trimmed, position)
         if match is None or _UNIT_ORDER.index(match[3]) <= last_unit_index:
+            # Malformed, or a unit is repeated or out of order. This index triggers the error below.
             last_unit_index = len(_UNIT_ORDER)
             break
         last_unit_index = _UNIT_ORDER.index(match[3])

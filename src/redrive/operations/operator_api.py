@@ -124,7 +124,10 @@ class Operations:
         raise InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's next value")
 
     def _cursor_tag(self, position: str) -> str:
-        """Return the tag for a cursor, or an empty string if its delivery never existed."""
+        """Return the tag that authenticates a page cursor, or an empty string if its delivery never existed.
+
+        The tag hashes the delivery's ID, payload hash and enqueue time, all of which survive a purge.
+        """
         raw_id = from_text("dlv", position.partition(".")[0])
         rows = self._ledger.read_sync(lambda tx: tx.rows(sql("identity_seen"), (raw_id,)))
         return hashlib.sha256(raw_id + bytes(rows[0][0]) + str(rows[0][1]).encode()).hexdigest()[:16] if rows else ""
@@ -219,6 +222,7 @@ class Operations:
                 for delivery_id in ids
                 for row in tx.rows(sql("transitions"), (timelines.resolve_seq(tx, delivery_id),))
             )
+            # In a history row, column 2 is the kind of entry, and column 7 is the reason, which names the scope.
             return sorted({admission.scope_from_flag(row[7]) for row in rows if row[2] == admission.OVER_CEILING})
 
         return self._ledger.read_sync(query)

@@ -33,10 +33,12 @@ NAMES: Final = (
 
 
 def _disarmed(name: str) -> None:
+    # This is the failpoint function when no test has asked for a crash.
     return None
 
 
 def _arm(spec: str) -> Callable[[str], None]:
+    """Given ``NAME:N``, return a function that kills or stops this process the Nth time it is called with NAME."""
     target, _, options = spec.partition(":")
     count, _, action = options.partition(":")
     if target not in NAMES or action not in ("", "kill", "exit", "stop") or not count.isdecimal():

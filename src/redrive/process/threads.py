@@ -79,8 +79,9 @@ class DaemonExecutor(ThreadPoolExecutor):
         self._lock = threading.Lock()
         self._started_threads: list[threading.Thread] = []
         self._replaced: set[Future[Any]] = set()
+        """Stuck calls whose thread has been replaced. That thread exits when its call returns."""
         self._idle_count = 0
-        self._over = False
+        self._is_shut_down = False
 
     def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Schedule ``function`` on the next free thread. The future can be cancelled until the call starts.
@@ -102,7 +103,7 @@ class DaemonExecutor(ThreadPoolExecutor):
 
     def _put(self, item: _Item) -> None:
         with self._lock:
-            if self._over:
+            if self._is_shut_down:
                 raise RuntimeError("cannot schedule new futures after shutdown")
             if self._idle_count:
                 self._idle_count -= 1
@@ -121,7 +122,7 @@ class DaemonExecutor(ThreadPoolExecutor):
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Stop accepting calls. Threads exit when their work is finished."""
         with self._lock:
-            self._over = True
+            self._is_shut_down = True
             # Checking empty() first would race with a thread that takes the last item.
             with contextlib.suppress(queue.Empty):
                 while cancel_futures:
@@ -137,12 +138,13 @@ class DaemonExecutor(ThreadPoolExecutor):
     def replace(self, stuck: Future[Any]) -> None:
         """Start a thread in place of the one running ``stuck``, which ends when that call returns."""
         with self._lock, contextlib.suppress(RuntimeError):  # no thread can be started: keep the old one
-            if not (self._over or stuck.done()):
+            if not (self._is_shut_down or stuck.done()):
                 self._started_threads.append(
                     start_thread(self._run_thread, f"{self._name}-{len(self._started_threads) + 1}")
                 )
                 self._replaced.add(stuck)
                 self._limit += 1
+                # The new thread is idle unless a call is already queued for it.
                 self._idle_count += self._queue.empty()
 
     def _run_thread(self) -> None:
@@ -159,7 +161,7 @@ class DaemonExecutor(ThreadPoolExecutor):
             # A waiting thread must not keep the last payload alive.
             del item, function
             with self._lock:
-                if future in self._replaced and not self._over:
+                if future in self._replaced and not self._is_shut_down:
                     self._replaced.remove(future)
                     self._started_threads.remove(threading.current_thread())
                     self._limit -= 1
@@ -178,6 +180,7 @@ class LoopThreads(DaemonExecutor):
     def __init__(self) -> None:
         super().__init__(min(32, (os.cpu_count() or 1) + 4), "redrive-asyncio")  # Python's default pool size
         self.patience_s = 0.0
+        """Seconds that :meth:`shutdown` waits for running threads."""
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Wait up to ``patience_s`` seconds for the threads, then cancel calls that have not started."""

@@ -50,7 +50,11 @@ class StepResult(NamedTuple):
 
 
 def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> StepResult:
-    """Record a replay's finished deliveries, queue more, and complete or halt the replay if necessary."""
+    """Record a replay's finished deliveries, queue more, and complete or halt the replay if necessary.
+
+    ``reached`` is the last dead letter processed, and ``bucket_full_ns`` is the state of the rate limit's token bucket.
+    ``watched_imports`` counts imported messages that were published again and may still fail.
+    """
     view = redrives.lock_replay(tx, redrive_id)
     progress, resumed_from, reached, settled_count = redrives.record_finished_items(tx, now, view, _BATCH_SIZE)
     since_resume = progress.since(*resumed_from)
@@ -93,7 +97,12 @@ def _release_more(
     watched_imports: int,
     scanner: Scanner,
 ) -> _ReleaseProgress:
-    """Queue as many deliveries as the canary, the rate limit and the replay's backlog allow."""
+    """Queue as many deliveries as the canary, the rate limit and the replay's backlog allow.
+
+    The canary is a first batch that must finish before more are queued. ``reached`` is the last dead letter processed.
+    ``watched_imports`` counts imported messages that were published again and may still fail. The rate limit is a token
+    bucket, stored as the time at which it is full (``full_ns``).
+    """
     bucket_full_ns, pause_s = view.full_ns, POLL_INTERVAL_S
     interval_ns, burst = view.pace.interval_ns, view.pace.default_burst
     tokens = gates.available_tokens(bucket_full_ns, interval_ns, burst, now)
@@ -254,4 +263,5 @@ def set_state(
 
 
 def _counts(progress: ReplayProgress) -> dict[str, int]:
+    """Return a replay's counts for the audit log, without the number queued (``released``)."""
     return {name: value for name, value in progress._asdict().items() if name != "released"}

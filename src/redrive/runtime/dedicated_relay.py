@@ -76,7 +76,10 @@ async def relay(app: Application, stop: asyncio.Event) -> None:
 
 
 async def _serve(app: Application, role: RelayRole, registration: Registration, stop: asyncio.Event) -> None:
-    """Run the relay's tasks and heartbeat until ``stop`` is set, then give up the role and deregister."""
+    """Run the relay's tasks and heartbeat until ``stop`` is set, then give up the role and deregister.
+
+    The relay role belongs to one elected process, which wakes workers and runs maintenance for them.
+    """
     ledger, lease_s, loop = app.ledger, app.worker_settings.lease_s, asyncio.get_running_loop()
     version_errors: list[LedgerVersion] = []
 
@@ -86,7 +89,7 @@ async def _serve(app: Application, role: RelayRole, registration: Registration, 
 
     heartbeat = Heartbeat(
         partial(registration.extend, ledger.extend_sync, int(lease_s * 1e6)),
-        list,
+        list,  # returns the held leases, and a relay has none
         lease_s,
         lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
         on_version_error,

@@ -43,9 +43,13 @@ class HookRunner:
         self._loop = asyncio.get_running_loop()
         self._queue: asyncio.Queue[DeadLetterRef] = asyncio.Queue()
         self._pending = 0
+        """The number of dead letters whose hooks are queued or running."""
         self._dropped = 0
+        """The number of dead letters whose hooks were skipped because too many were pending."""
         self._hooks_ran = False
+        """Whether a dead letter was processed since the last call to :meth:`has_more`."""
         self._drain_until = math.inf
+        """The monotonic deadline for hooks during shutdown. Infinite until shutdown begins."""
 
     @contextlib.asynccontextmanager
     async def running(self, stop: asyncio.Event) -> AsyncIterator[None]:
@@ -53,6 +57,7 @@ class HookRunner:
         if self._hooks.start:
             await run_unless_stopped(stop, self._start())
         stopped = asyncio.create_task(stop.wait())
+        # The first call to _time_left() starts the shutdown deadline, which must count from the stop request.
         stopped.add_done_callback(lambda _: self._time_left())
         try:
             async with self._dispatching() if self._hooks.dead_letter else contextlib.nullcontext():
@@ -81,6 +86,7 @@ class HookRunner:
 
     @contextlib.asynccontextmanager
     async def _dispatching(self) -> AsyncIterator[None]:
+        """Call the hooks for each new dead letter during the block. On exit, give pending calls time to finish."""
         dispatcher = asyncio.create_task(self._dispatch())
         try:
             with subscription(self._hooks, self._notify):

@@ -118,15 +118,21 @@ class IsolatedProcessPool:
         self._max_children = most
         self._environment = dict(environment or {})
         self._hello = hello
+        """The startup message sent to each child, which tells it how to load the application."""
         self._on_change = told
+        """Called from a monitor thread when a child becomes ready, claims work or exits."""
         self._children: list[_IsolatedChild] = []
         self._drain_at: float | None = None
+        """The monotonic deadline for children to exit, once shutdown has begun."""
         self._start_failures = 0
         self._retry_start_at = 0.0
+        """No child is started before this monotonic time, because recent ones failed to start."""
         self._empty_rounds = 0
         """Consecutive rounds in which no child found work. Used to back off, as work may be blocked for hours."""
         self._backoff_until = 0.0
+        """No child is started before this monotonic time, because recent ones found no work."""
         self._round_found_work = False
+        """Whether a child found work in this round, which lasts until all children have exited."""
         self.started = 0
         """Total number of children started."""
 
@@ -161,6 +167,7 @@ class IsolatedProcessPool:
             elif now > child.started + START_TIMEOUT_S:
                 child.process.kill()
         previous_children, self._children = self._children, [child for child in self._children if not child.has_exited]
+        # A round ends when the last child exits. If no child found work, back off exponentially before the next.
         if previous_children and not self._children:
             self._empty_rounds = 0 if self._round_found_work else self._empty_rounds + 1
             self._backoff_until = (
@@ -302,7 +309,11 @@ def create_pool(
 
 
 def build_launch(app: Application, command: Sequence[str] | None, idle_s: float) -> ChildLaunch | None:
-    """Return how to start a child, or None if it could not safely import the application."""
+    """Return how to start a child, or None if it could not safely import the application.
+
+    Use ``command`` if given. A process that is itself a child reuses its own command. Otherwise the child is sent a
+    handshake that names the application (``solo_app``, or found by search) and the modules of its handlers and hooks.
+    """
     if command is not None:
         return ChildLaunch(lambda fd: [*command, "--parent-pipe", str(fd)], {})
     if _own_launch is not None and _child.is_set():
@@ -366,7 +377,11 @@ def warn_isolation_unavailable(app: Application) -> Callable[[], bool]:
 
 
 def mark_as_child(hello: bytes = b"") -> None:
-    """Mark this process as an isolated child, which received ``hello`` on the descriptor that ends its command line."""
+    """Mark this process as an isolated child, and remember how to start another one like it.
+
+    ``hello`` is the startup message that the parent sent. The last command-line argument is the descriptor of the
+    parent's socket, so a new child gets its own in that place.
+    """
     global _own_launch
     _own_launch = ChildLaunch(lambda fd: [sys.executable, *sys.orig_argv[1:-1], str(fd)], {}, hello)
     _child.set()

@@ -224,7 +224,12 @@ async def _work(
     parent_fd: int | None,
     child_command: Sequence[str] | None,
 ) -> BurstResult | None:
-    """Assemble and run the worker. It enqueues the runs of every schedule, including those of other pools."""
+    """Assemble and run the worker. It enqueues the runs of every schedule, including those of other pools.
+
+    ``parent_fd`` is set only in an isolated (solo) child process, which has one slot and runs no schedules or queue
+    consumers. The mechanism is how the worker learns of due work: from the database, or from wake-up messages (tickets)
+    on a broker. Siblings are the other worker processes of the same supervisor.
+    """
     wrapped_jobs = {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
     if parent_fd is not None and (channel := inherited_channel()) is not None:
         await serve(app, wrapped_jobs, channel)
@@ -400,6 +405,7 @@ class _ReportingMechanism:
     """Wraps the queue backend in an isolated child process, to notify the parent when it first claims a delivery."""
 
     def __init__(self, inner: Mechanism, solo: int) -> None:
+        """Wrap an isolated child's source of deliveries. ``solo`` is the file descriptor of the parent's socket."""
         self._inner = inner
         self.hint, self.wait = inner.hint, inner.wait
         self._parent_fd = solo

@@ -58,6 +58,7 @@ class CleanupPolicies:
         self._policies: dict[str, RetentionPolicy] = {}
         self._has_sweep_handler = False
         self._targets = SweptDatabases(lambda: app.place)
+        """The databases that the policies delete from. The default is the ledger's own."""
         self.sweeps = Sweeps(
             self._policies,
             self._targets,
@@ -68,6 +69,7 @@ class CleanupPolicies:
         )
         jobs = JobQueue(lambda: app.job_handlers, self._prepare, lambda prepared: app.accept(prepared))
         self.upkeep = SweepMaintenance(self._policies, self._targets, jobs).run
+        """The periodic task that maintains the policies' archives and their outboxes of ``after_delete`` jobs."""
 
     def add(self, policies: Mapping[str, Any]) -> None:
         """Register cleanup policies, replacing any with the same name."""
@@ -95,7 +97,7 @@ class CleanupPolicies:
         self._targets.close()
 
     def _partition_state(self, delivery: str) -> str:
-        """Return a partition's state, based on its delivery."""
+        """Return the state of a partition (one job's part of a sweep), given the ID of the delivery that runs it."""
         try:
             disposition = self._app.operations.show(delivery).disposition
         except NotFound:  # not enqueued yet, or already purged

@@ -61,7 +61,11 @@ class Scheduler:
         return self._next_poll_at == 0
 
     def declare(self, stop: threading.Event) -> None:
-        """Record this worker's schedules, so that leaving them to a relay is not mistaken for removing them. Blocks."""
+        """Record that this worker defines its schedules. Blocks.
+
+        With a broker, another process (the relay) runs them. Without this record, the worker would look like a
+        deployment from which they were removed.
+        """
         self.tick_now()  # first skip the due times of any period in which they really were removed
         names = [schedule.name for schedule in self._schedules]
         self._ledger.transact_sync(lambda tx, now: schedules.declare(tx, now, names), "maintenance")
@@ -103,6 +107,7 @@ class Scheduler:
         """
         if state is None or state.timing != str(schedule.timing):
             return state is None or not self._is_overruled(state)
+        # A schedule is busy while its previous run is unfinished.
         can_start = not state.busy or schedule.overlap is Overlap.ALLOW
         if state.next_at <= now and (can_start or schedule.overlap is Overlap.SKIP or state.paused_at is not None):
             return True
@@ -113,11 +118,15 @@ class Scheduler:
         return state.worker < self._worker_number() or not state.live
 
     def _is_overruled(self, state: ScheduleState) -> bool:
-        """Return whether a newer worker defines the schedule's timing."""
+        """Return whether the stored timing wins because a newer, recently seen (``counts``) worker defines it."""
         return state.counts and state.worker > self._worker_number()
 
     def _process_chunk(self, schedule: Schedule, tx: Tx, now: int) -> bool:
-        """Enqueue or skip one chunk of the schedule's elapsed due times, and return whether more may remain."""
+        """Enqueue or skip one chunk of the schedule's elapsed due times, and return whether more may remain.
+
+        In the stored ``state``, due times up to ``decided_at`` are already processed, ``live`` means that the worker
+        that owns the schedule is running, and ``busy`` means that the previous run is unfinished.
+        """
         state = schedules.lock(tx, now, schedule.name)
         if state is None:
             first_due_at = next(schedule.timing.after(now))
@@ -126,6 +135,7 @@ class Scheduler:
             )
             return False
         if state.timing != str(schedule.timing):
+            # The definition has changed. Use this worker's timing, unless a newer worker stored the other one.
             return not self._is_overruled(state) and self._switch_timing(schedule, state, tx, now)
         paused = state.paused_at is not None
         if state.next_at <= now and not state.live:

@@ -28,7 +28,9 @@ class ReturnValue:
 
     def __init__(self, annotation: Callable[[], Any], results: Callable[[], Results] | None) -> None:
         self._annotation = annotation
+        """Returns the task's return annotation, which is resolved on first use."""
         self._results = results
+        """Returns the API that waits for results. None if the task does not store them."""
 
     @cached_property
     def _codec(self) -> Codec:

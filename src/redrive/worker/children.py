@@ -43,7 +43,7 @@ def restore_signals() -> None:
 
 
 def call(function: Callable[..., Any], *args: Any) -> Any:
-    """Call a sync handler, and return only in the calling process."""
+    """Call a sync handler. If it forks and the child returns or raises, exit the child so it cannot act as a worker."""
     caller_pid = pid
     try:
         value = function(*args)
@@ -85,6 +85,7 @@ def _unblock_signals() -> None:
 
 
 def _reset_child() -> None:
+    """In a newly forked child, update the cached process ID and undo the worker's signal handling."""
     global pid
     pid = os.getpid()
     if _original_handlers:

@@ -49,7 +49,9 @@ class AttemptCounters:
 
     def _clear(self) -> None:
         self._groups: dict[_GroupKey, _Group] = {}
+        """The timings of finished attempts, by handler, destination, retry policy and outcome."""
         self._lost: Counter[tuple[str, str]] = Counter()
+        """The number of attempts whose worker was lost, by handler and destination."""
 
     def __bool__(self) -> bool:
         return bool(self._groups or self._lost)
@@ -111,7 +113,11 @@ class AttemptCounters:
         ]
 
     def drain(self) -> tuple[list[EndTally], list[AgesLeft]]:
-        """Return the aggregated counts and reset them."""
+        """Return the statistics collected since the last call, and reset them.
+
+        The first list has attempt counts and durations by handler, destination and outcome. The second has the time
+        that successful deliveries had left before their deadlines, by handler and retry policy.
+        """
         tallies = []
         time_to_deadline: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
         for (handler, destination, version, kind, category, *_), (outcome, times) in self._groups.items():

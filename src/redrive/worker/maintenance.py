@@ -68,6 +68,7 @@ class Maintenance:
     ) -> None:
         self._jobs = jobs
         self._take_turn = take_turn
+        """Claims a shared task for a number of seconds. Returns False if another worker ran it in that period."""
         self._random = random
 
     async def run(self) -> None:
@@ -92,7 +93,7 @@ class Maintenance:
                 failures.record_success()
 
     async def _has_turn(self, job: MaintenanceTask) -> bool:
-        """Return whether this worker should run the task now."""
+        """Return whether this worker should run the task now. If ``turn_s`` is set, only one worker may per period."""
         seconds = job.turn_s
         return seconds is None or await in_thread(lambda stop: self._take_turn(job.name, seconds))()
 

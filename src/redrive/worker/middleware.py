@@ -35,9 +35,11 @@ class Chain(contextlib.ExitStack):
     def __init__(
         self, middleware: Sequence[Middleware], *args: Any, overrides: tuple[type[BaseException], ...] = ()
     ) -> None:
+        """Call each middleware generator with ``args`` and run it up to its ``yield``."""
         super().__init__()
         self.result: Any = None
         self._overrides = overrides
+        """The exception types that middleware may raise after its ``yield`` to replace the call's outcome."""
         with contextlib.ExitStack() as entered:
             for function in middleware:
                 entered.enter_context(self._layer(function(*args)))
@@ -59,6 +61,11 @@ class Chain(contextlib.ExitStack):
         self._resume(generator, None)
 
     def _resume(self, generator: Generator[None, Any, object], error: BaseException | None) -> None:
+        """Run the code after a middleware's ``yield``, passing it the call's result or ``error``.
+
+        A new exception from that code is only logged, unless it is one of the types allowed to replace the outcome
+        (``_overrides``) and the call was not cancelled.
+        """
         try:
             if error is None:
                 generator.send(self.result)

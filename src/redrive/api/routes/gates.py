@@ -122,7 +122,10 @@ def count_in_doubt(caller: Caller, given: InDoubtQuery) -> InDoubtResponse:
 
 
 def _resolve_gate(caller: Caller, gate: Gate) -> Gate:
-    """Resolve a scope. Raises :class:`NotFound` for an unknown name, since pausing it would have no effect."""
+    """Return the scope (gate), such as a tenant or destination, that best matches the name in ``gate``.
+
+    Raises :class:`NotFound` if the ledger has no record of it, since pausing it would have no effect.
+    """
     resolution = caller.app.operations.naming.resolve(gate, actor=caller.actor)
     if not resolution.seen[0]:
         suggestion = None if resolution.near is None else f"did you mean {resolution.near}?"

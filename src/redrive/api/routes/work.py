@@ -131,10 +131,12 @@ async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[Publi
 
 
 def _to_event(request: NewEvent) -> Event:
+    """Convert an event in a request to an :class:`Event`. ``payload_base64`` was already decoded to bytes."""
     payload = request.payload
     if request.payload_base64 is not None:
         payload = request.payload_base64
     elif isinstance(payload, str) and is_json_type(request.content_type):
+        # Encode the string as a JSON value, so that it is not mistaken for JSON text.
         payload = canonical_json(payload)
     identity = _idempotency_key(request.event_id, request.unique, "event_id")
     other_fields = (request.scope, request.content_type, request.occurred_at)
@@ -171,7 +173,8 @@ class RetryPolicy:
             attribute.name: value for attribute in fields(self) if (value := getattr(self, attribute.name)) is not None
         }
         if {attribute.name for attribute in fields(self)} - overrides.keys() == {"count_throttled"}:
-            overrides["count_throttled"] = False  # a complete policy omits this option when it is off
+            # A serialized policy omits this option when it is off, so a complete one must not inherit it.
+            overrides["count_throttled"] = False
         try:
             return replace(base, **overrides)
         except ConfigError as exc:

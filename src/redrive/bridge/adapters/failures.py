@@ -31,7 +31,9 @@ class BrokerErrorFactory:
 
     def __init__(self, name: str) -> None:
         self._name = name
+        """The queue's name."""
         self._quiet_until: dict[str, float] = {}
+        """For each error message, the monotonic time until which it is not logged again."""
 
     def error(self, category: Category, code: str) -> BrokerError:
         """Build an error from a category and an exception's class name or a broker's error code."""

@@ -57,6 +57,7 @@ class SqsAdapter:
         self._client_lock = threading.Lock()
         self._session: Any = None
         self._clients: dict[bool, Any] = {}
+        """boto3 clients, by whether they are for long polling, which needs a longer read timeout."""
         self._urls: dict[str, str] = {}
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
@@ -67,7 +68,10 @@ class SqsAdapter:
         return await self._send(self._settings.queue, entries)
 
     def _with_label(self, message: QueueMessage, name: str, value: str) -> QueueMessage:
-        """Drop the origin of an earlier failure, and set one of redrive's attributes if SQS's limits leave room."""
+        """Return a copy of the message with the attribute ``name`` set, if SQS's count and size limits leave room.
+
+        An existing origin attribute, which names the queue that the message once failed in, is dropped.
+        """
         headers = {key: header for key, header in message.headers.items() if key != ORIGIN_HEADER} | {name: value}
         if len(headers) > SQS_ATTRIBUTES or sqs_size(message.body, headers) > max_bytes(self._settings):
             del headers[name]
@@ -113,6 +117,7 @@ class SqsAdapter:
         ]
 
     def _error_outcome(self, error: BrokerError) -> Outcome:
+        """Log a failed send and return its outcome. The request may have reached SQS (``written``)."""
         outcome = self._failures.outcome(error, written=True)
         return INVALID if error.category is Category.PAYLOAD_INVALID else outcome
 
@@ -193,6 +198,7 @@ class SqsAdapter:
         return QueueDepth(await count(self._settings.queue), await count(self._settings.dead))
 
     async def retry_window_s(self) -> float | None:
+        """Return the seconds that SQS takes to dead-letter a failing message, or None if it never does."""
         attributes = await self._get_attributes(self._settings.queue)
         if not (policy := attributes.get("RedrivePolicy")):
             return None
@@ -209,6 +215,7 @@ class SqsAdapter:
         return [source.rpartition("/")[2] for source in response.get("queueUrls", ())]
 
     async def hazards(self) -> list[Hazard]:
+        """Return the broker settings that can lose messages. None are checked for SQS."""
         return []
 
     async def setup(self) -> list[str]:

@@ -67,7 +67,7 @@ def follow_replay(session: CliSession, view: RedriveView, wait_s: float) -> int:
         session.out.note(f"then start it: redrive release start {view.id}")
     else:
         session.out.document(replay_json(session, view))
-    return 8
+    return 8  # the replay has not finished
 
 
 def watch_and_report(

@@ -47,6 +47,7 @@ def describe_action(one: AuditChange) -> str:
     noun, _, verb = one.entry.action.partition(".")
     if noun == "redrive" and verb in _REPLAY_VERBS:
         return f"{_REPLAY_VERBS[verb]} a replay"
+    # A target with an underscore as its fourth character is an ID, such as dlv_... or dst_...
     return one.did.replace(one.entry.target, "").strip() if one.entry.target[3:4] == "_" else one.did
 
 

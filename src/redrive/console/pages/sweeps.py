@@ -92,7 +92,10 @@ class RunSummary(NamedTuple):
 
 
 def run_badge(one: OccurrenceView) -> Badge:
-    """Return a scheduled run's status badge."""
+    """Return a scheduled run's badge: the state of its delivery, or the reason that it has not run.
+
+    A run whose delivery has been purged is shown as complete.
+    """
     if one.decision == "run":
         return _OUTCOME_BADGES.get(one.disposition or "delivered", _OUTCOME_BADGES["delivered"])
     return _DECISION_BADGES.get(one.decision, _DECISION_BADGES["edited"])

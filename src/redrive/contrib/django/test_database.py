@@ -36,6 +36,7 @@ def _call_after_disconnect(method: Callable[..., object], *args: Any, **kwargs: 
 
 def empty_after_flush(using: str, plan: object = None, **_: object) -> None:
     """Empty a test ledger that was used when ``TransactionTestCase`` flushes its database."""
+    # Django sends post_migrate after both migrate and flush, but only migrate passes a plan.
     is_flush = using == app.config.database and plan is None
     if is_flush and app.has_test_database and app.was_used and not (app.is_sandboxed or app.current_transaction()):
         app.close()

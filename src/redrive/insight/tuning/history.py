@@ -69,15 +69,18 @@ class Timeline:
 
     def __init__(self) -> None:
         self.first_attempts = array("q")
+        """The start time of each delivery's first counted attempt."""
         self.successes = array("q")
+        """The start time of each successful attempt."""
         self._failures = array("q")
+        """The fields of each :class:`FailedDelivery`, one record after another."""
 
     def add(self, failure: FailedDelivery) -> None:
         """Store a failed delivery."""
         self._failures.extend(failure)
 
     def failures(self) -> Iterator[FailedDelivery]:
-        """Iterate over the failed deliveries."""
+        """Iterate over the failed deliveries, by cutting the flat array of their fields into records."""
         return map(FailedDelivery._make, zip(*[iter(self._failures)] * len(FailedDelivery._fields), strict=True))
 
 
@@ -114,7 +117,9 @@ class RetryHistory:
         """The start of the history, if ledger retention shortened it."""
         self.totals = Totals()
         self.timelines = defaultdict[str, Timeline](Timeline)
+        """Attempt times and failures, by destination."""
         self.categories: dict[str, int] = {}
+        """A number for each failure category seen, so that failures can be stored in integer arrays."""
         self.policies: dict[int, Policy] = {}
         """Retry policies by version."""
         self.newest = (0, 0)
@@ -138,7 +143,11 @@ class RetryHistory:
         timeline.successes.fromlist(group.started_at)
 
     def add(self, delivery: HistoryDelivery, attempts: Sequence[HistoryAttempt]) -> None:
-        """Include a delivery."""
+        """Add a delivery to the totals and to its destination's timeline, classified by its first counted attempt.
+
+        Throttled attempts do not count. If the first attempt failed and could be retried, also record how the retries
+        ended.
+        """
         totals = self.totals
         totals.deliveries += 1
         self.arrivals.append(delivery.due_at)

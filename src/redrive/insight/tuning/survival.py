@@ -25,7 +25,7 @@ class Curve(NamedTuple):
     """The probability of still failing after the last step."""
 
     def reaches(self, share: float) -> int:
-        """Return the first step that captures ``share`` of all recoveries."""
+        """Return the first step (attempt number or age bracket) by which the fraction ``share`` of recoveries occur."""
         threshold = share * self.recovered[-1] * (1 - EPSILON)
         return next(step for step, recovered in enumerate(self.recovered) if recovered >= threshold)
 
@@ -50,7 +50,10 @@ class LifeTable:
         return cls(*([sum(step) for step in zip(*column, strict=True)] for column in columns))
 
     def add(self, step: int, weight: float, recovered: bool, lost: bool) -> None:
-        """Record the last observation of a delivery."""
+        """Add a delivery's ``weight`` at the last step (attempt number or age bracket) that it reached.
+
+        It succeeded there (``recovered``), failed for good (``lost``), or neither if its final result is unknown.
+        """
         self.ended[step] += weight
         if recovered:
             self.recovered[step] += weight
@@ -58,22 +61,30 @@ class LifeTable:
             self.lost[step] += weight
 
     def at_risk(self) -> list[float]:
-        """Return the weight that reached each step."""
+        """Return, for each step (attempt number or age bracket), the weighted count of deliveries that reached it."""
         return list(accumulate(reversed(self.ended)))[::-1]
 
     def curve(self) -> Curve:
-        """Estimate recovery. A censored delivery counts only in the steps that it reached."""
-        hazards, gains, failing_share = [], [], 1.0
+        """Estimate the probability that a failing delivery succeeds at, and by, each step (attempt or age bracket).
+
+        The hazard is the chance of success at a step, having reached it. A delivery whose final result is unknown
+        (censored) counts only in the steps that it reached.
+        """
+        hazards, recovered_shares, failing_share = [], [], 1.0
         for at_risk, recovered, lost in zip(self.at_risk(), self.recovered, self.lost, strict=True):
             hazards.append(recovered / at_risk if at_risk else 0.0)
-            gains.append(failing_share * hazards[-1])
+            recovered_shares.append(failing_share * hazards[-1])
             if at_risk:
                 failing_share *= 1 - (recovered + lost) / at_risk
-        return Curve(hazards, list(accumulate(gains)), failing_share)
+        return Curve(hazards, list(accumulate(recovered_shares)), failing_share)
 
 
 def resample(blocks: Sequence[LifeTable]) -> list[Curve]:
-    """Return bootstrap curves. The seed is fixed, so that the same history always gives the same report."""
+    """Return recovery curves of random samples of ``blocks``, for bootstrap confidence intervals.
+
+    Each block covers whole incidents, because failures in one incident are not independent. The seed is fixed, so that
+    the same history always gives the same report.
+    """
     generator = random.Random(0)  # noqa: S311 - not used for security
     return [LifeTable.total(generator.choices(blocks, k=len(blocks))).curve() for _ in range(_RESAMPLES)]
 

@@ -19,7 +19,10 @@ class Tradeoff(NamedTuple):
 
 
 def tradeoffs(recovery: RecoveryEstimate) -> list[Tradeoff]:
-    """Evaluate each cap at which a delivery recovered, and the last observed attempt."""
+    """Estimate the attempts, dead letters and slowest success that different ``max_attempts`` caps would have given.
+
+    The caps are the attempt numbers at which a retry succeeded, and the highest attempt number observed.
+    """
     totals, table = recovery.history.totals, LifeTable.empty(recovery.last_attempt)
     slowest_us = [0] * len(table.ended)
     for failure, _ in recovery.weighted():

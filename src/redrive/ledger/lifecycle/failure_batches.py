@@ -45,7 +45,11 @@ Failure = tuple[AttemptCompletion, int]
 
 
 def group_failures(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKey, list[Failure]]:
-    """Group the failures that change only their own delivery. Each group is in ``seq`` order, to avoid deadlocks."""
+    """Group failed attempts that have the same result, so that one statement can record each group.
+
+    Failures that need more than an update of their own delivery, such as a response that blocks the destination, are
+    left out and recorded one by one. Each group is in ``seq`` order, to avoid deadlocks.
+    """
     failures = sorted((c for c in closings if c.outcome.kind in _FAILURES), key=itemgetter(0))
     if not failures or len({c.seq for c in closings}) < len(closings):  # outcomes of one delivery must stay in order
         return {}
@@ -61,6 +65,7 @@ def group_failures(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKe
         )
         decision = decide(state, outcome, policy, lease.started_at, completion.u)
         cause, flags = decision.cause, decision.flags._value_
+        # _SPECIAL flags mark attempts that were throttled, or that the receiver reported as duplicates.
         if cause is DeadLetterCause.AGE_EXHAUSTED or flags & _SPECIAL:  # a pause may have extended the deadline
             continue
         # Raw values and a plain tuple, because this runs for every failure.

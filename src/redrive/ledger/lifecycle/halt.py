@@ -52,8 +52,10 @@ def find_unattempted_replay(tx: Tx, seq: int, generation: int) -> RequeuedGenera
 def reopen_dead_letter(tx: Tx, now: int, opened: RequeuedGeneration, seq: int, generation: int, fence: int) -> None:
     """Reopen the previous dead letter of a replayed delivery that expired or was returned unstarted.
 
-    The caller must already have marked the delivery dead. The replay updates its counts in its next step.
+    ``opened`` is the replay that requeued it, and ``fence`` is the fencing token of its latest lease. The caller must
+    already have marked the delivery dead. The replay updates its counts in its next step.
     """
+    # The category, actor and reason for the delivery's history.
     entry: Params = (EXPIRED_WHILE_HALTED, None, "expired before its first attempt")
     if opened.stopped:
         entry = (None, opened.decided_by, f"{opened.redrive} is {opened.state}: {opened.decided_why}"[:1000])

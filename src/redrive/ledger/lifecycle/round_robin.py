@@ -26,6 +26,7 @@ class RoundRobin:
 
     def __init__(self) -> None:
         self._last_served: dict[tuple[bool, bool], Route] = {}
+        """The handler version served last, by whether the claim asked for (first attempts, retries)."""
 
     def order(self, routes: Sequence[Route], wants: LaneDemand) -> Sequence[Route]:
         """Rotate the (handler, payload version) pairs so that the next claim starts after the one served last."""

@@ -63,7 +63,8 @@ def policies_of(order: WriteRequest[Any]) -> dict[int, str]:
     if not isinstance(order, EnqueueRequest):
         return {}
     policies = list(map(_POLICY, order.items))
-    return dict(map(_policy_row, dict(zip(map(id, policies), policies, strict=True)).values()))  # hashing is slow
+    # Remove duplicates by object identity, because hashing a policy is slow.
+    return dict(map(_policy_row, dict(zip(map(id, policies), policies, strict=True)).values()))
 
 
 def is_rejected(results: Sequence[EnqueueResult | PublishResult]) -> bool:
@@ -84,7 +85,7 @@ def write_request(tx: Tx, environment: str, order: WriteRequest[R], mode: int = 
 def retry_mode(since: float) -> int:
     """Encode the SQL mode argument that marks an enqueue or publish call as resent after getting no response.
 
-    The value includes ``since``, the seconds elapsed since the call was first sent.
+    The low four bits are flags. The rest hold ``since``, the seconds since the call was first sent, as milliseconds.
     """
     return MODE_RETRY | int(since * 1000) << 4
 
@@ -109,9 +110,10 @@ def accept_each(
 
 
 def send(tx: PsycopgTx, environment: str, order: EnqueueRequest, mode: int) -> Callable[[], dict[int, EnqueueResult]]:
-    """Send a request in pipeline mode, with its policies.
+    """Send an enqueue request and its retry policies to the server without waiting for the result (pipeline mode).
 
-    Return a function that reads the results of the items that were not created, by index.
+    Return a function that reads the results of the items that were not created, by index. ``mode`` is a bit mask of the
+    ``MODE_`` flags.
     """
     items = order.items
     params = _accept_params(environment, items, [1] * len(items), order.path, order.producer, mode, policies_of(order))
@@ -120,17 +122,22 @@ def send(tx: PsycopgTx, environment: str, order: EnqueueRequest, mode: int) -> C
 
 
 def _decode_enqueued(item: NewDelivery, row: Row) -> EnqueueResult:
-    _, seq, decided, info, state = row
+    """Convert a row of the enqueue statement to a result. A duplicate's result includes the existing job's state."""
+    _, seq, decided, rejection, state = row
     if decided == "created":
         return tuple.__new__(EnqueueResult, (seq, item.delivery_id, _CREATED, None))  # twice as fast as the constructor
-    result = EnqueueResult(seq, item.delivery_id, AcceptResult(decided), parse_rejection(info))
+    result = EnqueueResult(seq, item.delivery_id, AcceptResult(decided), parse_rejection(rejection))
     return MatchedJob.of(result, state=state) if result.decided is AcceptResult.DUPLICATE else result
 
 
 def _accept(
     tx: Tx, environment: str, requests: Sequence[EnqueueRequest], mode: int, policies: dict[int, str]
 ) -> list[list[EnqueueResult]]:
-    """Insert the deliveries of several enqueue requests in one statement, and return each request's results."""
+    """Insert the deliveries of several enqueue requests in one statement, and return each request's results.
+
+    ``mode`` is a bit mask of the ``MODE_`` flags, and ``policies`` has the retry policies to store, by version. Each
+    delivery is sent with the number of its request, so that a conflict affects only that request.
+    """
     items = [item for request in requests for item in request.items]
     if not items:
         return [[] for _ in requests]
@@ -154,7 +161,11 @@ def _accept_params(
     mode: int,
     policies: dict[int, str],
 ) -> Params:
-    """Pack deliveries into the enqueue statement's parameters, sending each set of shared fields only once."""
+    """Pack deliveries into the enqueue statement's parameters, sending each set of shared fields only once.
+
+    ``call_numbers`` gives each delivery's request. ``path`` and ``producer`` identify the caller, and ``mode`` is a bit
+    mask of the ``MODE_`` flags.
+    """
     kinds: dict[tuple[Any, ...], int] = {}
     kind_numbers: list[int] = []
     for shared_fields, run in groupby(items, _KIND):  # comparing neighbours is faster than hashing each policy
@@ -174,6 +185,7 @@ def _accept_params(
         path,
         producer,
         mode,
+        # Whether queue depth limits apply. Work that redrive generates itself is exempt.
         path != ENGINES_PATH,
     )
 
@@ -195,7 +207,11 @@ def _encode_kind(
     merge: Merge | None,
     budget: tuple[int, int] | None,
 ) -> str:
-    """Encode as JSON the fields that a group of new deliveries share, for the SQL ``kinds`` parameter."""
+    """Encode as JSON the fields that a group of new deliveries share, for the SQL ``kinds`` parameter.
+
+    ``route``, ``flow`` and ``share`` are IDs for fair scheduling: of the handler version, of its queue for this
+    destination and tenant, and of the tenant. ``budget`` overrides the policy's attempt limit and deadline.
+    """
     attempts, deadline = budget or (policy.max_attempts, None)
     kind = {
         "handler": handler,
@@ -238,6 +254,7 @@ def _publish(tx: Tx, environment: str, requests: Sequence[PublishRequest], mode:
         first_request.path,
         first_request.producer,
         mode,
+        # Whether queue depth limits apply. Events that redrive generates itself are exempt.
         first_request.path != ENGINES_PATH,
     )
     rows = iter(tx.rows(sql("publish"), params))
@@ -263,6 +280,11 @@ def _event_header(event: EventToInsert) -> dict[str, Any]:
 def _decode_published(
     event: EventToInsert, _: int, seq: int, decision_text: str, seqs: str, ids: str, info: str | None
 ) -> PublishResult:
+    """Convert a row of the publish statement to an event's result.
+
+    ``seqs`` (comma-separated) and ``ids`` (concatenated, in hex) identify the event's deliveries. ``info`` describes a
+    rejection by a queue depth limit, if any.
+    """
     decided = AcceptResult(decision_text)
     raw_ids = bytes.fromhex(ids)
     delivery_seqs = map(int, seqs.split(",")) if seqs else ()

@@ -371,6 +371,10 @@ def _read_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
 def _pending_migrations(
     version: int, installed_functions: install.InstalledFunctions | None, *, finish: bool = False
 ) -> PendingMigrations:
+    """Return the migrations to apply now, and those that wait for ``redrive migrate --finish``.
+
+    If none is due but the SQL functions are outdated, a pseudo-migration stands for reinstalling them.
+    """
     todo, second_phase = migration_rules.pending_migrations(migrations(), version, finish=finish)
     return PendingMigrations(
         todo or ((install.functions_migration(),) if install.is_outdated(installed_functions) else ()), second_phase

@@ -36,18 +36,27 @@ class PostgresRotation:
     def __init__(self) -> None:
         self.round_robin = RoundRobin()
         self._at: dict[tuple[int, int], tuple[int, int]] = {}
+        """The tenant served last and its unused quota, by handler version and lane (such as retries)."""
         self._last_flows: OrderedDict[tuple[int, int], int] = OrderedDict()
-        """The flow served last, by tenant share and queue (route and lane)."""
+        """The flow (a tenant's queue for one destination) served last, by tenant ID and by handler version and lane."""
         self._sorted_keys: list[tuple[int, int]] = []
+        """The keys of ``_last_flows``, sorted."""
         self._lows: dict[int, int] = {}
+        """The index position at which to resume reading each backlogged flow, to skip dead index entries."""
         self._lows_reset_at = float("-inf")
         self._empty_claims = 0
+        """The number of consecutive empty claims that were retried immediately."""
         self._next_poll_at: int | None = None
+        """The earliest time to poll again that those claims reported."""
         self._newest_seq: int | None = None
         """The newest delivery that the worker last claimed, or saw another worker claim."""
 
     def params(self, routes: Iterable[int], want: int) -> Params:
-        """Return the worker's round-robin positions as nine parameters of the ``reserve`` claim query."""
+        """Return the worker's round-robin positions as nine parameters of the ``reserve`` claim query.
+
+        Four arrays give the tenant (share) served last for each handler version (route) and lane. Three give the queue
+        (flow) served last for the upcoming tenants. Two give the index positions at which backlogged queues resume.
+        """
         now = time.monotonic()
         if now - self._lows_reset_at >= FULL_SCAN_INTERVAL_S:
             self._lows.clear()
@@ -67,12 +76,17 @@ class PostgresRotation:
         )
 
     def _upcoming_keys(self, current_shares: Sequence[int], limit: int) -> list[tuple[int, int]]:
-        """Return the keys of the saved queue positions of the tenants that come next in the round robin."""
+        """Return the keys of the saved queue positions of the tenants that come next in the round robin.
+
+        Keys start with the tenant's ID (share). Up to ``limit`` are taken from each of ``current_shares`` on, wrapping
+        around.
+        """
         sorted_keys = self._sorted_keys
         if len(sorted_keys) <= limit or not current_shares:
             return sorted_keys[:limit]
         keys: set[tuple[int, int]] = set()
         for share in current_shares:
+            # Find this tenant's first key. 1 << 63 exceeds any queue ID.
             start = bisect_right(sorted_keys, (share - 1, 1 << 63))
             keys.update(sorted_keys[start : start + limit])
             keys.update(sorted_keys[: max(0, start + limit - len(sorted_keys))])
@@ -83,6 +97,9 @@ class PostgresRotation:
 
         Immediate retries are bounded so that blocked work cannot cause a busy loop. The time returned is the earliest
         reported by any claim in the series.
+
+        ``brought`` is the number of deliveries that the claim returned. In its ``info``, ``more`` means that the search
+        was cut short, and ``look_at`` is when to poll again.
         """
         if brought or not (info["more"] or self._empty_claims):
             self._empty_claims, self._next_poll_at = 0, None
@@ -95,7 +112,10 @@ class PostgresRotation:
         return bool(info["more"] and brought), poll_at
 
     def is_overtaken(self, info: dict[str, Any], leases: Sequence[Lease]) -> bool:
-        """Return whether the claim was empty because another worker has promptly claimed a new delivery."""
+        """Return whether the claim was empty because another worker has promptly claimed a new delivery.
+
+        ``info["rival"]`` is that delivery's seq. It counts only once, and not if this worker claimed it.
+        """
         if leases:
             self._newest_seq = max(lease.seq for lease in leases)
         elif info["rival"] not in (None, self._newest_seq):
@@ -104,7 +124,11 @@ class PostgresRotation:
         return False
 
     def save_positions(self, info: dict[str, Any]) -> None:
-        """Save the round-robin positions that a claim query returned in ``info``, for the next claim to resume from."""
+        """Save the round-robin positions that a claim query returned in ``info``, for the next claim to resume from.
+
+        ``at`` has the tenant (share) served last for each handler version (route) and lane. ``flows`` is a flat list of
+        triples with each tenant's queue served last. ``low_flows`` and ``low_ats`` give where backlogged queues resume.
+        """
         for route, lane, share, remaining in info["at"]:
             self._at[route, lane] = (share, remaining)
         flows = info["flows"]

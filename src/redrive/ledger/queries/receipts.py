@@ -48,7 +48,10 @@ class _Sibling(NamedTuple):
     """When each earlier URL was replaced and whether it was on the receiver's server, oldest first."""
 
     def verdict(self, tx: Tx, seq: int, disposition: int, attempted_at: int | None) -> EffectVerdict:
-        """Return whether one of this destination's deliveries reached the receiver, or is going to."""
+        """Return whether a delivery to this destination reached, or will reach, the URL of the one being checked.
+
+        A delivery attempted before this destination's URL changed is judged by the URL that it had then.
+        """
         if disposition in _PENDING and self.has_same_url and not self.row.removed:
             return EffectVerdict.APPLIED
         effect = _effect(tx, seq, disposition)
@@ -64,6 +67,7 @@ class _Sibling(NamedTuple):
 
 
 def _effect(tx: Tx, seq: int, disposition: int) -> EffectVerdict:
+    """Return whether a delivery in the state ``disposition`` took effect at its receiver: yes, no or unknown."""
     if disposition in _SUCCESSFUL:
         return EffectVerdict.APPLIED
     if disposition == Disposition.LEASED:
@@ -75,6 +79,7 @@ class Receipts:
     """The deliveries to a destination's URL through other destinations of its tenant. Valid for one transaction."""
 
     def __init__(self, tx: Tx, destination: DestinationRow) -> None:
+        """Find the tenant's other destinations (siblings) that have this URL, or once had a URL on the same server."""
         self._tx = tx
         address = _parse_address(destination.url)
         earlier_urls: defaultdict[str, list[tuple[int, bool]]] = defaultdict(list)
@@ -93,7 +98,10 @@ class Receipts:
         ]
 
     def verdict(self, event: str) -> EffectVerdict:
-        """Return whether the receiver got the event with this ``evt_`` ID. A pending delivery counts as received."""
+        """Return whether another destination (sibling) sent the event with this ``evt_`` ID to the same URL.
+
+        A pending delivery counts as sent. The strongest verdict among the deliveries wins.
+        """
         event_id, verdicts = from_text("evt", event), set[EffectVerdict]()
         for sibling in self._siblings:
             tenant, destination_id = sibling.row.tenant, sibling.row.destination_id

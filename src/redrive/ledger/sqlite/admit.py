@@ -64,7 +64,7 @@ def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> DepthLim
 
 
 def count_refused(tx: Tx, path: str) -> None:
-    """Count a rejected call, unless it ran in the application's transaction."""
+    """Count an enqueue that a queue depth limit rejected, unless ``path`` shows it used the caller's transaction."""
     if path != admission.CALLERS_PATH:
         tx.run(sql("rejection_count"), (TooMuchWaiting.code, 1))
 
@@ -77,7 +77,11 @@ def _queues(item: NewDelivery) -> Iterator[_Queue]:
 
 
 def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
-    """Count the waiting deliveries in a queue, stopping at ``limit``."""
+    """Count the waiting deliveries of ``item``'s tenant, handler or destination (``queue``), stopping at ``limit``.
+
+    The index uses numeric IDs: a route is a handler version, a share is a tenant, and a flow is a route's queue for one
+    destination and tenant.
+    """
     kind = queue.gate.kind
     versions = admission.versions_of(item.envelope_version)
     share = identity.compute_share_id(item.tenant)
@@ -107,15 +111,19 @@ def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
 
 
 def _build_refusal(tx: Tx, now: int, queue: _Queue, max_waiting: int, waiting: int, needed: int) -> DepthLimitRejection:
-    """Describe an enqueue rejected by a queue depth limit, with the queue's recent throughput and pauses."""
+    """Describe an enqueue rejected by a queue depth limit, with the queue's recent throughput and pauses.
+
+    ``queue.gate`` is the tenant, destination or handler whose limit was hit. It has ``waiting`` deliveries, and the
+    enqueue would add ``needed`` more.
+    """
     gate = queue.gate
     destination = gate.name if gate.kind is GateKind.DESTINATION else ""
-    closed_until = tx.rows(sql("closed_until"), (now, queue.handler, destination, queue.tenant))[0][0]
+    blocked_until = tx.rows(sql("closed_until"), (now, queue.handler, destination, queue.tenant))[0][0]
     tenant = None if gate.kind is GateKind.HANDLER else queue.tenant
-    finished_count, since = tx.rows(sql("room"), (tenant, now - admission.WINDOW_US, now))[0]
+    recent_attempts, since = tx.rows(sql("room"), (tenant, now - admission.WINDOW_US, now))[0]
     scope_name = _display_name(tx, gate)
     return admission.describe_rejection(
-        gate, scope_name, max_waiting, waiting, needed, now, closed_until or 0, finished_count, now - (since or now)
+        gate, scope_name, max_waiting, waiting, needed, now, blocked_until or 0, recent_attempts, now - (since or now)
     )
 
 

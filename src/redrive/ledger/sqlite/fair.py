@@ -51,6 +51,7 @@ class _TenantScan:
     origin: Place | None = None
     """The starting position, or None to start a new scan."""
     around: bool = False
+    """Whether the scan has passed the last tenant and restarted at the first."""
     look_at: int | None = None
     """The earliest time at which a limit encountered by the scan allows work again."""
 
@@ -87,16 +88,20 @@ class _Flow:
     several: bool = False
     """Whether the tenant has other flows."""
     judged: bool = False
+    """Whether ``limiting``, ``weight`` and ``closed`` have been loaded."""
     limiting: Sequence[GateRow] = ()
     weight: int = 1
     closed: bool = False
+    """Whether the flow is blocked or excluded, so that this claim takes nothing from it."""
     part: float = 1.0
     """The tenant's weight divided by its number of flows."""
     quota: int = 0
     seqs: Sequence[int] = ()
     """The next due deliveries that are not yet selected, at most ``read`` of them."""
     read: int = 0
+    """The number of deliveries requested from the database, minus those selected since."""
     taken: int = 0
+    """The number of deliveries that this claim has selected from the flow."""
     denied: bool = False
     """Whether a limit throttled some of this flow's deliveries."""
 
@@ -107,6 +112,11 @@ class FairSelection:
     def __init__(
         self, tx: RawTx, now: int, turns: SqliteRotation, want: int, without: Sequence[tuple[str, str]] = ()
     ) -> None:
+        """Prepare to select up to ``want`` deliveries, except for the (handler, destination) pairs in ``without``.
+
+        ``turns`` is the worker's round-robin position. A route is a handler version, and a flow is a route's queue for
+        one destination and tenant.
+        """
         self._tx, self._now, self._rotation, self._batch_size = tx, now, turns, want
         self._excluded_json = json.dumps(without) if without else None
         self.limits = ClaimLimits(tx, now, want)
@@ -115,6 +125,7 @@ class FairSelection:
         self._blocked_routes: set[int] = set()
         """Routes whose handler is blocked or at its limit."""
         self._candidates: dict[tuple[int, int, int, int], _Flow] = {}
+        """The flows seen so far, by route, lane (first attempts, retries or replays), tenant ID and flow ID."""
         self._idle_flows: list[tuple[int, int, int, int]] = []
         """Active flows with no due deliveries."""
         self._drained_flows: list[tuple[int, int, int, int]] = []
@@ -123,6 +134,7 @@ class FairSelection:
         self.is_truncated = False
         """Whether the search stopped before visiting every flow."""
         self.solo = False
+        """Whether a due delivery must run in an isolated process."""
 
     @property
     def _max_examined(self) -> int:
@@ -134,7 +146,11 @@ class FairSelection:
         return self._batch_size - len(self.seqs)
 
     def choose(self, routes: Sequence[int], wants: LaneDemand) -> None:
-        """Select due deliveries into ``seqs``, dividing the batch among replays, retries and first attempts."""
+        """Select due deliveries into ``seqs``, dividing the batch among replays, retries and first attempts.
+
+        A line is a (route, lane) pair: a handler version's first attempts (lane 0), retries (1) or replays (2). Queues
+        that run out of due deliveries are put to sleep, which hides the rest from claims until they are due.
+        """
         has_limits, lines, self.solo, next_wake_at = self._read_queue_state(routes)
         if next_wake_at is not None and next_wake_at <= self._now:
             self._tx.run(sql("fair_wake"), (self._now, MAX_WAKEUPS))
@@ -165,12 +181,17 @@ class FairSelection:
             self.is_truncated = self.is_truncated or (next_wake_at is not None and next_wake_at <= self._now)
 
     def choose_solo(self, routes: Sequence[int]) -> None:
-        """Fill ``seqs`` with deliveries that must run in an isolated process."""
+        """Fill ``seqs`` with deliveries that must run in an isolated process.
+
+        ``routes`` are the handler versions to try. ``limits.bar`` is set when a global or handler-wide limit is
+        reached.
+        """
         self._has_limits = self._read_queue_state(routes)[0]
         for route in routes:
             for seq in self._query_json("fair_solo", (route, self._now, 256)):
                 if self._remaining <= 0 or self.limits.bar is not None:
                     break
+                # Treat the delivery as a queue of one, so that the usual limit checks apply.
                 flow = _Flow(seq, 0, seqs=[seq])
                 if self._has_limits:
                     self._load_limits([flow])
@@ -190,7 +211,9 @@ class FairSelection:
     def _select_from_lane(self, line: Line, quota: int) -> int:
         """Select up to ``quota`` due deliveries across the tenants in the queue ``line``, and return the count.
 
-        Quota that one tenant or destination leaves unused goes to the others.
+        ``line`` is a handler version and a lane (first attempts, retries or replays). Quota that one tenant or
+        destination leaves unused goes to the others. ``limits.bar`` is set when a global or handler-wide limit is
+        reached.
         """
         count_before, target = len(self.seqs), len(self.seqs) + quota
         if quota <= 0 or self._is_blocked(line[0]):
@@ -211,6 +234,10 @@ class FairSelection:
 
     def _select_round_robin(self, line: Line, target: int, backlog_flows: list[_Flow]) -> bool:
         """Select deliveries from tenants by weighted round robin, resuming where the previous claim stopped.
+
+        A share is a tenant's ID, a flow is one of its queues, and its turn is the number of deliveries that it may
+        take. The cursor is the tenant served last, with the unused part of its turn. Selection stops when ``seqs`` has
+        ``target`` entries. Queues that may have more are added to ``backlog_flows``.
 
         Returns whether any tenant's queue was left unvisited.
         """
@@ -247,6 +274,7 @@ class FairSelection:
             }
             weights = {share: max(flow.weight for flow in group) for share, group in ready_flows.items()}
             resumed = turn_left if last_share in weights else 0
+            # If one batch has all the tenants, divide the whole claim among them. Otherwise give fixed turns.
             if is_last_batch and step == 0:
                 turns, next_cursor = allocate_leases(
                     weights, last_share, resumed, self._estimate_allowed(flows, target - len(self.seqs))
@@ -283,9 +311,12 @@ class FairSelection:
     def _serve_tenant(
         self, line: Line, tenant_flows: list[_Flow], turn: int, target: int, backlog_flows: list[_Flow]
     ) -> tuple[int, bool]:
-        """Select up to ``turn`` deliveries from one tenant's queues.
+        """Select up to ``turn`` deliveries from one tenant's queues (flows), stopping when ``seqs`` reaches ``target``.
 
         Returns the unused part of ``turn``, and whether the tenant was throttled by a limit that this claim used up.
+
+        A flow is ``closed`` if it is blocked, and ``denied`` if a limit cut its selection short. Other flows that may
+        have more deliveries are added to ``backlog_flows``.
         """
         denied, all_blocked = False, all(flow.closed for flow in tenant_flows)
         nonempty_flows: list[_Flow] = []
@@ -298,6 +329,7 @@ class FairSelection:
             count = self._select_from_flow(flow, requested)
             turn -= count
             denied = denied or (flow.denied and any(gate.used for gate in flow.limiting))
+            # If the tenant has several flows, start after this one next time, unless it missed its turn.
             if flow.several and (count or all_blocked or (requested > 0 and not denied)):
                 self._rotation.remember(line, flow.share, flow.flow)
             if not flow.closed and not flow.denied:
@@ -316,7 +348,11 @@ class FairSelection:
     def _tenant_batches(
         self, line: Line, start_share: int, batch_size: int, min_quota: int
     ) -> Iterator[tuple[list[Share], bool]]:
-        """Yield (tenants, is last batch) in growing batches, starting after ``start_share`` and wrapping once."""
+        """Yield (tenants, is last batch) in growing batches, starting after ``start_share`` and wrapping once.
+
+        Tenants are ordered by their numeric ID (share). One with a single queue comes with up to ``min_quota`` due
+        seqs.
+        """
         after, has_wrapped = start_share, False
         while True:
             batch: list[Share] = []
@@ -338,7 +374,11 @@ class FairSelection:
             after, batch_size = batch[-1][0], max(batch_size, min(LIMITED_SCAN_SIZE, batch_size * 4))
 
     def _next_flows(self, line: Line, shares: Sequence[Share], limit: int, min_quota: int) -> tuple[list[_Flow], bool]:
-        """Return up to ``limit`` queues per tenant, starting after the one served last, and whether more exist."""
+        """Return up to ``limit`` queues per tenant, starting after the one served last, and whether more exist.
+
+        Each of ``shares`` is a tenant's ID, its first and last queue (flow) ID and, if it has only one queue, up to
+        ``min_quota`` due seqs. A second query wraps around to the first queues of tenants that have too few.
+        """
         flow_ids = [[first] if first == last else [] for _, first, last, _ in shares]
         multi_flow = [(i, share[0]) for i, (share, ids) in enumerate(zip(shares, flow_ids, strict=True)) if not ids]
         if multi_flow:
@@ -369,7 +409,12 @@ class FairSelection:
         return self._candidates.get(key) or self._candidates.setdefault(key, _Flow(share, flow))
 
     def _scan_all_flows(self, line: Line, target: int) -> None:
-        """Scan every tenant's queues for deliveries to claim, resuming where the previous scan stopped."""
+        """Scan every tenant's queues for deliveries to claim, resuming where the previous scan stopped.
+
+        A place is a (tenant ID, queue ID) pair. The scan starts at ``scan.origin``, wraps once (``scan.around``) and is
+        complete when it returns there. ``scan.look_at`` carries over the earliest time at which a limit allows work
+        again.
+        """
         scan = self._rotation.walks.setdefault(line, _TenantScan())
         if scan.origin is None:
             scan.origin, scan.around, scan.look_at = scan.at, False, None
@@ -392,6 +437,7 @@ class FairSelection:
             scan.at = START_CURSOR if reached_end else places[-1] if places else scan.at
             candidates = [self._candidate(line, *place) for place in places]
             self._ensure_limits_loaded(line, candidates)
+            # Skip queues that are blocked, throttled, or were read and found empty.
             eligible = [
                 flow for flow in candidates if not (flow.closed or flow.denied or (flow.read and not flow.seqs))
             ]
@@ -410,7 +456,11 @@ class FairSelection:
         scan.look_at = self.limits.next_check_at
 
     def _load_due(self, line: Line, flows: Sequence[_Flow]) -> None:
-        """Load the next due deliveries of each queue in ``flows``, up to that queue's quota."""
+        """Load the next due deliveries of each queue in ``flows``, up to that queue's quota.
+
+        ``flow.read`` is how many were already requested, and ``flow.taken`` is how many were selected and must be
+        skipped. Queues with the same limit and offset share a query.
+        """
         groups: dict[tuple[int, int], list[_Flow]] = {}
         for flow in flows:
             if flow.quota > flow.read:
@@ -442,7 +492,10 @@ class FairSelection:
             flow.weight = max((gate.weight for gate in flow_gates if gate.kind == GateKind.TENANT), default=1)
 
     def _estimate_allowed(self, flows: Sequence[_Flow], wanted_count: int) -> int:
-        """Estimate how many deliveries, up to ``wanted_count``, the limits let these queues start."""
+        """Estimate how many deliveries, up to ``wanted_count``, the limits let these queues start.
+
+        Each queue that is not blocked (``closed``) contributes its tightest limit (gate). A shared limit counts once.
+        """
         tightest_limits: dict[int, int] = {}
         for flow in flows:
             if not flow.closed and not flow.limiting:
@@ -452,7 +505,10 @@ class FairSelection:
         return max(1, min(wanted_count, sum(tightest_limits.values())))
 
     def _select_from_flow(self, flow: _Flow, limit: int) -> int:
-        """Select up to ``limit`` of the deliveries loaded from one queue, within its limits, and return the count."""
+        """Select up to ``limit`` of the deliveries loaded from one queue, within its limits, and return the count.
+
+        Sets ``flow.denied`` if a rate or concurrency limit cut the selection short. A ``closed`` queue is blocked.
+        """
         flow.denied = False
         if flow.closed or limit <= 0 or not flow.seqs:
             return 0
@@ -468,7 +524,11 @@ class FairSelection:
         return count
 
     def _fill_batch(self, line: Line, target: int, backlog_flows: list[_Flow]) -> None:
-        """Fill the rest of the worker's batch from the queues that still have due deliveries."""
+        """Fill the rest of the worker's batch from the queues that still have due deliveries.
+
+        Two passes divide the free slots by tenant weight, and a last pass takes deliveries from any queue that has
+        them.
+        """
         for even in (True, True, False):
             if len(self.seqs) < target and backlog_flows:
                 backlog_flows = self._distribute_quota(line, backlog_flows, target, even=even)
@@ -477,6 +537,9 @@ class FairSelection:
         """Select more deliveries from these queues, and return the queues that may be able to supply more.
 
         The remaining slots are divided by tenant weight if ``even`` is set, and otherwise filled greedily.
+
+        ``flow.part`` is a queue's part of its tenant's weight. A queue is drained if it returned fewer deliveries than
+        were requested (``flow.read``), and ``denied`` if a limit throttled it.
         """
         needed, total_weight = target - len(self.seqs), sum(flow.part for flow in flows)
         for flow in flows:

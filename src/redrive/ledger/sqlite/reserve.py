@@ -31,7 +31,11 @@ def reserve(
     solo: bool,
     without: Sequence[tuple[str, str]] = (),
 ) -> ClaimResult:
-    """Lease up to ``wants`` due deliveries, trying handler versions (``routes``) in order and tenants fairly."""
+    """Lease up to ``wants`` due deliveries, trying handler versions (``routes``) in order and tenants fairly.
+
+    ``turns`` is the worker's round-robin position. ``solo`` selects only deliveries that need an isolated process, and
+    ``without`` excludes (handler, destination) pairs. Probes are leases that test a half-open circuit breaker.
+    """
     while True:
         choice = FairSelection(tx, now, turns, wants.fresh if solo else sum(wants), without)
         if solo:
@@ -80,8 +84,10 @@ def _read_leases(tx: RawTx, seqs: Sequence[int], started_at: int, until: int) ->
     # Converting whole columns keeps the loop over the rows out of Python.
     columns: list[Iterable[Any]] = list(zip(*rows, strict=True))
     priority, available_at = columns.pop(), columns.pop()
+    # Column 15 has the payload lengths. Replace them with slices of the concatenated payloads.
     offsets = [0, *accumulate(columns[15])]
     columns[15] = map((payloads or b"").__getitem__, map(slice, offsets, offsets[1:]))
+    # The delivery ID (1), payload hash (16) and event ID (18) are in hex. The lease's times are inserted at 11.
     columns[1], columns[16] = map(bytes.fromhex, columns[1]), map(bytes.fromhex, columns[16])
     columns[18] = [bytes.fromhex(event_id) if event_id else None for event_id in columns[18]]
     columns[11:11] = repeat(started_at), repeat(until)
@@ -90,7 +96,10 @@ def _read_leases(tx: RawTx, seqs: Sequence[int], started_at: int, until: int) ->
 
 
 def extend(tx: RawTx, now: int, worker: int, leases: Collection[tuple[int, ...]], lease_us: int) -> set[int]:
-    """Extend the leases that the worker still holds, and return the seqs of those it has lost."""
+    """Extend the leases that the worker still holds, and return the seqs of those it has lost.
+
+    Each lease is identified by its delivery's seq, its fencing token and, optionally, its start time.
+    """
     workers.require_registered(tx, worker)
     statement, until = sql("extend"), now + lease_us
     lost_seqs = {

@@ -29,7 +29,7 @@ def sql(name: str) -> Statement:
 
 
 def parse_numbered_sql(text: str) -> Statement:
-    """Convert SQL with numbered parameters to a :class:`Statement`."""
+    """Replace numbered placeholders such as ``?2`` with ``?``, recording in ``order`` which value each one takes."""
     text = strip_comments(text)
     order = tuple(int(number) - 1 for number in _NUMBERED.findall(text))
     statement = Statement(_NUMBERED.sub("?", text))

@@ -96,9 +96,10 @@ def pages(ledger: Ledger, selection: HistoryFilter) -> Iterator[HistoryPage]:
 
 
 def _read_page(tx: Tx, selection: HistoryFilter, lowest: int, below: int) -> tuple[HistoryPage, int | None]:
-    """Read one page, and return it with the next page's ``below``, or None after the last page."""
+    """Read the newest deliveries before the seq ``below``. Also return the next ``below``, or None at the end."""
     prefer_index_scans(tx, sort=False)
     successes, deliveries, next_below = _read_deliveries(tx, selection, lowest, below)
+    # Each lease is an attempt. If the deliveries have too many for one page, read a shorter range again.
     fit_count = bisect_left(list(accumulate(delivery.leases for delivery in deliveries)), PAGE_ATTEMPTS) + 1
     if fit_count < len(deliveries):
         next_below = deliveries[fit_count - 1].seq
@@ -111,7 +112,11 @@ def _read_page(tx: Tx, selection: HistoryFilter, lowest: int, below: int) -> tup
 def _read_deliveries(
     tx: Tx, selection: HistoryFilter, lowest: int, below: int
 ) -> tuple[list[Successes], list[HistoryDelivery], int | None]:
-    """Read the newest deliveries in a range of seqs. Also return the lowest seq scanned, if more may follow."""
+    """Read the newest page of deliveries with ``lowest <= seq < below``.
+
+    Return those that succeeded at once (in groups), the others (one by one), and the lowest seq scanned if more may
+    follow.
+    """
     bounds = (lowest, below, PAGE_DELIVERIES)
     filters = (selection.since, selection.handler, selection.tenant)
     if selection.destination is None:

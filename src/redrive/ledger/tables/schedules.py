@@ -75,8 +75,8 @@ def next_wakeup_at(tx: Tx, now: int, names: Container[str] | None = None) -> int
 def _needed_at(tx: Tx, now: int, schedule: ScheduleState) -> int | None:
     """Return when a worker is needed for a schedule's next due time, or None if the schedule was removed.
 
-    A missed due time counts until a worker has run since, and for at least an hour. That worker may belong to another
-    application, so each later due time also counts for an hour.
+    A missed due time keeps asking for a worker for at least an hour, and until some worker has run. If the schedule has
+    still not advanced, that worker may belong to another application, so later due times ask in the same way.
     """
     if schedule.next_at > now - HOUR:
         return schedule.next_at
@@ -100,8 +100,10 @@ def lock(tx: Tx, now: int, name: str) -> ScheduleState | None:
 def last_undeclared_at(tx: Tx, standing: ScheduleState, worker: int = 0) -> int | None:
     """Return the last time that the application ran without this schedule, or None if it has not.
 
-    Only workers newer than the schedule's last worker count, excluding the caller ``worker``, which defines it again. A
-    worker belongs to the same application if it has the schedule's handler or shares one with that last worker.
+    This detects a schedule that was removed from the code. It looks for workers of the same application that are newer
+    than the schedule's last worker (``standing.worker``), other than the calling ``worker``.
+
+    A worker belongs to the same application if it has the schedule's handler or shares one with that last worker.
     Built-in handlers are ignored, so the result is always None for an application that has no others.
     """
     previous_handlers = {
@@ -131,6 +133,7 @@ def declare(tx: Tx, now: int, names: Iterable[str]) -> None:
 
 
 def _declaration_key(name: str) -> str:
+    """Return the key of the ``maintenance`` row that records when a worker last declared the schedule."""
     return f"declaring schedule {name}"
 
 
@@ -146,6 +149,7 @@ def insert_schedule(tx: Tx, now: int, name: str, timing: str, handler: str, work
 def save_progress(tx: Tx, standing: ScheduleState) -> None:
     """Store a schedule's progress, timing and owning worker."""
     row = (standing.decided_at, standing.next_at, standing.run_seq)
+    # The first four fields are the name, timing, handler and worker.
     tx.run(sql("schedule_decided"), (*standing[:4], *row))
 
 

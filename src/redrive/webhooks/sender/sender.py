@@ -150,6 +150,11 @@ class Sender:
     async def _dial(
         self, pools: Pools, request: Request | PreparedRequest, total_at: float
     ) -> SenderConnection | TransportFailure:
+        """Open a connection by the deadline ``total_at``, and return it or the failure.
+
+        The caller has reserved a slot, which counts against the pool's connection limits. A working connection takes
+        over that slot, and any failure frees it.
+        """
         pool = pools.pool(request.endpoint)
         try:
             connection = await self._dialler.dial(pools, pool, request.timeouts, total_at)
@@ -166,6 +171,7 @@ class Sender:
         if self._closed:
             connection.close()
             return _CLOSED
+        # Before a request, a readable socket means that the server has closed it or sent something, so check it.
         if not connection.readable() or await self._recheck(connection) is not None:
             return connection
         phase = Phase.TLS if connection.secure else Phase.CONNECT
