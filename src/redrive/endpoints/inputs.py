@@ -95,13 +95,13 @@ def read_event_types(raw: object, catalog: Sequence[CatalogEntry], current: Sequ
 
 def read_description(raw: object) -> str:
     """Validate a description, which may be empty."""
-    text = string(raw, "description").strip()
+    text: str = string(raw, "description").strip()
     return text and check_label(text, "description")
 
 
 def read_secret(raw: object, signatures: Iterable[str], schemes: Mapping[str, Scheme]) -> str:
     """Validate an imported signing secret: any single line of text that the endpoint's formats can use."""
-    secret = string(raw, "secret")
+    secret: str = string(raw, "secret")
     if not 1 <= len(secret) <= MAX_SECRET_LENGTH or not secret.isprintable():
         raise InvalidInput(
             f"a secret must be 1 to {MAX_SECRET_LENGTH:,} characters, without line breaks or control characters",

@@ -201,7 +201,7 @@ def erase_payload(tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *,
     With ``endpoints_only``, the event must have gone to an endpoint, and no other destination may still need it.
     """
     event_rows = tx.rows(sql("erasure_event"), (event_id, tenant))
-    deliveries = dict(tx.rows(sql("erasure_deliveries"), (event_rows[0][0],))) if event_rows else {}
+    deliveries: dict[int, bool] = dict(tx.rows(sql("erasure_deliveries"), (event_rows[0][0],))) if event_rows else {}
     if not event_rows or (endpoints_only and not any(deliveries.values())):
         raise NotFound("there is no such event", param="event")
     event_seq, erased_at = event_rows[0]
