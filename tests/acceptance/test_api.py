@@ -138,7 +138,7 @@ def test_replay_runs_after_a_second_user_approves(api_rig: ApiRig) -> None:
 
 
 @pytest.mark.promise("api-recovery")
-def test_bulk_request_without_a_filter_is_rejected_even_for_a_single_tenant_token(api_rig: ApiRig) -> None:
+def test_replay_or_discard_request_without_a_filter_is_rejected_even_for_a_single_tenant_token(api_rig: ApiRig) -> None:
     api_rig.night.publish(2, "default")
     api_rig.night.work({"hooks": BUSY})
     operator, reason = api_rig.person("own", Role.OPERATOR, ["default"]), {"reason": "x"}

@@ -109,7 +109,7 @@ def test_resend_reads_ids_from_a_file_and_stdin(testbed: ConsoleRig) -> None:
     assert ok("resend", "@ids.txt", "-", "-o", "json", stdin=ids[2]).json["selected"] == 3
 
 
-def test_discard_approval_is_invalid_if_expired_used_by_the_approver_or_the_selection_changed(
+def test_approval_to_discard_dead_letters_needs_a_second_user_expires_and_covers_only_that_selection(
     testbed: ConsoleRig, address: str
 ) -> None:
     testbed.publish(3)

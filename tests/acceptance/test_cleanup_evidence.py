@@ -106,7 +106,7 @@ def test_report_counts_rows_under_legal_hold_for_waiting_and_cancelled_sweeps(sh
 
 @pytest.mark.promise("sweep-report")
 @pytest.mark.full_except("sqlite")
-def test_policy_disabled_mid_sweep_reports_remaining_rows(shop: Shop) -> None:
+def test_sweep_report_counts_undeleted_rows_when_the_cleanup_policy_is_disabled_mid_sweep(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
     shop.place("acme", notes[0])
     ok("sweep", "run", "notes", "--at", AT)
@@ -142,7 +142,7 @@ def test_sweep_verify_detects_deleted_per_tenant_progress_records(shop: Shop) ->
 
 @pytest.mark.promise("sweep-no-ops")
 @pytest.mark.full
-def test_report_distinguishes_a_deleted_tenant_from_an_empty_one(shop: Shop) -> None:
+def test_sweep_report_distinguishes_a_deleted_tenant_from_a_tenant_without_rows(shop: Shop) -> None:
     shop.do("CREATE TABLE agency (id VARCHAR(40) PRIMARY KEY)", "INSERT INTO agency VALUES ('left'), ('quiet')")
     shop.settings(POLICY + TENANTS)
     shop.add("left", 200, 2)

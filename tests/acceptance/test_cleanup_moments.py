@@ -206,7 +206,7 @@ def test_row_that_comes_under_a_legal_hold_by_a_concurrent_update_is_not_deleted
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.full
-def test_sweep_deletes_a_row_it_already_passed_once_its_legal_hold_is_released(shop: Shop) -> None:
+def test_sweep_returns_to_a_skipped_row_if_its_legal_hold_is_released_mid_sweep(shop: Shop) -> None:
     notes = shop.add("acme", 200, 5)
     hold_id = shop.place("acme", notes[-1])  # the oldest one comes first
     release_hold = sa.update(shop.hold).where(shop.hold.c.id == hold_id).values(released_at=datetime.fromisoformat(AT))

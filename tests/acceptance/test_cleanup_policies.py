@@ -290,7 +290,7 @@ def test_missing_indexes_fail_the_check_and_block_the_sweep(shop: Shop, monkeypa
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full
-def test_check_warns_about_cascades_from_a_child_table(shop: Shop) -> None:
+def test_policy_check_warns_when_deleting_child_rows_would_cascade_to_another_table(shop: Shop) -> None:
     shop.do(
         "CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note (id))",
         "CREATE INDEX line_note ON line (note)",
@@ -435,7 +435,7 @@ def test_sweep_duration_is_forecast_from_the_previous_sweep(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-forecast")
-def test_forecast_excludes_time_between_batches(shop: Shop) -> None:
+def test_sweep_duration_forecast_excludes_idle_time_between_batches(shop: Shop) -> None:
     shop.add("acme", 200, 3)
     with Redrive(shop.url, cleanup=parse_policies(tomllib.loads(POLICY)["cleanup"])) as app:
         app.sweeps.run("notes")

@@ -126,7 +126,9 @@ def test_paused_deliveries_are_reported_as_throttled_not_due(ledger: str, tmp_pa
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full
-def test_stopped_worker_does_not_report_an_empty_queue(ledger: str, tmp_path: Path) -> None:
+def test_until_idle_worker_stopped_by_sigterm_says_it_stopped_and_not_that_the_queue_is_empty(
+    ledger: str, tmp_path: Path
+) -> None:
     enqueue("a", "--tenant", "acme")
     ok("pause", "--tenant", "acme", "--reason", "deploy", "--actor", "ops")
     process = spawn("worker", *JOBS, "--until-idle", cwd=tmp_path)

@@ -97,7 +97,7 @@ def test_pausing_an_unknown_name_fails_but_setting_a_limit_on_it_only_warns(kind
 
 
 @pytest.mark.promise("gates-by-name")
-def test_pausing_a_job_destination_that_was_never_used_requires_the_as_is_flag() -> None:
+def test_pause_accepts_a_destination_named_by_a_job_or_an_unknown_one_with_the_as_is_option() -> None:
     ok("enqueue", "mail", "1", "--key", "a", "--destination", "smtp", *JOB)
     ok("pause", "--destination", "smtp", *REASON)
     ok("pause", "--destination", "sms", "--as-is", *REASON)

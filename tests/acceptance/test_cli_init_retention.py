@@ -30,7 +30,7 @@ def test_init_gives_a_new_project_a_retention_period_for_every_final_delivery_st
     assert (size["state"], size["advice"]) == ("ok", None)
 
 
-def test_existing_ledger_gets_no_retention() -> None:
+def test_init_writes_no_default_retention_config_for_an_existing_ledger() -> None:
     app = Redrive()
     app.init()
     app.close()
@@ -39,7 +39,7 @@ def test_existing_ledger_gets_no_retention() -> None:
 
 
 @pytest.mark.parametrize(("name", "text"), [("redrive.toml", ""), ("pyproject.toml", "[tool.redrive]\nslots = 5\n")])
-def test_existing_configuration_gets_no_retention(tmp_path: Path, name: str, text: str) -> None:
+def test_init_does_not_add_default_retention_to_an_existing_config_file(tmp_path: Path, name: str, text: str) -> None:
     (tmp_path / name).write_text(text)
     assert ok("init", "-o", "json").json["config_written"] is None
     assert ((tmp_path / name).read_text(), load().default_retention) == (text, None)
@@ -52,7 +52,7 @@ def test_retention_setting_replaces_the_default(tmp_path: Path) -> None:
     assert (rules["no_op"], rules["delivered"]) == (DAY, None)
 
 
-def test_retention_for_a_new_ledger_does_not_apply_to_an_older_one() -> None:
+def test_default_retention_written_by_init_does_not_apply_to_a_ledger_created_earlier() -> None:
     with Redrive() as app:
         app.init()
         app.ledger.transact_sync(lambda tx, now: tx.run("UPDATE ledger SET created_at = ?", (now - DAY,)))
@@ -71,7 +71,7 @@ def test_retention_written_by_init_applies_unless_the_application_sets_its_own(
     assert result.json["rules"]["delivered"] == days * DAY
 
 
-def test_check_for_one_tenant_omits_the_ledger_size() -> None:
+def test_check_command_omits_the_ledger_size_when_restricted_to_one_tenant() -> None:
     ok("init")
     checks = ok("check", "-o", "json", env={"REDRIVE_TENANT": "acme"}).json["checks"]
     assert "size" not in [check["check"] for check in checks]

@@ -295,7 +295,7 @@ def test_a_missing_driver_says_what_to_install(monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.mark.promise("postgres-check")
 @pytest.mark.full
-def test_check_reports_unsafe_server_settings_with_advice(ledger: str) -> None:
+def test_check_command_reports_unsafe_database_server_settings_with_advice(ledger: str) -> None:
     findings = run_check()
     assert findings["schema"]["advice"] == "run: redrive init"
     ok("init")
@@ -413,7 +413,7 @@ def test_pooler_startup_errors_are_reported_as_config_errors(refusal: str) -> No
 
 @pytest.mark.promise("postgres-check")
 @pytest.mark.full
-def test_check_command_passes_on_a_sqlite_ledger_only_after_init(folder: Path) -> None:
+def test_check_command_fails_on_an_uninitialized_sqlite_database_and_passes_after_init(folder: Path) -> None:
     assert run("check").code == 1
     (folder / "redrive.db").touch()
     assert run_check()["schema"]["advice"] == "run: redrive init"
@@ -441,7 +441,7 @@ def test_check_command_passes_on_a_sqlite_ledger_only_after_init(folder: Path) -
     ],
 )
 @pytest.mark.full_except("3.44.6-ok")
-def test_check_warns_about_sqlite_versions_with_the_wal_reset_bug(
+def test_check_command_warns_about_sqlite_versions_with_the_wal_reset_bug(
     monkeypatch: pytest.MonkeyPatch, version: str, state: str
 ) -> None:
     """As https://www.sqlite.org/wal.html#the_wal_reset_bug lists them."""
@@ -454,7 +454,7 @@ def test_check_warns_about_sqlite_versions_with_the_wal_reset_bug(
 
 
 @pytest.mark.promise("postgres-clock")
-def test_clock_skew_warns_unless_latency_explains_it() -> None:
+def test_clock_skew_against_the_database_server_warns_unless_network_latency_explains_it() -> None:
     assert checks.clock(1_500_000, 1_000, "the server").state == "warning"
     assert checks.clock(-1_500_000, 1_000, "the server").state == "warning"
     assert checks.clock(1_500_000, 700_000, "the server").state == "ok"

@@ -235,7 +235,7 @@ def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
 
 @pytest.mark.promise("redrive-by-people")
 @pytest.mark.full
-def test_unattended_replay_of_jobs_that_failed_again_is_refused_until_the_app_version_changes(shop: Path) -> None:
+def test_non_interactive_replay_of_jobs_that_failed_a_previous_replay_requires_a_new_app_version(shop: Path) -> None:
     replay_args = (
         "replay",
         *ACCOUNTING,
@@ -293,7 +293,7 @@ def test_replay_report_suggests_resuming_only_while_the_approval_is_valid(shop: 
 
 
 @pytest.mark.promise("redrive-by-people")
-def test_handlers_can_plan_a_replay_but_not_start_one(shop: Path) -> None:
+def test_code_in_a_job_handler_can_create_a_dead_letter_replay_plan_but_cannot_start_it(shop: Path) -> None:
     with Redrive() as app:
 
         def unattended() -> None:

@@ -159,7 +159,7 @@ def test_an_unknown_setting_stops_every_command(folder: Path, file: str, text: s
 
 @pytest.mark.promise("no-authorities")
 @pytest.mark.full
-def test_check_warns_about_missing_ca_certificates(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_check_command_warns_about_missing_ca_certificates(monkeypatch: pytest.MonkeyPatch) -> None:
     def ca_finding() -> tuple[str, str]:
         checks = {check["check"]: check for check in ok("check", "-o", "json").json["checks"]}
         finding = checks["certificate authorities"]

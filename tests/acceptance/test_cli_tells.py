@@ -89,7 +89,7 @@ def test_http_410_configured_as_a_permanent_failure_does_not_disable_the_destina
 
 
 @pytest.mark.promise("gone-told")
-def test_410_warning_counts_held_deliveries(
+def test_warning_about_a_destination_disabled_by_http_410_says_how_many_deliveries_are_on_hold(
     folder: Path, local_receiver: Receiver, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     import logging
@@ -155,7 +155,9 @@ def test_a_dead_delivery_says_which_attempts_may_have_taken_effect(
 
 
 @pytest.mark.promise("cli-dead-verdict")
-def test_timeline_advises_against_resending_after_a_success_reported_late(ledger_driver: LedgerHarness) -> None:
+def test_timeline_advises_against_resending_a_dead_letter_that_succeeded_after_its_lease_expired(
+    ledger_driver: LedgerHarness,
+) -> None:
     (seq,) = ledger_driver.publish("e1", ["dst_1"])
     ledger_driver.attempt(EARLY)
     ledger_driver.attempt(EARLY)
@@ -170,7 +172,9 @@ def test_timeline_advises_against_resending_after_a_success_reported_late(ledger
 
 
 @pytest.mark.promise("cli-dead-verdict")
-def test_dead_job_explanation_points_to_its_handler(ledger_driver: LedgerHarness) -> None:
+def test_dead_lettered_job_explanation_names_the_handler_only_if_the_job_was_attempted(
+    ledger_driver: LedgerHarness,
+) -> None:
     refused = ledger_driver.enqueue("refused").seq
     ledger_driver.attempt(REFUSED)
     unsure = ledger_driver.enqueue("unsure").seq
@@ -193,7 +197,7 @@ def test_dead_job_explanation_points_to_its_handler(ledger_driver: LedgerHarness
 
 @pytest.mark.promise("cli-up-tells")
 @pytest.mark.full
-def test_up_command_logs_failed_attempts(folder: Path) -> None:
+def test_redrive_up_command_logs_failed_attempts_unless_output_is_quiet_or_json(folder: Path) -> None:
     (folder / "shop.py").write_text(APP)
     (folder / "redrive.toml").write_text('app = "shop:app"\n')
     for key in ("a", "b"):

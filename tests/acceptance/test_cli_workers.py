@@ -221,7 +221,7 @@ def test_supervisor_replaces_a_worker_process_that_dies(folder: Path, running: l
 
 @pytest.mark.promise("budget-poison-handler")
 @pytest.mark.full
-def test_poison_job_kills_one_worker_then_only_isolated_processes_until_it_is_dead_lettered(folder: Path) -> None:
+def test_job_that_kills_its_process_crashes_one_worker_then_is_retried_in_subprocesses_until_dead(folder: Path) -> None:
     """O-01: every start is charged before user code runs; the third death is a dead letter, and no fourth start."""
     enqueue(folder, "die", "null", "a")
     enqueue(folder, "work", "1", "b")

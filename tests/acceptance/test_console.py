@@ -243,7 +243,7 @@ def test_overview_tells_a_read_only_user_to_contact_an_operator(testbed: Console
     assert mentions(page, "--reason '", "401", "08:00 UTC' --tenant acme"), "other tenants may have a portal too"
 
 
-def test_unknown_outcomes_show_as_not_counted_when_there_are_too_many_dead_letters(
+def test_overview_says_unknown_outcomes_were_not_counted_when_there_are_too_many_dead_letters(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     testbed.destination("portal")
@@ -338,7 +338,9 @@ def test_replay_page_does_not_count_discarded_dead_letters_as_remaining(testbed:
     assert "skipped discarded" in page
 
 
-def test_replay_requester_cannot_approve_and_approver_can_confirm_a_name_with_a_comma(testbed: ConsoleRig) -> None:
+def test_replay_needs_approval_by_a_second_user_whose_typed_confirmation_may_contain_a_comma(
+    testbed: ConsoleRig,
+) -> None:
     for tenant in ("Acme, Inc", "zoe"):
         testbed.destination("bank", tenant)
     testbed.publish(12, "Acme, Inc")
@@ -716,7 +718,7 @@ def test_plan_excludes_dead_letters_newer_than_the_preview(
 
 
 @pytest.mark.promise("console-late")
-def test_replay_plan_page_counts_newly_matching_dead_letters_on_request(
+def test_replay_plan_page_can_check_for_matching_dead_letters_added_since_the_plan_was_created(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     testbed.destination("portal")
@@ -754,7 +756,9 @@ def test_replay_plan_page_counts_newly_matching_dead_letters_on_request(
 
 
 @pytest.mark.full
-def test_delivery_page_shows_next_step_and_replay_safety(testbed: ConsoleRig) -> None:
+def test_delivery_page_shows_what_happens_next_and_whether_a_replay_could_duplicate_side_effects(
+    testbed: ConsoleRig,
+) -> None:
     testbed.destination("bank", policy=Policy(max_attempts=3, max_age=HOUR, on_unknown=OnUnknown.HOLD))
     testbed.destination("portal", policy=Policy(max_attempts=3, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
     bank, portal = testbed.to("bank", "portal")
@@ -913,7 +917,7 @@ def test_pages_explain_pauses_final_attempts_and_policy_changes(testbed: Console
     assert "apply only to new deliveries" in page_text(ops, f"/destinations/{shop}/settings")
 
 
-def test_running_delivery_is_cancelled_after_its_attempt(testbed: ConsoleRig) -> None:
+def test_cancelling_a_running_delivery_takes_effect_when_its_current_attempt_fails(testbed: ConsoleRig) -> None:
     testbed.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR))
     (delivery_id,) = testbed.publish()
     (lease,) = testbed.desk.reserve(1)
@@ -1385,7 +1389,9 @@ def test_search_keeps_the_selected_tab(testbed: ConsoleRig) -> None:
     assert ops.get("/deliveries?q=portal&state=dead").url.query == f"destination={portal}&state=dead".encode()
 
 
-def test_tabs_show_counts_and_distinguish_failure_time_from_accept_time(testbed: ConsoleRig) -> None:
+def test_delivery_tabs_show_counts_and_the_time_filter_tells_dead_letter_time_from_enqueue_time(
+    testbed: ConsoleRig,
+) -> None:
     testbed.destination("portal", policy=Policy(max_attempts=2, max_age=24 * HOUR, base=HOUR, cap=HOUR))
     testbed.publish(4)
     testbed.work(INVALID)
@@ -1406,7 +1412,7 @@ def test_tabs_show_counts_and_distinguish_failure_time_from_accept_time(testbed:
     assert visible(ops.get(link(page, "view them")).text).count("failed 10:00:00") == 3
 
 
-def test_empty_result_counts_matches_without_each_filter(testbed: ConsoleRig) -> None:
+def test_search_without_results_shows_how_many_deliveries_match_if_each_filter_is_removed(testbed: ConsoleRig) -> None:
     testbed.destination("portal")
     testbed.publish(3)
     testbed.work(INVALID)

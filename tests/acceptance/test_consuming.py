@@ -123,7 +123,9 @@ def test_redelivered_broker_message_is_deduplicated_and_gets_no_extra_attempts(s
 
 
 @only("rabbitmq")
-def test_equal_messages_are_one_job_only_if_they_share_an_id(source: Source, app: Redrive) -> None:
+def test_broker_messages_with_the_same_body_are_deduplicated_only_if_they_have_the_same_id(
+    source: Source, app: Redrive
+) -> None:
     app.add_queues(source.create())
     source.publish([1, 1], {"redrive-id": "dlv_1"})
     source.publish([2, 2])
@@ -260,7 +262,9 @@ def test_consumer_resumes_after_a_restart_of_the_broker_that_also_wakes_workers(
 
 
 @pytest.mark.full
-def test_operators_see_each_state_of_a_queue(source: Source, app: Redrive) -> None:
+def test_cli_diagnostics_report_a_broker_queue_that_is_missing_unconsumed_or_has_dead_letters(
+    source: Source, app: Redrive
+) -> None:
     def checks(code: int) -> dict[str, str]:
         result = run("check", "-o", "json")
         assert result.code == code, result.out

@@ -102,7 +102,7 @@ def test_parallel_tests_have_their_own_ledgers(project: Project) -> None:
 
 
 @pytest.mark.full
-def test_neither_tests_nor_flush_change_the_real_ledger(on_sqlite: Project) -> None:
+def test_django_test_runs_and_the_flush_command_leave_jobs_in_the_non_test_database_alone(on_sqlite: Project) -> None:
     on_sqlite.manage("migrate")
     on_sqlite.shell(
         "from shop.tasks.groups import create_group; from django.core.management import call_command;"

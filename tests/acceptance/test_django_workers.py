@@ -186,7 +186,7 @@ def test_only_the_task_that_kills_its_process_is_dead_lettered(site: Site) -> No
 
 
 @pytest.mark.full
-def test_a_task_that_fails_is_not_retried(site: Site) -> None:
+def test_failed_django_task_is_retried_only_if_it_opts_in_to_retries(site: Site) -> None:
     site.enqueue("django_sync", "django_async", "django_isolated", "django_retrying", failure="error")
     for failure in ("retry", "unknown", "cancelled", "snooze"):
         site.enqueue(f"django_async {failure}", failure=failure)

@@ -64,7 +64,7 @@ def test_per_job_retry_policy_overrides_the_handlers_policy(tmp_path: Path) -> N
 
 
 @pytest.mark.promise("job-unknown-handler-enqueue")
-def test_unknown_handler_requires_a_policy_which_the_worker_applies(tmp_path: Path) -> None:
+def test_enqueue_for_an_unregistered_handler_requires_a_retry_policy_which_the_worker_then_uses(tmp_path: Path) -> None:
     hold = Policy(max_attempts=2, base="1ms", cap="1ms", on_unknown=OnUnknown.HOLD)
     runs: list[tuple[int, int]] = []
     with make_app(tmp_path) as worker, make_app(tmp_path, init=False) as producer:
@@ -101,7 +101,9 @@ def test_enqueue_rejects_a_retry_policy_argument_of_the_wrong_type(tmp_path: Pat
     assert caught.value.param == "policy"
 
 
-def test_policy_that_verifies_unknown_outcomes_requires_a_confirm_callback(tmp_path: Path) -> None:
+def test_enqueue_with_on_unknown_set_to_confirm_is_rejected_if_the_handler_has_no_confirm_callback(
+    tmp_path: Path,
+) -> None:
     with make_job_app(tmp_path) as app:
         confirm = Policy(on_unknown=OnUnknown.CONFIRM)
         with pytest.raises(InvalidInput) as caught:

@@ -104,7 +104,7 @@ def test_rejection_count_is_saved_by_a_later_write_if_its_transaction_fails(
         assert app.operations.status().rejections == {"invalid_input": 1}
 
 
-def test_enqueue_that_conflicts_still_saves_earlier_rejection_counts(tmp_path: Path) -> None:
+def test_count_of_rejected_enqueues_is_saved_even_if_the_next_enqueue_raises_a_conflict(tmp_path: Path) -> None:
     with make_job_app(tmp_path) as app:
         app.enqueue("job", 1, key=1)
         app.publish("a.b", {"n": 1}, event_id=1)

@@ -305,7 +305,7 @@ def test_priority_decides_what_runs_first(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("job-delay-priority")
-def test_priority_orders_jobs_within_a_handler_but_not_across_handlers(tmp_path: Path) -> None:
+def test_low_priority_job_does_not_wait_for_all_high_priority_jobs_of_another_handler(tmp_path: Path) -> None:
     from redrive.worker.settings import WorkerSettings
 
     run_order: list[str] = []

@@ -320,7 +320,9 @@ def test_enqueue_accepts_a_sqlalchemy_session_subclass(tmp_path: Path) -> None:
 
 @pytest.mark.promise("job-enqueue-sqlite3")
 @pytest.mark.parametrize("factory", [sqlite3.Row, lambda cursor, row: {"row": row}], ids=["Row", "dict"])
-def test_a_row_factory_of_the_callers_own_does_not_matter(tmp_path: Path, factory: Any) -> None:
+def test_enqueue_works_on_a_sqlite_connection_with_a_custom_row_factory_and_leaves_it_set(
+    tmp_path: Path, factory: Any
+) -> None:
     with prepared_app(tmp_path) as app, contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
         conn.row_factory = factory
         first = app.enqueue("job", {"n": 1}, key=1, connection=conn)

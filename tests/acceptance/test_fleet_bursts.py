@@ -87,7 +87,7 @@ def test_burst_worker_waits_for_running_jobs_but_not_for_retries(url: str) -> No
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_burst_worker_idle_timeout_restarts_after_each_job(url: str) -> None:
+def test_worker_that_exits_when_idle_restarts_its_idle_timeout_after_each_job(url: str) -> None:
     payloads: list[Any] = []
     with make_fleet_app(url) as app:
         register_handler(app, payloads)

@@ -185,7 +185,9 @@ def test_forked_child_cannot_use_a_transaction_opened_by_its_parent(
 
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
-def test_fork_stops_waiting_for_a_reading_thread(app: Redrive, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fork_during_a_long_read_in_another_thread_times_out_and_the_child_gets_a_clear_error(
+    app: Redrive, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("redrive.process.fork.FORK_TIMEOUT_S", 0.2)
     reading, enough = threading.Event(), threading.Event()
 

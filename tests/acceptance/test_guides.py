@@ -61,7 +61,7 @@ def test_payment_example_checks_for_an_existing_charge_before_retrying(
     assert (page.payments.exists.call_count, page.payments.charge.call_count) == (len(lookups), charges)
 
 
-def test_the_outbox_commits_and_rolls_back_with_the_order(load: Load) -> None:
+def test_outbox_example_commits_or_rolls_back_the_order_row_and_its_event_together(load: Load) -> None:
     page = load("outbox")
     page.place_order("A-1")
     with patch.object(page.app, "enqueue", side_effect=RuntimeError), pytest.raises(RuntimeError):

@@ -32,7 +32,9 @@ def testbed(tmp_path: Path) -> Iterator[ConsoleRig]:
         yield rig
 
 
-def test_consent_to_replay_unknown_outcomes_does_not_carry_over_to_a_wider_filter(testbed: ConsoleRig) -> None:
+def test_confirmation_to_replay_possibly_delivered_webhooks_is_invalid_once_the_filter_is_changed(
+    testbed: ConsoleRig,
+) -> None:
     bank, shop = (testbed.destination(name, policy=HOLD) for name in ("bank", "shop"))
     testbed.publish(3)
     testbed.work(UNSURE)
@@ -49,7 +51,7 @@ def test_consent_to_replay_unknown_outcomes_does_not_carry_over_to_a_wider_filte
 
 
 @pytest.mark.parametrize("status", [520, 522, 524, 527, 598, 599, 521])
-def test_stored_gateway_errors_count_as_unknown_outcomes_depending_on_http_status(
+def test_dead_letters_with_gateway_errors_count_as_possibly_delivered_except_for_http_521(
     testbed: ConsoleRig, status: int
 ) -> None:
     testbed.destination("bank", policy=HOLD)
@@ -131,7 +133,7 @@ def test_every_page_renders_at_every_stage_of_an_incident(testbed: ConsoleRig) -
     assert health() == [HealthLevel.WORKS]
 
 
-def test_destination_shows_as_healthy_after_a_replay_despite_a_large_pending_plan(
+def test_destination_shows_as_healthy_after_a_successful_replay_even_if_a_larger_one_has_not_started(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.insight.overview._HISTORY", 50)

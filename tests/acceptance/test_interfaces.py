@@ -90,7 +90,7 @@ def test_client_rejects_a_filter_that_it_cannot_send(testbed: ConsoleRig, client
     assert len(client.operations.dead_letters().items) == 1
 
 
-def test_every_interface_names_the_operator_who_resolved_an_unknown_outcome_as_applied(
+def test_console_client_and_cli_name_the_operator_who_confirmed_that_a_delivery_took_effect(
     testbed: ConsoleRig, client: Client
 ) -> None:
     (delivery,) = testbed.publish()

@@ -158,7 +158,7 @@ def test_worker_refuses_isolated_handlers_if_a_subprocess_cannot_import_the_appl
     assert raised.value.param == "isolate"
 
 
-def test_job_uses_no_attempt_when_its_isolated_process_fails_to_start(tmp_path: Path) -> None:
+def test_job_uses_no_attempt_when_the_subprocess_meant_to_run_it_fails_to_start(tmp_path: Path) -> None:
     with Redrive(f"sqlite:///{tmp_path}/ledger.db", worker=WorkerSettings(solo_app="missing:app")) as app:
         app.init()
         app.handler("job", isolate=True)(print)

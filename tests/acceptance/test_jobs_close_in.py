@@ -250,7 +250,7 @@ def test_completing_a_job_on_another_database_is_rejected(tmp_path: Path) -> Non
 
 
 @pytest.mark.promise("close-in-fenced")
-def test_completing_a_job_twice_in_one_transaction_raises_lease_lost(tmp_path: Path) -> None:
+def test_completing_a_job_twice_in_one_transaction_raises_a_lease_lost_error(tmp_path: Path) -> None:
     with with_effects(tmp_path) as app:
 
         @app.handler("job", policy=ONCE)

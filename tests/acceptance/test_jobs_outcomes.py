@@ -97,7 +97,7 @@ def test_async_and_sync_handlers_receive_the_payload(tmp_path: Path) -> None:
     ),
 )
 @pytest.mark.full_except("Permanent--0-async")
-def test_each_control_exception_raised_by_a_handler_maps_to_its_outcome(
+def test_exceptions_that_handlers_raise_to_signal_an_outcome_are_recorded_as_that_outcome(
     tmp_path: Path, kind: str, error: Any, final_state: str, attempt: tuple[str, str]
 ) -> None:
     assert outcome_of(tmp_path, raising_handler(kind, error)) == (final_state, [attempt])
@@ -287,7 +287,9 @@ def test_timeout_error_raised_by_a_handler_is_an_ordinary_failure_and_not_a_job_
 
 @pytest.mark.promise("worker-claims-free-slots", "worker-handler-timeout")
 @pytest.mark.full
-def test_a_sync_handler_past_its_timeout_keeps_its_lease_and_frees_its_slot(tmp_path: Path) -> None:
+def test_timed_out_sync_handler_lets_the_next_job_start_while_its_own_job_stays_leased_until_it_returns(
+    tmp_path: Path,
+) -> None:
     release = threading.Event()
     started: list[str] = []
     lease_checks: list[bool] = []
@@ -417,7 +419,7 @@ def test_unknown_outcome_is_dead_lettered_without_a_retry_when_unknown_is_set_to
     ids=["there", "not there", "exists in SQLite", "cannot tell", "raises"],
 )
 @pytest.mark.full_except("there-sync")
-def test_side_effect_check_runs_before_an_unknown_outcome_is_retried(
+def test_confirm_callback_decides_whether_a_job_that_may_have_taken_effect_is_run_again(
     tmp_path: Path, confirm_kind: str, confirm_result: Any, final_state: str, later_attempts: list[tuple[str, str]]
 ) -> None:
     confirm_calls: list[tuple[str, Any, int]] = []

@@ -124,7 +124,7 @@ INVALID_CONFIRM_RESULTS = [-1, 2, "no", "", {"found": False}, [], NoOp, Retry()]
 @pytest.mark.promise("confirm-answers", "unknown-confirm")
 @pytest.mark.parametrize("confirm_result", INVALID_CONFIRM_RESULTS, ids=repr)
 @pytest.mark.full_except("-1")
-def test_invalid_return_value_of_a_confirm_callback_counts_as_a_failed_check(
+def test_invalid_return_value_from_a_jobs_confirm_callback_is_a_retryable_failure(
     tmp_path: Path, confirm_result: Any
 ) -> None:
     async def job(context: Any, payload: Any) -> None:
@@ -137,7 +137,7 @@ def test_invalid_return_value_of_a_confirm_callback_counts_as_a_failed_check(
 
 
 @pytest.mark.promise("confirm-answers", "unknown-confirm")
-def test_invalid_return_value_of_a_webhook_confirm_callback_counts_as_a_failed_check(tmp_path: Path) -> None:
+def test_invalid_return_value_from_a_webhooks_confirm_callback_is_a_retryable_failure(tmp_path: Path) -> None:
     with rig(tmp_path, lambda request, number: 502) as (app, receiver):
         confirm_results = iter(INVALID_CONFIRM_RESULTS)
 

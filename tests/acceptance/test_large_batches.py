@@ -80,7 +80,7 @@ def test_job_in_the_last_chunk_of_a_batch_is_merged_with_a_pending_duplicate(app
     assert delivery_count(app) == LARGE_BATCH + 1
 
 
-def test_a_batch_waits_for_a_key_in_an_open_transaction(app, database):
+def test_batch_enqueue_waits_for_an_uncommitted_enqueue_with_the_same_idempotency_key(app, database):
     specs = batch()
     with psycopg.connect(database) as holder, ThreadPoolExecutor(1) as thread:
         app.enqueue_many([specs[-1]], connection=holder)

@@ -64,7 +64,9 @@ def assert_writable(app: Redrive) -> None:
     assert app.enqueue("bill", {}, key=secrets.token_hex()).created
 
 
-def test_an_ordinary_role_copies_a_ledger_that_keeps_working(source_app: Redrive, database: str) -> None:
+def test_non_superuser_database_role_can_copy_a_sqlite_ledger_and_the_copy_is_usable(
+    source_app: Redrive, database: str
+) -> None:
     role = f"owner_{secrets.token_hex(4)}"
     execute(database, f"CREATE ROLE {role} LOGIN; CREATE SCHEMA jobs AUTHORIZATION {role}")
     target = f"postgresql://{role}@{database.partition('@')[2].partition('?')[0]}?schema=jobs"

@@ -70,7 +70,9 @@ def test_webhook_uses_no_attempt_when_its_destination_cannot_be_loaded(tmp_path:
 
 
 @pytest.mark.parametrize("silent_s", [0, 10])
-def test_failing_ledger_is_queried_once_for_all_starting_webhooks(tmp_path: Path, silent_s: int) -> None:
+def test_destination_cache_does_not_query_an_unavailable_database_again_for_each_webhook(
+    tmp_path: Path, silent_s: int
+) -> None:
     """One that is silent for long before it fails is left alone for as long."""
     now = [0.0]
     with make_app(tmp_path) as app:
@@ -183,7 +185,7 @@ def test_side_effect_check_is_postponed_when_no_thread_can_be_started(tmp_path: 
 
 
 @pytest.mark.promise("unknown-ruled-out", "pause-in-force-at-once")
-def test_pause_between_the_side_effect_check_and_the_retry_uses_no_attempt(
+def test_job_paused_after_its_confirm_callback_but_before_its_handler_reruns_uses_no_attempt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(jobs, "RECHECK_AFTER_S", 0.0)  # every job looks, as one does that has waited long for a thread
@@ -233,7 +235,9 @@ def test_pause_between_the_side_effect_check_and_the_retry_uses_no_attempt(
 
 
 @pytest.mark.promise("unknown-ruled-out")
-def test_check_that_found_no_side_effect_is_recorded_even_after_the_lease_expires(tmp_path: Path) -> None:
+def test_confirm_callback_result_of_no_side_effect_is_recorded_even_if_the_lease_expired_meanwhile(
+    tmp_path: Path,
+) -> None:
     """No heartbeat reaches the ledger while the confirm function is asked, and nobody else reaps."""
     with make_app(tmp_path, worker=WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5)) as app:
         ledger = inject_faulty_ledger(app)

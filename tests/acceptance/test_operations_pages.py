@@ -33,6 +33,6 @@ def test_commands_in_the_operations_docs_run_successfully(name: str) -> None:
         ok(*words)
 
 
-def test_check_reports_the_documented_deduplication_window() -> None:
+def test_check_command_prints_the_number_of_days_for_which_the_docs_say_idempotency_keys_are_kept() -> None:
     (days,) = re.findall(r"for (\d+) days", (DOCS / "retention.md").read_text("utf-8"))
     assert re.search(rf"\b{days} ?d", ok("check").out)

@@ -97,7 +97,9 @@ def test_pending_job_does_not_start_until_a_transaction_that_enqueued_its_duplic
 
 
 @pytest.mark.parametrize("meanwhile", ["created", "finished"])
-def test_enqueue_from_an_outdated_transaction_snapshot_raises_ledger_busy(url: str, meanwhile: str) -> None:
+def test_enqueue_under_repeatable_read_raises_busy_if_the_pending_job_changed_after_the_snapshot(
+    url: str, meanwhile: str
+) -> None:
     with application(url) as app, psycopg.connect(url) as conn:
         if meanwhile == "finished":
             app.enqueue("job", key=1, if_pending="keep")

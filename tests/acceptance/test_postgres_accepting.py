@@ -133,7 +133,7 @@ def test_insert_is_retried_when_the_conflicting_row_disappears(url: str) -> None
 
 
 @pytest.mark.promise("enqueue-not-hidden")
-def test_delivery_committed_after_its_destination_was_reenabled_is_released_from_hold(url: str) -> None:
+def test_reconcile_releases_a_delivery_published_while_disabled_but_committed_after_reenabling(url: str) -> None:
     with application(url) as app, psycopg.connect(url) as conn:
         add_destination(app)
         app.destinations.disable("a", reason="test")

@@ -213,7 +213,9 @@ def assert_created_then_duplicate(app: Any, conn: Any) -> None:
     ],
     ids=lambda options: "-".join(options),
 )
-def test_psycopg_connection_works_with_any_options(url: str, options: Any) -> None:
+def test_enqueue_works_on_a_callers_psycopg_connection_with_custom_options_and_in_pipeline_mode(
+    url: str, options: Any
+) -> None:
     with application(url) as app, psycopg.connect(url, **options) as conn:
         assert_created_then_duplicate(app, conn)
         with conn.transaction(), conn.pipeline():

@@ -179,7 +179,9 @@ def test_enqueues_follow_the_callers_savepoints(url: str, driver: str) -> None:
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.parametrize("level", ["REPEATABLE READ", "SERIALIZABLE"])
 @pytest.mark.full_except("REPEATABLE READ-psycopg")
-def test_duplicate_committed_after_the_callers_snapshot_raises_ledger_busy(url: str, driver: str, level: str) -> None:
+def test_enqueue_raises_busy_if_the_same_key_was_committed_after_the_callers_transaction_snapshot(
+    url: str, driver: str, level: str
+) -> None:
     """What others committed since it was taken is never a second delivery: the transaction has to be tried again."""
 
     async def main(app: Redrive) -> None:

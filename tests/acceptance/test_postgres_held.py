@@ -77,7 +77,7 @@ def test_locked_row_does_not_block_extending_other_leases(database: str) -> None
 
 
 @pytest.mark.promise("postgres-held-rows")
-def test_locked_row_does_not_block_storing_other_outcomes(database: str) -> None:
+def test_lock_on_one_jobs_row_does_not_block_recording_the_outcomes_of_other_jobs(database: str) -> None:
     with application(database) as app, psycopg.connect(database) as lock_holder:
 
         async def main() -> None:
@@ -137,7 +137,7 @@ def test_only_the_first_of_two_outcomes_for_one_lease_in_a_batch_is_applied(data
 
 
 @pytest.mark.promise("claims-not-forgotten")
-def test_lease_recovered_after_a_lost_claim_reply_is_extended_to_its_full_duration(database: str) -> None:
+def test_lease_from_a_claim_whose_database_response_was_lost_is_found_again_and_renewed_in_full(database: str) -> None:
     """The claim was committed, its answer lost, and the server away for most of the lease."""
     with application(database) as direct, Proxy.start(database) as proxy:
         direct.enqueue("job", key=1)

@@ -91,7 +91,7 @@ def test_batch_methods_accept_any_iterable(app: Redrive, call: str) -> None:
 @pytest.mark.promise("enqueue-any-iterable")
 @pytest.mark.parametrize("call", ["enqueue_many", "publish_many"])
 @pytest.mark.full_except("sqlite")
-def test_an_iterable_that_fails_accepts_nothing(app: Redrive, call: str) -> None:
+def test_batch_enqueue_or_publish_stores_nothing_if_its_input_iterable_raises(app: Redrive, call: str) -> None:
     submit_batch, make_spec = batch_methods(app)[call]
 
     def broken() -> Iterator[Any]:

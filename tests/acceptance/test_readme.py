@@ -145,7 +145,7 @@ def test_the_webhook_example_runs_unchanged_and_repeatedly(tmp_path: Path, envir
     assert printed == "{'order': 'A-1', 'total_cents': 4200} signed: True\n" * 2
 
 
-def test_a_rejected_webhook_is_replayed(tmp_path: Path, environ: dict[str, str]) -> None:
+def test_readme_replay_example_resends_a_webhook_that_failed_with_404(tmp_path: Path, environ: dict[str, str]) -> None:
     (replay,) = blocks("Replay dead letters", "sh")
     with closing(SandboxReceiver()) as inbox:
         inbox.queue_response(404)

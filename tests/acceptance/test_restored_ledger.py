@@ -117,7 +117,7 @@ OUTCOMES = {
 
 @pytest.mark.promise("unknown-lease")
 @pytest.mark.parametrize("outcome", OUTCOMES)
-def test_outcome_of_a_lost_lease_changes_nothing(reissued: Reissued, outcome: str) -> None:
+def test_outcome_for_a_lease_erased_by_a_database_restore_changes_nothing(reissued: Reissued, outcome: str) -> None:
     before = contents(reissued.app)
     closings = [AttemptCompletion.of(lease, OUTCOMES[outcome], 0.5, 1) for lease in reissued.stale]
     results = [reissued.close([closing])[0] for closing in closings]
@@ -162,12 +162,14 @@ def test_progress_of_a_lost_lease_is_not_stored(reissued: Reissued) -> None:
 
 
 @pytest.mark.promise("unknown-lease")
-def test_cancelling_a_job_does_not_affect_a_pre_restore_attempt_with_the_same_row_id(reissued: Reissued) -> None:
+def test_attempt_started_before_a_database_restore_ignores_cancellation_of_a_job_reusing_its_row_id(
+    reissued: Reissued,
+) -> None:
     assert not any(map(LedgerJobControl(reissued.app, {}).cancel_requested, reissued.stale))
 
 
 @pytest.mark.promise("unknown-lease")
-def test_isolated_job_knows_that_its_lease_is_lost(reissued: Reissued) -> None:
+def test_job_in_a_subprocess_detects_that_a_database_restore_erased_its_lease(reissued: Reissued) -> None:
     guards = [_ChildLeaseGuard(reissued.app, lease) for lease in (reissued.stale[0], reissued.running)]
     for guard in guards:
         guard.start()
@@ -295,7 +297,9 @@ def test_replacing_the_sqlite_file_stops_workers_and_producers(tmp_path: Path) -
             app.enqueue("job", key=1, policy=Policy(), allow_unknown=True)
 
 
-def test_a_preview_from_before_a_restore_changes_no_other_dead_letter(ledger: Rewindable) -> None:
+def test_preview_made_before_a_database_restore_cannot_discard_or_replay_a_different_dead_letter(
+    ledger: Rewindable,
+) -> None:
     with Redrive(ledger.url) as app:
         worker = asyncio.run(app.ledger.register_worker("wrk_1", ROUTES))
 

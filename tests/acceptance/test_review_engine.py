@@ -79,7 +79,9 @@ def test_lease_is_kept_until_the_attempts_outcome_is_committed(tmp_path: Path) -
         assert_verified(app)
 
 
-def test_worker_that_cannot_store_outcomes_does_not_expire_its_own_leases(tmp_path: Path) -> None:
+def test_worker_keeps_its_jobs_leased_and_records_their_outcomes_once_the_database_is_writable_again(
+    tmp_path: Path,
+) -> None:
     with make_app(tmp_path, worker=SHORT) as app:
         ledger = inject_faulty_ledger(app)
 
@@ -255,7 +257,7 @@ def test_requeued_job_uses_an_attempt_only_if_its_handler_had_started(
 CONFIRM = Policy(max_attempts=3, base="1ms", cap="5ms", on_unknown=OnUnknown.CONFIRM)
 
 
-def test_missing_secret_is_detected_before_the_confirm_callback_is_called(
+def test_webhook_retry_is_postponed_without_calling_the_confirm_callback_if_its_secret_is_unavailable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     confirm_calls: list[int] = []
@@ -286,7 +288,7 @@ def test_missing_secret_is_detected_before_the_confirm_callback_is_called(
         assert attempt_outcomes(app, delivery_id) == [("unknown", "http_gateway")]
 
 
-def test_secret_that_disappears_after_the_confirm_callback_counts_as_an_attempt(
+def test_webhook_uses_an_attempt_if_its_secret_becomes_unavailable_after_the_confirm_callback_ran(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     confirm_calls: list[int] = []
@@ -344,7 +346,9 @@ def test_webhook_still_connecting_at_shutdown_uses_no_attempt(tmp_path: Path, mo
 
 
 @pytest.mark.parametrize("kind", ["async", "sync"])
-def test_confirm_function_is_subject_to_the_handler_timeout(tmp_path: Path, kind: str) -> None:
+def test_confirm_callback_that_checks_for_side_effects_is_subject_to_the_handler_timeout(
+    tmp_path: Path, kind: str
+) -> None:
     def sync(context: Context, payload: Any) -> bool:
         while context.holds_lease():  # until the timeout
             time.sleep(0.01)
@@ -396,7 +400,9 @@ def test_webhook_confirm_function_is_subject_to_the_total_timeout(tmp_path: Path
         ]
 
 
-def test_job_keeps_its_side_effect_check_requirement_after_the_handler_drops_it(tmp_path: Path) -> None:
+def test_job_enqueued_with_a_confirm_callback_is_not_rerun_by_a_deploy_that_removed_the_callback(
+    tmp_path: Path,
+) -> None:
     """A release that dropped ``unknown="confirm"`` does not run again what was promised to be asked about."""
     policy = Policy(max_attempts=3, base="1ms", cap="1ms")
     calls: list[str] = []
@@ -507,7 +513,7 @@ def test_lease_clock_advances_while_the_host_is_suspended() -> None:
     assert before <= lease_clock() <= time.clock_gettime(clock)
 
 
-def test_outcome_survives_a_ledger_lock_longer_than_the_lease(tmp_path: Path) -> None:
+def test_outcome_is_still_recorded_after_the_database_was_locked_for_longer_than_the_lease(tmp_path: Path) -> None:
     with make_app(tmp_path, worker=SHORT) as app:
         running = threading.Event()
 

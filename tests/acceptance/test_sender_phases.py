@@ -237,7 +237,7 @@ def test_failure_before_response_headers_arrive_is_reported_as_possibly_delivere
 
 @pytest.mark.promise("unknown-after-write", "deadlines-each")
 @both_loops
-def test_a_receiver_that_never_reads_ends_by_the_deadline(run):
+def test_request_to_a_server_that_never_reads_the_body_fails_at_the_total_timeout(run):
     deaf = StopReading()
     with ScriptedServer([deaf]) as server:
         started = time.monotonic()

@@ -121,7 +121,9 @@ def test_disconnect_during_a_write_on_a_reused_connection_does_not_resend_the_re
 @pytest.mark.parametrize("end", [Fin(), Rst()])
 @pytest.mark.parametrize("concurrency", [1, 8])
 @pytest.mark.full_except("1-end0-asyncio")
-def test_receiver_that_closes_after_each_response_loses_at_most_one_request(run, end, concurrency):
+def test_at_most_one_request_fails_against_a_server_that_closes_the_connection_after_each_response(
+    run, end, concurrency
+):
     async def main() -> int:
         sender = Sender()
         lost = 0

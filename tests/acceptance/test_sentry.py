@@ -57,7 +57,7 @@ def test_exceptions_and_dead_letters_are_reported_without_payloads(capture):
 
 
 @pytest.mark.full
-def test_payloads_can_be_included_and_retries_omitted(capture):
+def test_sentry_events_can_include_payloads_and_skip_failures_that_will_be_retried(capture):
     raised = exceptions(capture(send_payloads=True, report_retries=False))
     details = [event["contexts"]["redrive"] for event in raised]
     assert [(detail["attempt"], detail["payload"]) for detail in details] == [(2, {"card": CARD})] * 3

@@ -116,7 +116,7 @@ def kill_on_exit(process: subprocess.Popen[bytes]) -> Iterator[subprocess.Popen[
 
 @pytest.mark.promise("poison-attempted-alone")
 @pytest.mark.full_except("sqlite")
-def test_poison_job_costs_other_jobs_at_most_one_attempt(shop: Shop) -> None:
+def test_job_that_crashes_its_worker_makes_each_other_job_lose_at_most_one_attempt(shop: Shop) -> None:
     shop.enqueue([{"n": n, "poison": n == 20} for n in range(200)])
     with kill_on_exit(shop.worker("--processes", "2", "--until-idle")) as fleet:
         assert fleet.wait(DEADLINE_S * 2) == 0
@@ -303,7 +303,7 @@ class SlowClosingLedger:
 
 
 @pytest.mark.promise("alone-is-alone")
-def test_isolated_worker_stores_each_outcome_before_the_next_claim(tmp_path: Path) -> None:
+def test_subprocess_for_crash_retries_stores_each_outcome_before_claiming_the_next_job(tmp_path: Path) -> None:
     """A poison that kills at once would have its predecessor charged a second time."""
     app = Redrive(f"sqlite:///{tmp_path / 'ledger.db'}", worker=WorkerSettings(lease_s=1.0, reap_s=0.05))
     app.init()
@@ -341,7 +341,7 @@ def test_isolated_worker_stores_each_outcome_before_the_next_claim(tmp_path: Pat
 
 @pytest.mark.promise("alone-is-alone")
 @pytest.mark.full
-def test_poison_job_does_not_cost_the_previous_isolated_job_an_attempt(shop: Shop) -> None:
+def test_job_that_crashes_a_subprocess_does_not_make_the_job_run_before_it_lose_an_attempt(shop: Shop) -> None:
     """Each second one kills the child at once, when the one before it has only just ended in it."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("slots=50", "slots=50, solo_children=1")
     (shop.folder / "shop_tasks.py").write_text(text)
@@ -370,7 +370,9 @@ def test_isolated_job_that_blocks_the_event_loop_delays_others_only_briefly(shop
 @pytest.mark.promise("gated-suspects-cost-little")
 @pytest.mark.parametrize("children", [8, 0])
 @pytest.mark.full
-def test_paused_isolated_job_blocks_neither_other_jobs_nor_worker_exit(shop: Shop, children: int) -> None:
+def test_paused_job_awaiting_a_subprocess_retry_blocks_neither_other_jobs_nor_worker_exit(
+    shop: Shop, children: int
+) -> None:
     """Due all the time, and not to be had: a worker that does it itself works as usual meanwhile."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("slots=50", f"slots=50, solo_children={children}")
     (shop.folder / "shop_tasks.py").write_text(text)
@@ -478,7 +480,7 @@ def test_no_isolated_process_is_started_unless_a_worker_crashed(shop: Shop) -> N
 
 @pytest.mark.promise("poison-attempted-alone", "alone-is-alone", "where-no-child-can-begin")
 @pytest.mark.full
-def test_unimportable_app_runs_isolated_jobs_one_at_a_time_in_process(
+def test_jobs_of_a_crashed_worker_are_retried_one_at_a_time_if_no_subprocess_can_import_the_app(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Made inside a function: no other process can import it. Then nothing runs beside it here."""

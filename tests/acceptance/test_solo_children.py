@@ -79,7 +79,7 @@ def rig() -> Iterator[Rig]:
 
 
 @pytest.mark.promise("children-as-they-are-needed")
-def test_isolated_process_count_doubles_up_to_the_limit_while_work_remains(rig: Rig) -> None:
+def test_number_of_job_subprocesses_doubles_up_to_the_limit_while_work_remains(rig: Rig) -> None:
     children = rig(max_children=5)
     counts = []
     for _ in range(5):
@@ -90,7 +90,7 @@ def test_isolated_process_count_doubles_up_to_the_limit_while_work_remains(rig: 
 
 
 @pytest.mark.promise("children-as-they-are-needed")
-def test_no_isolated_process_is_started_while_another_is_starting(rig: Rig) -> None:
+def test_no_job_subprocess_is_started_while_another_is_still_starting(rig: Rig) -> None:
     """One suspect is one child, however often a busy worker is told of it meanwhile."""
     rig.script = SLOW
     children = rig(hello=b"")
@@ -103,7 +103,7 @@ def test_no_isolated_process_is_started_while_another_is_starting(rig: Rig) -> N
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_no_isolated_process_is_started_while_another_has_found_no_work(rig: Rig) -> None:
+def test_no_job_subprocess_is_started_while_an_existing_one_is_idle(rig: Rig) -> None:
     """What is due is behind a gate, or another worker's children have it."""
     rig.script = WAITS
     children = rig()
@@ -114,7 +114,7 @@ def test_no_isolated_process_is_started_while_another_has_found_no_work(rig: Rig
 
 
 @pytest.mark.promise("children-as-they-are-needed")
-def test_isolated_processes_that_exit_after_running_jobs_are_restarted(rig: Rig) -> None:
+def test_job_subprocesses_that_exit_normally_after_running_jobs_can_be_started_again_without_limit(rig: Rig) -> None:
     """They end when they have nothing to do. That is no fault, years long."""
     rig.script = WORKS
     children = rig(max_children=2)
@@ -126,7 +126,7 @@ def test_isolated_processes_that_exit_after_running_jobs_are_restarted(rig: Rig)
 
 @pytest.mark.promise("children-as-they-are-needed")
 @pytest.mark.parametrize("script", [DIES, "begin(); os.kill(os.getpid(), 9)"])
-def test_isolated_process_killed_by_its_job_does_not_count_as_a_startup_failure(rig: Rig, script: str) -> None:
+def test_subprocess_killed_by_its_job_does_not_count_as_a_subprocess_startup_failure(rig: Rig, script: str) -> None:
     """However it dies: a library may end the process with a status."""
     rig.script = script
     children = rig()
@@ -137,7 +137,7 @@ def test_isolated_process_killed_by_its_job_does_not_count_as_a_startup_failure(
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_worker_stops_starting_isolated_processes_after_repeated_failures_and_retries_later(
+def test_worker_stops_starting_job_subprocesses_after_repeated_startup_failures_and_tries_again_later(
     rig: Rig, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(isolation, "PAUSE_S", 0.3)
@@ -161,7 +161,7 @@ def test_worker_stops_starting_isolated_processes_after_repeated_failures_and_re
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_missing_executable_counts_as_a_startup_failure(rig: Rig) -> None:
+def test_missing_python_executable_counts_as_a_subprocess_startup_failure(rig: Rig) -> None:
     children = IsolatedProcessPool(lambda fd: ["/nonexistent/python"], 8)
     assert [children.scale_to_demand() for _ in range(MAX_START_FAILURES)] == [True] * (MAX_START_FAILURES - 1) + [
         False
@@ -169,7 +169,7 @@ def test_missing_executable_counts_as_a_startup_failure(rig: Rig) -> None:
 
 
 @pytest.mark.promise("where-no-child-can-begin", "no-thread-fails-alone")
-def test_thread_exhaustion_counts_as_a_startup_failure(rig: Rig) -> None:
+def test_running_out_of_threads_counts_as_a_subprocess_startup_failure(rig: Rig) -> None:
     children = rig()
     with no_new_threads():
         assert [children.scale_to_demand() for _ in range(MAX_START_FAILURES)] == [True] * (MAX_START_FAILURES - 1) + [
@@ -179,7 +179,7 @@ def test_thread_exhaustion_counts_as_a_startup_failure(rig: Rig) -> None:
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_file_descriptor_exhaustion_counts_as_a_startup_failure(rig: Rig) -> None:
+def test_running_out_of_file_descriptors_counts_as_a_subprocess_startup_failure(rig: Rig) -> None:
     """A claim that has brought other work asks for the child: it must not fail with it."""
     children = rig()
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -194,7 +194,7 @@ def test_file_descriptor_exhaustion_counts_as_a_startup_failure(rig: Rig) -> Non
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_isolated_process_that_never_reports_ready_is_killed(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_job_subprocess_that_never_reports_ready_is_killed(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     """An application that serves as it is imported never comes to the point."""
     monkeypatch.setattr(isolation, "START_TIMEOUT_S", 0.2)
     rig.script = "time.sleep(600)"
@@ -206,7 +206,7 @@ def test_isolated_process_that_never_reports_ready_is_killed(rig: Rig, monkeypat
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_isolated_processes_that_find_no_work_are_restarted_with_exponential_backoff(
+def test_job_subprocesses_that_find_no_work_are_restarted_with_exponential_backoff(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A paused suspect is due all the time, and cannot be had."""
@@ -277,7 +277,7 @@ def modules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 @pytest.mark.promise("children-find-the-application")
-def test_app_is_found_in_the_module_that_defines_it(modules: Path) -> None:
+def test_app_object_is_located_in_the_module_that_defines_it_and_not_one_that_imports_it(modules: Path) -> None:
     """Not in the console that uses it: importing that would start another."""
     (modules / "solo_shop.py").write_text("class App: pass\napp = App()\n")
     (modules / "solo_console.py").write_text("from solo_shop import app as used\n")
@@ -310,7 +310,9 @@ def test_app_is_located_by_file_for_a_script_and_by_name_for_python_m(tmp_path: 
 
 
 @pytest.mark.promise("no-worker-in-a-child")
-def test_worker_cannot_start_in_a_child_process(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_starting_a_worker_while_a_job_subprocess_imports_the_app_raises_config_error(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     isolation.check_not_in_child()
     monkeypatch.setattr(isolation, "_child", type(isolation._child)())
     isolation.mark_as_child()
@@ -322,7 +324,7 @@ def test_worker_cannot_start_in_a_child_process(monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_waiting_to_run_a_job_in_isolation_backs_off_after_an_empty_claim_or_a_timeout() -> None:
+def test_draining_the_worker_to_run_a_job_alone_backs_off_if_no_job_is_found_or_draining_times_out() -> None:
     now = 1000.0
     quiet = IdleBarrier(lambda: now)
     assert quiet.begin(30.0)

@@ -265,7 +265,7 @@ def test_python_deduplicates_a_large_batch_enqueued_by_sql(ledger: Ledger) -> No
 
 
 @pytest.mark.promise("sql-functions")
-def test_functions_need_no_search_path(database: str) -> None:
+def test_sql_functions_work_when_their_schema_is_not_on_the_search_path(database: str) -> None:
     with Redrive(f"{database}?schema=work_of_shop", environment="shop") as app:
         app.init()
         with psycopg.connect(database, autocommit=True, options="-c search_path=pg_temp") as conn:

@@ -130,7 +130,7 @@ def test_healthy_webhooks_and_jobs_run_while_many_requests_hang(url: str) -> Non
 
 
 @pytest.mark.promise("webhook-slots")
-def test_a_backlogged_destination_gets_no_more_requests_than_the_worker_has_job_slots(url: str) -> None:
+def test_concurrent_requests_to_one_hanging_destination_are_capped_at_the_workers_job_concurrency(url: str) -> None:
     async def main() -> None:
         async with customers_of(url) as customers:
             customers.add("hang")
@@ -146,7 +146,9 @@ def test_a_backlogged_destination_gets_no_more_requests_than_the_worker_has_job_
 
 
 @pytest.mark.parametrize("body", [1, ["x" * SLOT_BYTES]], ids=["small", "large"])
-def test_backlogged_destinations_leave_slots_for_one_that_has_no_requests(tmp_path: Path, body: object) -> None:
+def test_hanging_destinations_with_backlogs_leave_worker_capacity_for_a_healthy_destination(
+    tmp_path: Path, body: object
+) -> None:
     async def main() -> None:
         async with customers_of(f"sqlite:///{tmp_path / 'ledger.db'}", webhook_slots=128) as customers:
             for number in range(12):
@@ -178,7 +180,9 @@ def test_one_tenant_with_many_hanging_destinations_leaves_slots_for_others(url: 
     asyncio.run(main())
 
 
-def test_an_explicit_slot_count_also_limits_webhooks(tmp_path: Path) -> None:
+def test_explicit_worker_concurrency_setting_also_limits_concurrent_requests_to_hanging_destinations(
+    tmp_path: Path,
+) -> None:
     async def main() -> None:
         async with customers_of(f"sqlite:///{tmp_path / 'ledger.db'}", slots=10) as customers:
             for number in range(4):

@@ -114,7 +114,7 @@ def test_429_does_not_count_as_an_attempt_and_is_retried_until_max_age(tmp_path:
 @pytest.mark.promise("budget-last-attempt", "one-attempt-one-request")
 @pytest.mark.parametrize("status", [403, 500])
 @pytest.mark.full_except("403")
-def test_exactly_the_configured_number_of_requests_arrives(tmp_path: Path, status: int) -> None:
+def test_receiver_that_always_fails_gets_exactly_max_attempts_requests(tmp_path: Path, status: int) -> None:
     """O-03: a receiver that always refuses sees max_attempts requests (one, where a retry cannot help), then none."""
     overrides = (("403", "retryable"),)
     recorded, final_state, requests = deliver(tmp_path, reply_sequence(status), overrides=overrides)
@@ -388,7 +388,9 @@ def test_confirm_callback_runs_before_a_webhook_with_unknown_outcome_is_resent(
 
 
 @pytest.mark.promise("unknown-confirm")
-def test_delivery_waits_for_a_worker_that_has_its_confirm_callback(tmp_path: Path) -> None:
+def test_webhook_with_an_unknown_outcome_waits_for_a_worker_that_has_its_confirm_callback_registered(
+    tmp_path: Path,
+) -> None:
     with rig(tmp_path, reply_sequence(502, 200)) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, policy=CONFIRM, confirm="elsewhere"))
         delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]

@@ -144,7 +144,9 @@ def test_publish_many_accepts_all_or_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("job-scope")
-def test_delivery_inherits_its_destinations_scope_field_unless_publish_sets_one(tmp_path: Path) -> None:
+def test_scope_label_of_a_delivery_defaults_to_its_destinations_and_can_be_overridden_on_publish(
+    tmp_path: Path,
+) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, "/a", scope="shop-1"))
         first_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
@@ -223,7 +225,9 @@ def test_delivery_claimed_for_a_disabled_destination_is_held_without_using_an_at
 
 @pytest.mark.promise("disabled-parked")
 @pytest.mark.full
-def test_event_published_right_after_reenabling_is_not_held_by_a_stale_worker_cache(tmp_path: Path) -> None:
+def test_event_published_right_after_reenabling_a_destination_is_delivered_despite_a_stale_cache(
+    tmp_path: Path,
+) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, "/a"))
 
@@ -251,7 +255,9 @@ def test_event_published_right_after_reenabling_is_not_held_by_a_stale_worker_ca
 
 
 @pytest.mark.promise("disabled-parked", "worker-start-is-cheap")
-def test_worker_startup_repairs_held_deliveries_after_an_interrupted_enable_or_disable(tmp_path: Path) -> None:
+def test_worker_startup_holds_or_releases_deliveries_after_a_destination_was_only_partly_toggled(
+    tmp_path: Path,
+) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("off", unsigned_settings(receiver, "/off"))
         app.destinations.add("on", unsigned_settings(receiver, "/on"))

@@ -121,7 +121,9 @@ def test_heartbeat_extends_new_leases_while_the_event_loop_is_blocked_right_afte
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["async", "sync"])
 @pytest.mark.full_except("sqlite-async", "postgres-sync")
-def test_claim_still_runs_its_job_after_waiting_for_a_lock_longer_than_the_lease(url: str, kind: str) -> None:
+def test_job_runs_once_even_if_claiming_it_waited_on_a_database_lock_for_longer_than_the_lease(
+    url: str, kind: str
+) -> None:
     payloads: list[int] = []
     with make_fleet_app(url, worker=SHORT) as app:
 
@@ -150,7 +152,7 @@ def test_claim_still_runs_its_job_after_waiting_for_a_lock_longer_than_the_lease
 
 @pytest.mark.promise("deferred-nothing-started")
 @pytest.mark.full
-def test_unstarted_lease_that_cannot_be_extended_does_not_use_an_attempt(tmp_path: Path) -> None:
+def test_job_uses_no_attempt_if_its_lease_cannot_be_extended_before_the_handler_starts(tmp_path: Path) -> None:
     """The claim's answer comes late, and the ledger is busy when the worker asks whether the lease is still its own."""
     payloads: list[int] = []
     with make_app(tmp_path, worker=SHORT) as app:

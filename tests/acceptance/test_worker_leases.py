@@ -338,7 +338,7 @@ def test_unstarted_sync_jobs_are_released_without_using_an_attempt(tmp_path: Pat
 
 
 @pytest.mark.promise("pause-in-force-at-once")
-def test_a_pause_stops_sync_jobs_that_are_leased_and_wait_for_a_thread(
+def test_pause_requeues_sync_jobs_that_were_claimed_but_are_still_waiting_for_a_thread(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(jobs, "RECHECK_AFTER_S", 0.0)
@@ -388,7 +388,7 @@ def test_every_sync_job_that_is_leased_has_a_thread_of_its_own_by_default(tmp_pa
 
 
 @pytest.mark.promise("deferred-nothing-started")
-def test_attempt_cannot_be_given_back_once_started_or_started_once_given_back() -> None:
+def test_starting_and_withdrawing_a_claimed_job_are_mutually_exclusive() -> None:
     started, withdrawn = RunningAttempt(Mock(), 0.0), RunningAttempt(Mock(), 0.0)
     started.start()
     assert (started.withdraw(), withdrawn.withdraw()) == (False, True)

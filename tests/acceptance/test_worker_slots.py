@@ -80,7 +80,7 @@ def test_job_task_cancelled_before_it_starts_does_not_use_an_attempt(
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("stops", [False, True])
 @pytest.mark.full_except("True")
-def test_lease_returned_by_two_claims_runs_once(tmp_path: Path, stops: bool) -> None:
+def test_job_runs_once_even_if_two_claim_queries_return_the_same_lease(tmp_path: Path, stops: bool) -> None:
     """As one would that was to find what an answer that was lost may have held; the worker may be about to stop."""
     payloads: list[int] = []
     release = asyncio.Event()

@@ -107,7 +107,7 @@ def test_rabbitmq_keeps_a_rejected_message_if_the_dead_letter_queue_is_missing(
         assert client.take(1)[0].message.body == b"poison"
 
 
-def test_rabbitmq_returns_a_dead_letter_unchanged_to_its_origin_only(
+def test_rabbitmq_replay_returns_a_dead_letter_unchanged_to_its_source_queue_only(
     request: pytest.FixtureRequest, channel: Any
 ) -> None:
     table = new_queue(request, "rabbitmq")
@@ -130,7 +130,9 @@ def test_rabbitmq_returns_a_dead_letter_unchanged_to_its_origin_only(
     assert channel.basic_get(sibling)[0] is None
 
 
-def test_rabbitmq_does_not_mistake_a_delay_queue_for_the_origin(request: pytest.FixtureRequest, channel: Any) -> None:
+def test_rabbitmq_does_not_mistake_a_delay_queue_for_a_dead_letters_source_queue(
+    request: pytest.FixtureRequest, channel: Any
+) -> None:
     table = new_queue(request, "rabbitmq")
     queue, delay = table["queue"], table["queue"] + "-delay"
     forward = {"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}

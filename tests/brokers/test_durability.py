@@ -30,7 +30,7 @@ def move_transient_messages(rabbit: Rabbit, client: Client) -> None:
     assert client.send(letter.message) == ["delivered/ok"]
 
 
-def test_transient_messages_are_replayed_and_dead_lettered_persistently(rabbitmq_url: str) -> None:
+def test_non_persistent_messages_become_persistent_when_replayed_or_dead_lettered(rabbitmq_url: str) -> None:
     with closing(Rabbit(rabbitmq_url)) as rabbit, connect(rabbit.table()) as client:
         move_transient_messages(rabbit, client)
         messages = rabbit.consume(rabbit.orders) + rabbit.consume(rabbit.dead)
@@ -39,7 +39,7 @@ def test_transient_messages_are_replayed_and_dead_lettered_persistently(rabbitmq
 
 
 @pytest.mark.full
-def test_moved_transient_messages_survive_a_broker_crash() -> None:
+def test_non_persistent_messages_survive_a_broker_crash_once_replayed_or_dead_lettered() -> None:
     with RabbitServer() as server:
         rabbit = Rabbit(server.url)
         with closing(rabbit.connection), connect(rabbit.table()) as client:
@@ -62,7 +62,7 @@ def test_check_warns_about_rabbitmq_queues_that_are_not_durable(rabbitmq_url: st
             assert states(rabbit.table()) == ["ok", *["warning"] * count]
 
 
-def test_check_warns_about_consuming_a_rabbitmq_stream(rabbitmq_url: str) -> None:
+def test_broker_health_check_warns_when_the_consumed_rabbitmq_queue_is_a_stream(rabbitmq_url: str) -> None:
     with closing(Rabbit(rabbitmq_url)) as rabbit:
         for kind, warnings in (("quorum", []), ("stream", ["warning"])):
             rabbit.channel.queue_delete(rabbit.orders)

@@ -27,7 +27,7 @@ BILLING = Selection(DeadLetterFilter(destination="billing"))
 
 @pytest.mark.parametrize("kind", ["rabbitmq", "sqs"])
 @pytest.mark.full_except("rabbitmq")
-def test_replay_corrects_or_rejects_a_source_queue_guessed_by_an_older_versions_import(
+def test_dead_letters_imported_by_an_older_version_are_replayed_only_to_a_verified_source_queue(
     request: pytest.FixtureRequest, tmp_path: Path, kind: str
 ) -> None:
     billing = new_queue(request, kind, idempotent=True)

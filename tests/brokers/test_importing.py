@@ -103,7 +103,7 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
 
 @pytest.mark.promise("import-replay-watched")
 @pytest.mark.full
-def test_replay_to_a_broken_consumer_halts_after_the_canary_and_spares_other_queues(
+def test_replay_to_a_broken_consumer_halts_after_the_trial_batch_and_sends_nothing_to_other_queues(
     rabbit: Rabbit, app: Redrive
 ) -> None:
     rabbit.fail([b"%d" % number for number in range(60)])
@@ -204,7 +204,9 @@ def test_an_oversized_message_stays_in_the_broker_and_stops_the_import(
     assert app.ledger.read_sync(foreign_letters.queues)["orders"].stopped is None
 
 
-def test_import_reads_no_messages_in_a_dry_run_or_while_an_older_worker_runs(rabbit: Rabbit, app: Redrive) -> None:
+def test_dead_letter_import_reads_no_messages_in_a_dry_run_or_while_an_older_version_worker_is_running(
+    rabbit: Rabbit, app: Redrive
+) -> None:
     rabbit.fail([b"one"])
     configure(orders=rabbit.table(), plain={"kind": "rabbitmq", "url": rabbit.url})
     app.ledger.transact_sync(lambda tx, now: tx.rows(sql("worker_insert"), ("w", "h", 1, "0.4.0", "[]", now, 1, None)))

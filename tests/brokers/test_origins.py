@@ -72,7 +72,9 @@ def spring(exchange: str, key: str) -> dict[str, str]:
     return {"x-original-exchange": exchange, "x-original-routingKey": key, "x-exception-message": "failed"}
 
 
-def test_frameworks_that_share_an_error_queue_get_their_own_messages_back(rabbit: Rabbit, app: Redrive) -> None:
+def test_messages_in_a_shared_error_queue_are_replayed_to_the_source_queue_in_their_framework_headers(
+    rabbit: Rabbit, app: Redrive
+) -> None:
     billing, shipping = rabbit.orders, rabbit.sibling
     for queue in (billing, shipping):
         republish(rabbit, rabbit.dead, f"1 {queue}", {"NServiceBus.FailedQ": queue})
@@ -89,7 +91,7 @@ def test_frameworks_that_share_an_error_queue_get_their_own_messages_back(rabbit
 
 
 @pytest.mark.full
-def test_source_queue_is_no_longer_assumed_once_an_error_queue_turns_out_to_be_shared(
+def test_message_without_a_source_header_is_not_replayed_once_its_error_queue_is_found_to_be_shared(
     rabbit: Rabbit, app: Redrive
 ) -> None:
     republish(rabbit, rabbit.dead, "no evidence", {})
@@ -105,7 +107,7 @@ def test_source_queue_is_no_longer_assumed_once_an_error_queue_turns_out_to_be_s
 
 
 @pytest.mark.full
-def test_bindings_added_after_an_import_identify_the_source_queue_of_spring_messages(
+def test_exchange_bindings_configured_after_import_determine_where_spring_amqp_messages_are_replayed(
     rabbit: Rabbit, app: Redrive
 ) -> None:
     for key in ("invoice.due", "order.paid", "parcel.sent"):

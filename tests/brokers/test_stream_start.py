@@ -72,12 +72,14 @@ def test_start_option_selects_the_first_stream_entry_to_consume(
     ok("check")
 
 
-def test_start_option_is_not_required_if_existing_groups_have_read_nothing(stream: Source, app: Redrive) -> None:
+def test_redis_stream_start_position_is_optional_if_existing_consumer_groups_have_read_nothing(
+    stream: Source, app: Redrive
+) -> None:
     stream.client.xgroup_setid(stream.queue, "legacy", "0")
     assert consume(app, stream.configure()) == list(range(5))
 
 
-def test_a_running_consumer_skips_nothing_when_its_group_is_lost(stream: Source) -> None:
+def test_running_consumer_skips_no_entry_when_its_redis_consumer_group_is_deleted(stream: Source) -> None:
     with connect(stream.create(start="end")["orders"]) as client:
         stream.publish([5])
         client.ack(client.take(1))

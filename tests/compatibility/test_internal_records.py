@@ -15,7 +15,7 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.records import PauseView
 
 
-def test_timeline_item_keeps_its_field_order() -> None:
+def test_timeline_item_named_tuple_keeps_the_field_order_of_earlier_versions() -> None:
     assert Item._fields == ("kind", "when", "at", "icon", "tone", "lead", "bold", "code", "rest", "small")
 
 

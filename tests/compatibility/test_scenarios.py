@@ -44,7 +44,9 @@ def test_current_code_interoperates_with_processes_running_an_earlier_version(
     check(scenario, dialect, tmp_path / "project", request, RELEASED_SOURCE=str(tmp_path / "released" / "src"))
 
 
-def test_transcript_runner_uses_the_old_version_only_for_commands_tagged_released(tmp_path: Path) -> None:
+def test_compatibility_script_runner_uses_the_old_version_only_for_commands_prefixed_with_released(
+    tmp_path: Path,
+) -> None:
     record.extract(record.commits()["0.5.0"], tmp_path / "released")
     (tmp_path / "version.py").write_text("import redrive; print(redrive.__version__)")
     commands = ["[released] python version.py", "[released] redrive version -o json", "python version.py"]

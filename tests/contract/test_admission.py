@@ -139,7 +139,7 @@ def test_deliveries_from_an_older_release_count_toward_depth_limits(harness: Led
 
 
 @pytest.mark.promise("admission-ceilings")
-def test_rejected_batch_stores_only_a_rejection_count(harness: LedgerHarness) -> None:
+def test_batch_over_the_queue_depth_limit_stores_no_job_and_is_counted_as_one_rejection(harness: LedgerHarness) -> None:
     set_depth_limit(harness, ACME, 2)
     harness.enqueue("a")
     before = row_counts(harness)
@@ -240,7 +240,9 @@ def test_retry_after_is_estimated_from_recent_throughput(harness: LedgerHarness)
 
 
 @pytest.mark.promise("admission-ceilings")
-def test_queue_full_retry_after_accounts_for_pauses_and_unknown_throughput(harness: LedgerHarness) -> None:
+def test_retry_delay_suggested_for_a_full_queue_accounts_for_pauses_and_unknown_throughput(
+    harness: LedgerHarness,
+) -> None:
     """Nothing leaves a ceiling while a pause or a block stands over it."""
     set_depth_limit(harness, ACME, 1)
     set_depth_limit(harness, Gate(GateKind.HANDLER, "job2"), 1)
@@ -279,7 +281,7 @@ def test_queue_full_retry_after_accounts_for_pauses_and_unknown_throughput(harne
     assert "paused" in retry_hint(3600, handler="job2", tenant="other")
 
 
-def test_retry_after_estimate_is_bounded() -> None:
+def test_retry_delay_suggested_for_a_full_queue_has_a_default_a_minimum_and_a_maximum() -> None:
     assert estimate_retry_after_us(10, None, MINUTE) == estimate_retry_after_us(10, 0, MINUTE) == DEFAULT_RETRY_AFTER_US
     assert estimate_retry_after_us(1, 1_000_000, MINUTE) == SECOND
     assert estimate_retry_after_us(1_000_000, 1, MINUTE) == MAX_RETRY_AFTER_US
@@ -290,7 +292,9 @@ def test_retry_after_estimate_is_bounded() -> None:
 
 
 @pytest.mark.promise("admission-ceilings")
-def test_queue_depth_limit_in_flag_mode_accepts_and_marks_the_excess_jobs(harness: LedgerHarness) -> None:
+def test_non_rejecting_queue_depth_limit_accepts_excess_jobs_and_notes_it_in_their_history(
+    harness: LedgerHarness,
+) -> None:
     set_depth_limit(harness, ACME, 2, WhenFull.FLAG)
     results = accept_batch(harness, *(harness.item(f"k{n}") for n in range(4)))
     assert {result.decided for result in results} == {AcceptResult.CREATED}
@@ -310,7 +314,9 @@ def test_queue_depth_limit_in_flag_mode_accepts_and_marks_the_excess_jobs(harnes
     assert report.ok, report.problems
 
 
-def test_rejecting_queue_depth_limit_takes_precedence_over_one_that_only_flags(harness: LedgerHarness) -> None:
+def test_batch_is_rejected_when_it_exceeds_both_a_rejecting_and_a_non_rejecting_queue_depth_limit(
+    harness: LedgerHarness,
+) -> None:
     set_depth_limit(harness, ACME, 1, WhenFull.FLAG)
     set_depth_limit(harness, Gate(GateKind.HANDLER, "job"), 2)
     before = row_counts(harness)
@@ -323,7 +329,9 @@ def test_rejecting_queue_depth_limit_takes_precedence_over_one_that_only_flags(h
 # --- shares and stages ----------------------------------------------------------------------------------
 
 
-def test_delivery_row_stores_its_tenant_hash_and_is_marked_delayed_until_due(harness: LedgerHarness) -> None:
+def test_delivery_row_stores_a_hash_of_its_tenant_name_and_whether_it_is_due_in_the_future(
+    harness: LedgerHarness,
+) -> None:
     seqs = {
         "due": harness.enqueue("due").seq,
         "past": harness.enqueue("past", available_at=harness.now - SECOND).seq,

@@ -52,7 +52,9 @@ def finish_and_purge(harness: LedgerHarness) -> PurgeCounts:
     return counts
 
 
-def test_keyless_jobs_leave_no_tombstones(harness: LedgerHarness, app: Redrive) -> None:
+def test_purge_keeps_deduplication_records_only_for_jobs_with_a_permanent_idempotency_key(
+    harness: LedgerHarness, app: Redrive
+) -> None:
     app.enqueue("job", key=UNIQUE)
     app.enqueue("job", key=keyless.request_key(secrets.token_bytes(16)))
     app.enqueue("job", key="user-1", if_pending="keep")
@@ -74,7 +76,9 @@ def test_caller_supplied_keys_that_resemble_generated_ones_still_deduplicate_aft
     assert not any(app.enqueue("job", key=key).created for key in keys)
 
 
-def test_retried_keyless_request_is_a_duplicate_while_its_job_is_kept(harness: LedgerHarness, app: Redrive) -> None:
+def test_retried_enqueue_request_without_an_idempotency_key_is_deduplicated_until_its_job_is_purged(
+    harness: LedgerHarness, app: Redrive
+) -> None:
     key = keyless.request_key(secrets.token_bytes(16))
     app.enqueue("job", key=key)
     harness.attempt(OK)
@@ -83,7 +87,9 @@ def test_retried_keyless_request_is_a_duplicate_while_its_job_is_kept(harness: L
     assert not app.enqueue("job", key=key).created
 
 
-def test_seqs_are_not_reused_after_every_job_is_deleted(harness: LedgerHarness, app: Redrive) -> None:
+def test_delivery_sequence_numbers_are_not_reused_after_every_job_is_deleted(
+    harness: LedgerHarness, app: Redrive
+) -> None:
     for _ in range(3):
         app.enqueue("job", key=UNIQUE)
     finish_and_purge(harness)
@@ -162,7 +168,7 @@ def test_old_replay_is_deleted_after_its_last_delivery(harness: LedgerHarness) -
     assert verify(harness.ledger).problems == ()
 
 
-def test_only_ended_pauses_are_deleted(harness: LedgerHarness) -> None:
+def test_purge_deletes_records_of_ended_pauses_but_not_of_active_ones(harness: LedgerHarness) -> None:
     ended, active = Gate(GateKind.HANDLER, "job"), Gate(GateKind.HANDLER, "webhook")
     for gate in (ended, active):
         Pausing(harness.ledger).pause(gate, reason="maintenance")

@@ -125,7 +125,7 @@ def test_one_failing_worker_does_not_open_the_breaker_when_others_succeed(queue:
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
-def test_healthy_destination_has_no_breaker_window_row(queue: QueueHarness) -> None:
+def test_failure_counts_are_stored_only_for_destinations_with_failures(queue: QueueHarness) -> None:
     report(queue, tally(500), tally(0, 1, name="other"))
     assert queue.desk.ask("SELECT destination FROM @breaker_window") == [("other",)]
 
@@ -216,7 +216,9 @@ def test_failures_of_a_disabled_destination_do_not_open_its_breaker(queue: Queue
 
 @pytest.mark.promise("disabled-parked")
 @pytest.mark.parametrize("enabled", [0, 1])
-def test_requeued_delivery_is_held_only_if_its_destination_is_still_disabled(queue: QueueHarness, enabled: int) -> None:
+def test_requeued_delivery_is_put_on_hold_only_if_its_destination_is_still_disabled(
+    queue: QueueHarness, enabled: int
+) -> None:
     """Enabled between the worker's look and its close: nobody would release the row after that."""
     harness = queue.desk
     harness.change(
@@ -230,7 +232,7 @@ def test_requeued_delivery_is_held_only_if_its_destination_is_still_disabled(que
 
 
 @pytest.mark.promise("breakers-switched-off")
-def test_disabled_breaker_stays_closed_and_an_open_one_closes(queue: QueueHarness) -> None:
+def test_turning_circuit_breakers_off_closes_an_open_breaker_and_prevents_opening(queue: QueueHarness) -> None:
     off = replace(RULES, enabled=False)
     for _ in range(2):
         assert report(queue, tally(0, 500), rules=off) == frozenset()
@@ -498,7 +500,7 @@ def test_operator_rate_limit_is_not_lowered_by_429_responses(queue: QueueHarness
 
 
 @pytest.mark.promise("paced-by-answers")
-def test_configured_limit_replaces_the_adaptive_rate_limit(queue: QueueHarness) -> None:
+def test_configured_rate_limit_replaces_the_one_learned_from_429_responses(queue: QueueHarness) -> None:
     report(queue, throttled(90, ok=10))
     apply = {GATE: Limit(Rate(50, SECOND))}
     queue.desk.ledger.transact_sync(lambda tx, now: gate_store.apply_configured(tx, now, {}, actor="c"))
@@ -525,7 +527,7 @@ def test_jitter_and_retry_after_are_capped(queue: QueueHarness) -> None:
     assert blocked_gates(queue)[0][2] == START + 10 * MINUTE + int(0.999 * gates.MAX_JITTER_US)
 
 
-def test_longest_retry_after_applies_and_small_extensions_add_no_throttling_history(queue: QueueHarness) -> None:
+def test_longest_retry_after_wins_and_a_slightly_longer_one_adds_no_history_entry(queue: QueueHarness) -> None:
     leases = [queue.claim(1).leases[0] for _ in queue.add(4, destination="d")]
     waits = (20, 5, 20.5, 40)
     untils = []

@@ -204,7 +204,9 @@ def test_integrity_check_accepts_deliveries_rescheduled_earlier_or_later(harness
         harness.end(lease, outcome)
 
 
-def test_integrity_check_reports_a_due_time_that_differs_from_the_recorded_reschedule(harness: LedgerHarness) -> None:
+def test_integrity_check_reports_a_due_time_that_differs_from_the_one_in_the_delivery_history(
+    harness: LedgerHarness,
+) -> None:
     seq = harness.enqueue("a", delay_us=HOUR).seq
     move(harness, seq, harness.now)
     harness.change("UPDATE @delivery_state SET available_at = ?", harness.now + HOUR)
@@ -213,7 +215,9 @@ def test_integrity_check_reports_a_due_time_that_differs_from_the_recorded_resch
 
 
 @ONLY_POSTGRES
-def test_postgres_rejects_an_earlier_due_time_that_has_no_history_entry(harness: LedgerHarness) -> None:
+def test_postgres_rejects_moving_a_due_time_earlier_without_recording_it_in_the_delivery_history(
+    harness: LedgerHarness,
+) -> None:
     move(harness, harness.enqueue("a", delay_us=HOUR).seq, harness.now + MINUTE)
     with pytest.raises(Exception, match="illegal change"):
         harness.change("UPDATE @delivery_state SET available_at = ?", harness.now)

@@ -94,7 +94,7 @@ def test_small_partitions_consume_rate_limit_only_for_the_rows_they_delete(swept
 
 
 @pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
-def test_rate_limited_partition_remembers_rows_that_failed_to_delete(swept: Swept) -> None:
+def test_sweep_job_still_reports_rows_that_failed_to_delete_after_waiting_for_the_rate_limit(swept: Swept) -> None:
     add_notes(swept, 30)
     reject(swept, "OLD.id IN (3, 28)")
     clock = Clock()
@@ -132,7 +132,7 @@ def test_sweep_duration_forecast_accounts_for_the_rate_limit(swept: Swept) -> No
     assert (estimate.bound, estimate.row_rate, estimate.takes_us) == ("row_rate", "30/h", pytest.approx(2 * HOUR))
 
 
-def test_rate_limited_partition_delays_its_whole_policy_without_using_an_attempt() -> None:
+def test_rate_limited_sweep_job_delays_all_jobs_of_its_cleanup_policy_without_using_an_attempt() -> None:
     outcome = outcome_of(Throttled(5 * SECOND))
     assert (blocks_destination(outcome), outcome.retry_after_us) == (True, 5 * SECOND)
     assert Flag.TOLD_TO_WAIT in outcome.flags

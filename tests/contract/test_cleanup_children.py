@@ -27,7 +27,7 @@ def create_tokens(swept: Swept, action: str = CASCADE) -> None:
     ("action", "kept"), [({}, [1, 6]), ({"anonymise": ["revoked"]}, [6]), ({"soft_delete": "revoked"}, [6])]
 )
 @pytest.mark.full_except("postgres-action0-kept0", "sqlite-action1-kept1")
-def test_unexpired_child_row_keeps_its_parent_only_if_the_childs_policy_hard_deletes(
+def test_unexpired_child_row_prevents_deleting_its_parent_only_if_the_child_tables_policy_hard_deletes(
     swept: Swept, action: Any, kept: list[int]
 ) -> None:
     create_tokens(swept)

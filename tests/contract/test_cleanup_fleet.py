@@ -27,7 +27,7 @@ def delivery_states(app: Redrive) -> list[tuple[str, int]]:
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_outdated_worker_postpones_a_sweep_that_has_legal_holds_it_does_not_know(swept: Swept) -> None:
+def test_worker_whose_config_lacks_a_legal_hold_leaves_the_sweep_to_an_up_to_date_worker(swept: Swept) -> None:
     swept.make()
     swept.make(note="line", hold="line_hold")
     swept.do(
@@ -74,7 +74,7 @@ def test_child_table_with_legal_holds_can_be_added_to_a_policy_mid_sweep(swept: 
 
 
 @pytest.mark.promise("sweep-narrows", "sweep-no-ops")
-def test_sweep_partition_is_abandoned_after_no_worker_has_had_its_policy_for_hours(swept: Swept) -> None:
+def test_sweep_job_is_abandoned_after_hours_without_a_worker_that_has_its_cleanup_policy(swept: Swept) -> None:
     swept.make()
     swept.do(f"INSERT INTO note VALUES (1, 'acme', '{OLD}')")
     clock, snapshots = Clock(), []
@@ -119,7 +119,9 @@ def test_workers_of_another_application_use_none_of_a_sweeps_attempts(
 
 @pytest.mark.promise("sweep-no-ops")
 @pytest.mark.full_except("sqlite")
-def test_worker_with_a_same_named_policy_on_another_database_uses_no_attempt(swept: Swept, tmp_path: Path) -> None:
+def test_worker_whose_same_named_policy_targets_another_database_leaves_the_sweep_job_unattempted(
+    swept: Swept, tmp_path: Path
+) -> None:
     other_database = Swept.at(f"sqlite:///{tmp_path}/theirs.db", tmp_path)
     for database in (swept, other_database):
         database.make()

@@ -86,7 +86,7 @@ def test_policies_on_one_table_cannot_use_different_tenant_columns_for_legal_hol
 
 @pytest.mark.promise("sweep-fails-closed", "retention-check")
 @pytest.mark.full_except("postgres")
-def test_check_detects_a_broken_legal_hold_setup_by_inserting_a_test_hold(swept: Swept) -> None:
+def test_policy_check_detects_a_broken_legal_hold_setup_by_inserting_a_trial_hold(swept: Swept) -> None:
     swept.make("TIMESTAMP DEFAULT CURRENT_TIMESTAMP")  # it closes each new case
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
@@ -230,7 +230,7 @@ def test_policies_may_share_a_legal_hold_table_with_and_without_its_tenant_colum
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full_except("sqlite")
-def test_check_reports_active_legal_holds_that_match_no_row(swept: Swept) -> None:
+def test_policy_check_reports_active_legal_holds_that_match_no_row(swept: Swept) -> None:
     swept.make(released=swept.time)
     swept.do("INSERT INTO note VALUES (1, '17', '2020-01-01')", "INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
     (hint,) = swept.findings(notes={**POLICY, "holds": HOLDS}).values()
@@ -246,7 +246,7 @@ def test_check_reports_active_legal_holds_that_match_no_row(swept: Swept) -> Non
 
 
 @pytest.mark.promise("retention-check")
-def test_check_reports_a_trigger_that_discards_the_test_legal_hold(swept: Swept) -> None:
+def test_policy_check_reports_a_trigger_that_silently_drops_inserts_into_the_legal_hold_table(swept: Swept) -> None:
     swept.make()
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
     if swept.engine.name == "sqlite":

@@ -114,7 +114,7 @@ def test_next_sweep_erases_row_keys_stored_by_an_earlier_release(swept: Swept, m
 
 
 @pytest.mark.full_except("postgres")
-def test_cancelled_sweep_keeps_its_key_ranges_until_a_later_sweep_completes(swept: Swept) -> None:
+def test_primary_key_ranges_stored_by_a_cancelled_sweep_are_erased_after_a_later_sweep_completes(swept: Swept) -> None:
     add_people(swept)
     clock = Clock()
     with swept.app(clock, notes=BY_MAIL) as app:

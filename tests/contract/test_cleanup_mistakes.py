@@ -105,7 +105,7 @@ def test_general_policy_cannot_delete_rows_that_a_narrower_policy_keeps_longer(s
 
 
 @pytest.mark.full_except("postgres")
-def test_deletion_ratio_limit_counts_rows_that_become_deletable_during_the_sweep(swept: Swept) -> None:
+def test_max_percentage_of_rows_to_delete_also_counts_rows_that_become_deletable_during_the_sweep(swept: Swept) -> None:
     make_notes(swept, "previous INTEGER REFERENCES note")
     add_notes(swept, "a", 8, "2020-01-01")
     swept.do("CREATE INDEX note_previous ON note (previous)", "UPDATE note SET previous = nullif(id - 1, 0)")
@@ -119,7 +119,7 @@ def test_deletion_ratio_limit_counts_rows_that_become_deletable_during_the_sweep
     ids=["few-rows", "table", "whole-tenant", "small-tenant", "dormant-tenant"],
 )
 @pytest.mark.full_except("sqlite-few-rows", "postgres-whole-tenant", "sqlite-dormant-tenant")
-def test_deletion_ratio_limit_allows_a_few_rows_but_not_emptying_a_tenant(
+def test_max_percentage_of_rows_to_delete_exempts_small_deletions_unless_they_empty_a_tenant(
     swept: Swept, expired: int, days_ago: int, live: int, waits: bool
 ) -> None:
     swept.make()
@@ -190,7 +190,9 @@ def test_sweep_preview_counts_a_child_row_once_if_several_of_its_columns_referen
     ],
 )
 @pytest.mark.full_except("options0")
-def test_sqlite_does_not_scan_legal_holds_or_children_for_each_row(tmp_path: Path, options: dict[str, Any]) -> None:
+def test_counting_expired_rows_on_sqlite_does_not_rescan_the_hold_or_child_table_for_each_row(
+    tmp_path: Path, options: dict[str, Any]
+) -> None:
     swept, size, steps = Swept.at(f"sqlite:///{tmp_path}/shop.db", tmp_path), 1000, list[int]()
     swept.make()
     swept.do(

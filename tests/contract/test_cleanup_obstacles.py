@@ -147,7 +147,9 @@ def test_nullable_column_is_neither_suggested_nor_accepted_as_a_cleanup_policy_k
 
 @pytest.mark.parametrize("table", ["note", "line"])
 @pytest.mark.full_except("note")
-def test_check_names_row_level_security_as_the_cause_of_an_error(swept_postgres: Swept, table: str) -> None:
+def test_policy_check_reports_a_table_with_row_level_security_and_suggests_a_working_fix(
+    swept_postgres: Swept, table: str
+) -> None:
     swept = swept_postgres
     make_notes(swept, "CREATE TABLE line (note INTEGER PRIMARY KEY REFERENCES note ON DELETE CASCADE)")
     policy = NOTES | {"where": "id > 0"}

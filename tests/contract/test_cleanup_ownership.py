@@ -93,7 +93,9 @@ def test_row_is_kept_if_deleting_it_would_change_a_row_under_legal_hold(swept: S
 
 
 @pytest.mark.full_except("sqlite")
-def test_foreign_key_excluded_from_legal_hold_inheritance_applies_from_the_next_sweep(swept: Swept) -> None:
+def test_disabling_legal_hold_inheritance_for_a_foreign_key_does_not_affect_a_sweep_already_started(
+    swept: Swept,
+) -> None:
     create_tickets(swept)
     notes(swept, "ticket INTEGER REFERENCES ticket", 1, 2)
     with swept.app(notes=NOTES, tickets=TICKETS) as app:
@@ -172,7 +174,9 @@ def test_batch_waits_for_an_uncommitted_legal_hold_on_a_parent_row(swept_postgre
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_batch_locks_an_ancestor_row_that_was_linked_while_it_waited(swept_postgres: Swept) -> None:
+def test_sweep_respects_a_legal_hold_on_a_row_that_became_an_ancestor_while_it_waited_for_a_lock(
+    swept_postgres: Swept,
+) -> None:
     swept = swept_postgres
     rows = ((number, up, FUTURE, False) for number, up in ((1, None), (2, None), (3, 2)))
     table(swept, "folder", f"{ID}, up INTEGER REFERENCES folder, at TIMESTAMP, held BOOLEAN", *rows, indexes=("up",))

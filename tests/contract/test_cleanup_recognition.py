@@ -55,7 +55,9 @@ def test_empty_polymorphic_child_table_is_detected_from_its_column_names(swept: 
 
 
 @pytest.mark.promise("retention-check")
-def test_legal_hold_column_containing_only_past_timestamps_is_rejected(swept: Swept) -> None:
+def test_timestamp_column_with_only_past_values_is_rejected_as_a_legal_hold_column_without_a_condition(
+    swept: Swept,
+) -> None:
     make_notes(swept, f"ALTER TABLE note ADD legal_hold {swept.time}")
     swept.do("UPDATE note SET legal_hold = '2021-01-01 00:00:00' WHERE id = 2")
     (error,) = swept.findings(notes=NOTES | {"holds": {"column": "legal_hold"}})
@@ -92,7 +94,7 @@ def test_sweep_preview_counts_unexpired_rows_under_legal_hold(swept: Swept) -> N
 
 
 @pytest.mark.full_except("sqlite")
-def test_check_and_sweep_preview_list_legal_holds_inherited_from_parent_tables(swept: Swept) -> None:
+def test_policy_check_and_sweep_preview_list_legal_holds_inherited_from_parent_tables(swept: Swept) -> None:
     make_notes(
         swept,
         f"CREATE TABLE reply (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note, at {swept.time})",

@@ -42,7 +42,7 @@ def run_sweep(app: Redrive) -> tuple[str, TenantView]:
     return sweep, tenant
 
 
-def test_row_that_fails_to_delete_is_reported_and_its_partition_can_be_replayed(
+def test_row_that_fails_to_delete_is_reported_and_is_deleted_when_the_failed_sweep_job_is_replayed(
     swept: Swept, caplog: pytest.LogCaptureFixture
 ) -> None:
     add_notes(swept, 20)
@@ -81,7 +81,7 @@ def test_child_row_that_fails_to_delete_keeps_its_parent_and_siblings(swept: Swe
 
 
 @pytest.mark.full_except("sqlite")
-def test_row_that_fails_to_delete_keeps_only_its_own_ancestors(swept: Swept) -> None:
+def test_row_that_fails_to_delete_blocks_deleting_its_ancestors_but_no_other_row(swept: Swept) -> None:
     add_notes(swept, 6)
     swept.do(
         "ALTER TABLE note ADD COLUMN parent INTEGER REFERENCES note (id)",
@@ -109,7 +109,7 @@ def test_sweep_stops_retrying_rows_after_a_hundred_consecutive_delete_failures(s
     assert mentions(tenant.problem, "keep_signed", "100 consecutive")
 
 
-def test_a_constraint_that_fails_at_commit_rejects_only_its_row(swept: Swept) -> None:
+def test_row_that_violates_a_deferred_constraint_does_not_prevent_anonymising_the_other_rows(swept: Swept) -> None:
     add_notes(swept, 20)
     swept.do(
         "CREATE TABLE term (word TEXT PRIMARY KEY)",

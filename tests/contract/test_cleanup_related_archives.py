@@ -171,7 +171,7 @@ def test_restore_does_not_set_a_foreign_key_on_a_new_row_with_a_reused_key(recor
 
 @pytest.mark.parametrize("policy", ["lines", "authors"])
 @pytest.mark.full_except("sqlite-lines", "postgres-authors")
-def test_rows_without_a_tenant_are_linked_to_a_tenants_rows_only_on_request(records, policy):
+def test_restoring_tenantless_rows_that_are_related_to_a_tenants_rows_requires_allow_cross_tenant(records, policy):
     before = contents(records)
     with records.app(**POLICIES) as app:
         sweep = run_sweep(app, policy)

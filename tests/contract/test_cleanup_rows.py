@@ -79,7 +79,7 @@ def age_findings(url: str, **options: str) -> list[tuple[bool, str]]:
     ],
 )
 @pytest.mark.full_except("ages0-None-said0")
-def test_check_reports_sqlite_ages_that_would_be_misread(
+def test_policy_check_reports_sqlite_timestamp_values_that_would_be_misread(
     sqlite: tuple[sa.Engine, str], ages: list[str | int], unit: str | None, said: list[tuple[bool, str]]
 ) -> None:
     engine, url = sqlite
@@ -133,7 +133,9 @@ def test_sqlite_parses_ages_in_any_timestamp_format(sqlite: tuple[sa.Engine, str
 @pytest.mark.promise("sweep-reads-ages")
 @pytest.mark.parametrize(("unit", "factor"), [("s", 1), ("ms", 1000), ("us", 1_000_000)])
 @pytest.mark.full_except("s-1")
-def test_numeric_ages_use_the_policy_unit(sqlite: tuple[sa.Engine, str], unit: str, factor: int) -> None:
+def test_numeric_timestamp_columns_are_read_in_the_time_unit_set_in_the_cleanup_policy(
+    sqlite: tuple[sa.Engine, str], unit: str, factor: int
+) -> None:
     engine, url = sqlite
     with engine.begin() as db:
         db.execute(sa.text("CREATE TABLE note (id INTEGER PRIMARY KEY, tenant INTEGER, age INTEGER)"))

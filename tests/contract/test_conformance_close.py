@@ -188,7 +188,7 @@ def test_job_requeued_before_starting_waits_at_least_the_minimum_delay(bench: Be
 
 
 @pytest.mark.promise("ledger-deferrals-coalesced")
-def test_repeated_requeues_without_an_attempt_share_one_history_entry(bench: Bench) -> None:
+def test_repeated_requeues_that_do_not_count_as_attempts_are_recorded_as_one_history_entry(bench: Bench) -> None:
     job = bench.enqueue()
     for _ in range(5):
         bench.advance_until_due(job.seq)
@@ -202,7 +202,7 @@ def test_repeated_requeues_without_an_attempt_share_one_history_entry(bench: Ben
 
 @pytest.mark.promise("deferred-own-fault-charged")
 @pytest.mark.full_except("sqlite")
-def test_twentieth_consecutive_worker_side_fault_counts_as_an_attempt(bench: Bench) -> None:
+def test_worker_internal_errors_count_as_one_attempt_only_after_twenty_in_a_row(bench: Bench) -> None:
     job = bench.enqueue()
     for number in range(1, 21):
         bench.advance_until_due(job.seq)
@@ -312,7 +312,7 @@ def test_attempt_records_that_the_receiver_reported_a_duplicate(bench: Bench) ->
 
 
 @pytest.mark.promise("receiver-duplicate")
-def test_receiver_duplicates_are_counted_once_per_attempt_by_destination(bench: Bench) -> None:
+def test_responses_that_report_a_duplicate_are_counted_per_destination_once_per_attempt(bench: Bench) -> None:
     duplicate = replace(DELIVERED, category=Category.RECEIVER_DUPLICATE, flags=Flag.RECEIVER_DUPLICATE)
     failed_duplicate = replace(RETRYABLE, flags=Flag.RECEIVER_DUPLICATE)
     bench.enqueue_all([work(f"k{n}", destination="a" if n < 4 else "b") for n in range(7)])

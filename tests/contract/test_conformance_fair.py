@@ -176,7 +176,7 @@ def test_destinations_of_one_tenant_are_served_round_robin(queue: QueueHarness, 
 
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.full_except("sqlite")
-def test_each_handler_has_its_own_round_robin(queue: QueueHarness) -> None:
+def test_destinations_are_served_evenly_when_claims_alternate_between_two_handlers(queue: QueueHarness) -> None:
     """One tenant, two handlers with several destinations each, claimed one by one in turn: nobody is passed over."""
     for handler in ("job", "other"):
         for number in range(4):
@@ -231,7 +231,7 @@ def test_retry_is_not_claimed_until_it_is_due(queue: QueueHarness) -> None:
 
 @pytest.mark.promise("retry-not-early", "contract-on-postgresql")
 @pytest.mark.full_except("sqlite")
-def test_future_jobs_queued_by_an_older_version_are_marked_delayed_and_do_not_block_due_jobs(
+def test_not_yet_due_jobs_enqueued_by_an_older_version_do_not_block_due_jobs(
     queue: QueueHarness,
 ) -> None:
     """As an older release leaves it."""
@@ -253,7 +253,7 @@ def test_future_jobs_queued_by_an_older_version_are_marked_delayed_and_do_not_bl
 # --- what older releases accepted
 
 
-def test_round_robin_treats_deliveries_enqueued_by_an_older_version_as_one_tenant(queue: QueueHarness) -> None:
+def test_jobs_enqueued_by_an_older_version_share_a_single_turn_in_the_tenant_round_robin(queue: QueueHarness) -> None:
     old = queue.add(30, tenant="a", destination="x") + queue.add(30, tenant="b", destination="y")
     queue.change_state(old, share=0)
     queue.add(30, tenant="c")
@@ -294,7 +294,7 @@ def lane_counts(queue: QueueHarness, leases: list[Lease]) -> Counter[int]:
 
 
 @pytest.mark.promise("retry-share")
-def test_first_attempts_retries_and_replays_each_get_their_claim_quota(queue: QueueHarness) -> None:
+def test_claimed_batch_has_the_requested_numbers_of_new_jobs_retries_and_replays(queue: QueueHarness) -> None:
     for lane in (0, 1, 2):
         for tenant in "ab":
             enqueue_in_lane(queue, lane, 20, tenant=tenant)
@@ -314,7 +314,7 @@ def test_first_attempts_retries_and_replays_each_get_their_claim_quota(queue: Qu
         ((2,), {2: 8}),
     ],
 )
-def test_unused_quota_is_shared_among_first_attempts_retries_and_replays(
+def test_batch_capacity_unused_by_new_jobs_retries_or_replays_goes_to_the_other_kinds(
     queue: QueueHarness, lanes: tuple[int, ...], expected: dict[int, int]
 ) -> None:
     for lane in lanes:
@@ -326,13 +326,15 @@ def test_unused_quota_is_shared_among_first_attempts_retries_and_replays(
         assert counts == expected
 
 
-def test_retries_fill_a_claim_when_few_first_attempts_are_due(queue: QueueHarness) -> None:
+def test_claimed_batch_is_filled_with_retries_when_few_new_jobs_are_due(queue: QueueHarness) -> None:
     enqueue_in_lane(queue, 0, 2)
     enqueue_each_in_lane(queue, 1, ({"tenant": f"t{number}"} for number in range(200)))
     assert lane_counts(queue, queue.take(LaneDemand(6, 1, 1))) == {0: 2, 1: 6}
 
 
-def test_quotas_for_first_attempts_and_retries_apply_across_all_handlers(queue: QueueHarness) -> None:
+def test_requested_split_between_new_jobs_and_retries_applies_to_the_whole_batch_not_per_handler(
+    queue: QueueHarness,
+) -> None:
     """The first handler's fresh work does not use up what is meant for the second one's retries."""
     enqueue_in_lane(queue, 0, 40, handler="other")
     enqueue_in_lane(queue, 1, 20, handler="other")
@@ -343,7 +345,7 @@ def test_quotas_for_first_attempts_and_retries_apply_across_all_handlers(queue: 
 
 
 @pytest.mark.promise("retry-share")
-def test_retries_fill_a_claim_when_all_first_attempts_are_paused(queue: QueueHarness) -> None:
+def test_claimed_batch_is_filled_with_retries_when_all_new_jobs_are_paused(queue: QueueHarness) -> None:
     enqueue_in_lane(queue, 0, 50, tenant="paused")
     queue.pause(GateKind.TENANT, "paused")
     enqueue_each_in_lane(queue, 1, ({"tenant": f"t{number}"} for number in range(100)))
@@ -351,7 +353,7 @@ def test_retries_fill_a_claim_when_all_first_attempts_are_paused(queue: QueueHar
 
 
 @pytest.mark.promise("retry-share")
-def test_retries_that_fill_unused_claim_capacity_count_as_attempts(queue: QueueHarness) -> None:
+def test_retries_claimed_to_fill_up_a_batch_each_use_one_attempt(queue: QueueHarness) -> None:
     """Retries had their number first; there is less fresh work than there are places, so they get the rest."""
     retries, fresh = enqueue_in_lane(queue, 1, 20), enqueue_in_lane(queue, 0, 2)
     leases = queue.claim(LaneDemand(6, 2)).leases
@@ -366,7 +368,7 @@ def test_retries_that_fill_unused_claim_capacity_count_as_attempts(queue: QueueH
 
 
 @pytest.mark.promise("retry-share")
-def test_first_attempts_keep_their_claim_quota_against_another_handlers_retries(queue: QueueHarness) -> None:
+def test_retry_backlog_of_one_handler_does_not_crowd_out_new_jobs_of_another(queue: QueueHarness) -> None:
     enqueue_in_lane(queue, 1, 60, handler="a", tenant="x")
     enqueue_in_lane(queue, 2, 60, handler="a", tenant="y")
     queue.add(60, handler="b")
@@ -377,7 +379,7 @@ def test_first_attempts_keep_their_claim_quota_against_another_handlers_retries(
 @pytest.mark.promise("retry-share")
 @pytest.mark.parametrize("limit", [{"rate": "10/s", "burst": 1}, {"concurrency": 3}, {"rate": "100/s", "burst": 10}])
 @pytest.mark.full_except("sqlite-limit0")
-def test_first_attempts_keep_their_claim_quota_under_a_destination_limit(
+def test_retries_and_replays_do_not_crowd_out_new_jobs_at_a_rate_or_concurrency_limited_destination(
     queue: QueueHarness, limit: dict[str, object]
 ) -> None:
     """A claim gets what the gate lets through, and whoever is asked for first has all of it."""

@@ -168,7 +168,7 @@ def test_one_event_published_by_two_processes_at_once_fans_out_once(bench: Bench
     assert bench.rows("delivery") == 1
 
 
-def test_new_work_is_waiting_with_an_unused_retry_budget(bench: Bench) -> None:
+def test_newly_enqueued_job_is_in_the_waiting_state_with_zero_attempts(bench: Bench) -> None:
     state = bench.state(bench.enqueue(priority=1).seq)
     assert state.disposition is Disposition.WAITING
     assert (state.generation, state.attempt, state.fence, state.deferrals) == (0, 0, 0, 0)

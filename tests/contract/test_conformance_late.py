@@ -43,7 +43,7 @@ def test_outcome_after_lease_expiry_but_before_recovery_is_accepted_and_flagged_
 
 
 @pytest.mark.promise("late-before-reaper")
-def test_outcome_in_the_last_microsecond_of_a_lease_is_not_flagged_late(bench: Bench) -> None:
+def test_outcome_reported_one_microsecond_before_lease_expiry_is_not_marked_as_late(bench: Bench) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     bench.advance(LEASE - 1)
@@ -107,7 +107,7 @@ def test_reporting_a_success_twice_after_lease_expiry_is_idempotent(bench: Bench
 
 
 @pytest.mark.promise("late-delivered-waiting")
-def test_no_op_outcome_from_an_expired_lease_is_accepted(bench: Bench) -> None:
+def test_nothing_to_do_outcome_reported_after_lease_expiry_still_finishes_the_job(bench: Bench) -> None:
     job = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
@@ -189,7 +189,7 @@ def test_success_after_lease_expiry_is_recorded_but_does_not_revive_a_dead_lette
 
 
 @pytest.mark.promise("late-on-dead")
-def test_success_after_the_last_lease_was_lost_leaves_the_delivery_dead_lettered(bench: Bench) -> None:
+def test_success_reported_after_the_final_attempts_lease_expired_leaves_the_job_dead_lettered(bench: Bench) -> None:
     job = bench.enqueue(policy=replace(PATIENT, max_attempts=1))
     lease = bench.lease()
     bench.lose(lease)
@@ -254,7 +254,7 @@ def test_lost_lease_cannot_be_extended(bench: Bench) -> None:
 
 
 @pytest.mark.promise("extend-fenced", "postgres-fenced")
-def test_batch_extend_returns_exactly_the_lost_leases(bench: Bench) -> None:
+def test_extending_several_leases_returns_only_those_that_the_worker_no_longer_holds(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(4)])
     leases = bench.reserve()
     bench.close(leases[1], DELIVERED)

@@ -110,7 +110,9 @@ def test_expired_lease_can_be_extended_if_its_concurrency_slot_was_not_reassigne
     assert count_running(queue, destination="d") == 1
 
 
-def test_concurrency_slot_of_an_expired_lease_is_reassigned_only_at_the_limit(queue: QueueHarness) -> None:
+def test_expired_lease_can_still_be_extended_while_the_concurrency_limit_has_spare_capacity(
+    queue: QueueHarness,
+) -> None:
     harness = queue.desk
     queue.add(5, destination="d")
     queue.limit(GateKind.DESTINATION, "d", concurrency=50)
@@ -120,7 +122,7 @@ def test_concurrency_slot_of_an_expired_lease_is_reassigned_only_at_the_limit(qu
     assert queue.extend(expired_lease) == set()
 
 
-def test_delivery_that_lost_its_concurrency_slot_gets_one_with_its_next_lease(queue: QueueHarness) -> None:
+def test_job_that_lost_its_concurrency_slot_on_lease_expiry_gets_a_new_slot_when_retried(queue: QueueHarness) -> None:
     harness = queue.desk
     (seq,) = queue.add(1, destination="d")
     queue.limit(GateKind.DESTINATION, "d", concurrency=1)

@@ -57,7 +57,7 @@ def test_expired_lease_is_recorded_as_an_unknown_outcome_and_retried(bench: Benc
 
 
 @pytest.mark.promise("worker-short-lives")
-def test_lease_is_declared_lost_only_if_a_worker_was_alive_after_it_expired(bench: Bench) -> None:
+def test_expired_lease_is_recovered_only_if_some_worker_sent_a_heartbeat_after_it_expired(bench: Bench) -> None:
     job = bench.enqueue()
     bench.lease()
     bench.advance(LEASE + SECOND)
@@ -139,7 +139,9 @@ def test_lease_recovery_skips_an_attempt_whose_outcome_is_already_recorded(bench
 
 
 @pytest.mark.promise("reaper-fenced")
-def test_only_a_success_changes_state_after_the_lease_was_declared_lost(bench: Bench) -> None:
+def test_after_an_expired_lease_is_recovered_its_success_is_accepted_but_its_failure_is_only_logged(
+    bench: Bench,
+) -> None:
     """O-33, the other way round."""
     job = bench.enqueue()
     lease = bench.lease()

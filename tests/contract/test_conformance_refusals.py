@@ -120,7 +120,7 @@ def test_database_rejects_an_illegal_delivery_state_change(
     assert bench.everything(seq) == before
 
 
-def test_valid_lease_update_is_accepted(bench: Bench) -> None:
+def test_database_allows_a_valid_state_change_from_waiting_to_leased(bench: Bench) -> None:
     seq = create_in_state(bench, Disposition.WAITING)
     bench.force(seq, **CHARGED)
     assert bench.standing(seq) is Disposition.LEASED

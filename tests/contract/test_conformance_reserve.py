@@ -78,7 +78,7 @@ def test_claims_go_by_priority_then_by_age(bench: Bench) -> None:
 
 
 @pytest.mark.promise("claim-order")
-def test_a_retry_waits_its_turn_behind_work_that_was_due_before_it(bench: Bench) -> None:
+def test_retry_is_claimed_after_jobs_that_became_due_before_it(bench: Bench) -> None:
     first = bench.enqueue("first")
     bench.close(bench.lease(), RETRYABLE)
     second = bench.enqueue("second")
@@ -178,7 +178,7 @@ def test_no_attempt_starts_after_max_attempts(bench: Bench) -> None:
     assert [attempt.fence for attempt in bench.attempts(job.seq)] == [1, 2, 3, 4, 5, 6]
 
 
-def test_next_due_is_the_earliest_waiting_time_across_priorities(bench: Bench) -> None:
+def test_next_due_time_is_that_of_the_earliest_waiting_job_whatever_its_priority(bench: Bench) -> None:
     assert bench.next_due() is None
     bench.enqueue("a", delay_us=3 * HOUR)
     assert bench.next_due() == START + 3 * HOUR
@@ -189,7 +189,7 @@ def test_next_due_is_the_earliest_waiting_time_across_priorities(bench: Bench) -
     assert bench.next_due(JOB, ("other", 1)) == START + SECOND
 
 
-def test_only_running_and_unheld_waiting_jobs_count_as_outstanding(bench: Bench) -> None:
+def test_unfinished_work_query_counts_running_and_waiting_jobs_but_not_jobs_on_hold(bench: Bench) -> None:
     def outstanding() -> bool:
         return bench.run(bench.ledger.outstanding([JOB]))
 

@@ -41,7 +41,7 @@ def two_flows_each(queue: QueueHarness, count: int, *, of_each: int = 1) -> None
 
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("claim_size", [1, 4])
-def test_expired_jobs_of_one_destination_do_not_hide_the_tenants_other_jobs(
+def test_expired_jobs_for_one_destination_do_not_prevent_claiming_the_tenants_other_jobs(
     queue: QueueHarness, claim_size: int
 ) -> None:
     two_flows_each(queue, claim_size)
@@ -54,7 +54,9 @@ def test_expired_jobs_of_one_destination_do_not_hide_the_tenants_other_jobs(
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("claim_size", [1, 4])
 @pytest.mark.full_except("1")
-def test_locked_jobs_of_one_destination_do_not_hide_the_tenants_other_jobs(database: str, claim_size: int) -> None:
+def test_row_locks_on_one_destinations_jobs_do_not_prevent_claiming_the_tenants_other_jobs(
+    database: str, claim_size: int
+) -> None:
     with closing(LedgerHarness(f"{database}?notify=off")) as harness, psycopg.connect(database) as holder:
         queue = QueueHarness(harness)
         two_flows_each(queue, claim_size)
@@ -122,7 +124,7 @@ def test_spare_capacity_is_shared_evenly_among_backlogged_tenants(queue: QueueHa
 
 @pytest.mark.promise("retry-share")
 @pytest.mark.full_except("sqlite")
-def test_retries_that_fill_spare_capacity_keep_the_round_robin_order(queue: QueueHarness) -> None:
+def test_retries_claimed_to_fill_up_a_batch_are_spread_evenly_across_tenants(queue: QueueHarness) -> None:
     names = "abcdefgh"
     queue.change_state([seq for name in names for seq in queue.add(20, tenant=name)], lane=1)
     served: Counter[str] = Counter()
@@ -136,7 +138,7 @@ def test_retries_that_fill_spare_capacity_keep_the_round_robin_order(queue: Queu
 @pytest.mark.promise("retry-share")
 @pytest.mark.parametrize("own_flow", [False, True])
 @pytest.mark.parametrize(("fresh", "retries", "first"), [(2, 1, 1), (1, 2, 1), (1, 5, 3), (40, 12, 4)])
-def test_filling_spare_capacity_with_retries_claims_no_job_twice(
+def test_filling_up_a_claimed_batch_with_retries_returns_no_job_twice(
     queue: QueueHarness, fresh: int, retries: int, first: int, own_flow: bool
 ) -> None:
     """Retries have their number, and then what fresh work leaves of the claim."""

@@ -145,7 +145,7 @@ def test_doctor_reports_retries_that_never_succeed_or_need_the_last_attempt(wher
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 @pytest.mark.full_except("sqlite")
-def test_doctor_reports_duplicate_producers_and_schedules(where: Path | str) -> None:
+def test_doctor_command_reports_jobs_enqueued_twice_by_two_producers_or_two_schedules(where: Path | str) -> None:
     with opened(where) as harness:
         for name in ("nightly", "nightly-old"):
             harness.change(

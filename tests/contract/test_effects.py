@@ -126,7 +126,7 @@ def test_dead_job_shows_its_exception_and_possible_side_effects(harness: LedgerH
 @pytest.mark.promise("effect-judged", "replay-leaves-out")
 @pytest.mark.parametrize("release", ["0.3.0", "this"])
 @pytest.mark.full_except("sqlite")
-def test_replay_excludes_jobs_that_raised_until_their_side_effects_are_confirmed_as_checked(
+def test_jobs_that_raised_are_not_replayed_until_an_operator_confirms_checking_for_side_effects(
     harness: LedgerHarness, release: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also where an earlier release has not noted the doubt with the delivery."""
@@ -177,7 +177,7 @@ def test_requeue_clears_the_last_error_but_keeps_the_possible_side_effect_flag(h
 
 
 @pytest.mark.promise("job-dead-letter-told")
-def test_each_dead_letter_is_logged_after_commit(
+def test_dead_letters_are_logged_after_commit_up_to_a_limit_per_minute(
     harness: LedgerHarness, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(dead_letter_log.DEAD_LETTER_LOGGER, "_since", -60.0)  # its minute is over

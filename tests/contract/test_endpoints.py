@@ -108,7 +108,7 @@ def test_approving_halting_and_resuming_a_resend_leaves_no_dead_letters(scenario
     assert not scenario.app.operations.dead_letters(DeadLetterFilter(state=None)).items
 
 
-def test_failing_canary_halts_a_resend(scenario: ConsoleRig) -> None:
+def test_resending_delivered_webhooks_halts_when_the_initial_trial_batch_fails(scenario: ConsoleRig) -> None:
     publish_and_deliver(scenario, 6)
     plan = start_plan(scenario, CRM)
     scenario.release(INVALID)
@@ -117,7 +117,7 @@ def test_failing_canary_halts_a_resend(scenario: ConsoleRig) -> None:
     assert len(scenario.app.operations.dead_letters(DeadLetterFilter(redrive=plan)).items) == 2
 
 
-def test_database_stops_older_workers_from_skipping_or_repeating_resend_items(scenario: ConsoleRig) -> None:
+def test_database_rejects_updates_that_would_skip_or_repeat_a_webhook_being_resent(scenario: ConsoleRig) -> None:
     publish_and_deliver(scenario, 3)
     scenario.app.releases.step(start_plan(scenario, CRM))
     for change in ("'skipped', why = 'purged' WHERE state = 'to_go'", "'to_go' WHERE state = 'under_way'"):
@@ -148,7 +148,9 @@ def test_backfill_sends_each_missed_event_once(scenario: ConsoleRig) -> None:
     assert scenario.app.plans.preview(BACKFILL).selected == 0
 
 
-def test_retention_keeps_payloads_of_queued_resends_and_purged_events_are_skipped(scenario: ConsoleRig) -> None:
+def test_purge_keeps_payloads_already_queued_for_resending_and_the_resend_skips_purged_ones(
+    scenario: ConsoleRig,
+) -> None:
     publish_and_deliver(scenario, 3)
     scenario.desk.pass_time(100 * 24 * HOUR)
     plan = start_plan(scenario, CRM)
@@ -201,7 +203,7 @@ def test_removing_a_destination_stops_fan_out_cancels_pending_deliveries_and_kee
     assert len(scenario.app.audit.list(AuditFilter(action="destination.remove")).items) == 2
 
 
-def test_reconciliation_cancels_deliveries_left_by_an_interrupted_destination_removal(
+def test_reconcile_cancels_deliveries_left_pending_when_removing_a_destination_was_interrupted(
     scenario: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     scenario.publish(5)

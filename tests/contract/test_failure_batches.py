@@ -83,7 +83,7 @@ def test_retryable_and_permanent_failures_are_written_in_one_batch(bench, monkey
 
 
 @pytest.mark.parametrize("outcome", [RAISED, REJECTED], ids=["retry", "dead"])
-def test_a_stale_failure_does_not_end_a_newer_lease(bench, outcome):
+def test_failure_reported_under_an_expired_lease_does_not_affect_the_jobs_newer_lease(bench, outcome):
     bench.enqueue()
     stale = bench.lease()
     bench.lose(stale)

@@ -9,7 +9,7 @@ from redrive import Redrive
 from redrive.ledger.sqlite import writer
 
 
-def test_empty_poll_triggers_no_failpoint_when_batched_into_another_commit(tmp_path, monkeypatch):
+def test_poll_that_finds_no_work_triggers_no_fault_injection_point_in_a_shared_transaction(tmp_path, monkeypatch):
     reached, started, queued = [], threading.Event(), threading.Event()
 
     async def commit_together(run):

@@ -100,7 +100,9 @@ def app(harness: LedgerHarness) -> Iterator[Redrive]:
 
 
 @pytest.mark.full_except("sqlite")
-def test_halt_returns_unstarted_deliveries_to_dead_letters_until_resumed(harness: LedgerHarness) -> None:
+def test_halting_a_replay_turns_its_unstarted_deliveries_back_into_dead_letters_until_it_is_resumed(
+    harness: LedgerHarness,
+) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(6)))
     before = Operations(harness.ledger).dead_letters().items
     view = start_replay(harness)
@@ -265,7 +267,7 @@ def test_remainder_of_an_ended_replay_can_be_replayed_by_another_plan(harness: L
 
 @pytest.mark.promise("replay-report-adds-up")
 @pytest.mark.full_except("sqlite", "postgres-halted")
-def test_deliveries_taken_over_from_a_halted_replay_count_only_in_the_new_one(
+def test_deliveries_moved_from_a_halted_replay_to_a_new_one_count_only_in_the_new_replays_progress(
     harness: LedgerHarness, stop: Stop
 ) -> None:
     """Also where the first release learns only afterwards that a worker had given it back."""
@@ -283,7 +285,9 @@ def test_deliveries_taken_over_from_a_halted_replay_count_only_in_the_new_one(
     assert_consistent(harness)
 
 
-def test_rate_limited_delivery_stays_in_progress_after_the_replay_ends(harness: LedgerHarness) -> None:
+def test_replayed_delivery_that_got_a_429_is_still_retried_after_an_operator_ends_the_replay(
+    harness: LedgerHarness,
+) -> None:
     """It is under way as after any other answer, though its attempt did not count."""
     create_dead_letters(harness, "a", "b")
     view = start_replay(harness)
@@ -296,7 +300,7 @@ def test_rate_limited_delivery_stays_in_progress_after_the_replay_ends(harness: 
 
 
 @pytest.mark.full_except("sqlite")
-def test_resumed_replay_starts_with_a_canary_at_the_new_rate(harness: LedgerHarness) -> None:
+def test_resumed_replay_sends_only_a_small_trial_batch_until_its_outcomes_are_known(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(60)))
     releases = Releases(harness.ledger)
     view = start_replay(harness, pacing=Pacing(rate=Rate(40, SECOND), canary=3))
@@ -375,7 +379,7 @@ def test_delivery_that_expires_during_a_pause_is_skipped_not_failed(harness: Led
 
 
 @pytest.mark.full_except("sqlite-ended")
-def test_replays_stopped_before_an_attempt_do_not_count_towards_a_deliverys_maximum_replays(
+def test_replay_stopped_before_attempting_a_delivery_does_not_count_towards_its_max_replay_count(
     harness: LedgerHarness, stop: Stop
 ) -> None:
     (delivery,) = create_dead_letters(harness, "a")
@@ -444,7 +448,9 @@ def test_plan_ignores_a_new_dead_letter_that_reuses_a_planned_row_id(harness: Le
     assert harness.reserve(10) == []
 
 
-def test_plan_from_a_stale_preview_cannot_send_deliveries_of_a_halted_replay(harness: LedgerHarness) -> None:
+def test_second_replay_based_on_an_outdated_preview_cannot_send_deliveries_of_a_halted_replay(
+    harness: LedgerHarness,
+) -> None:
     """Ben was asked before Ann released the same, and says yes after she has halted it."""
     create_dead_letters(harness, "a", "b")
     plans, releases = Plans(harness.ledger), Releases(harness.ledger)
@@ -470,7 +476,9 @@ def test_plan_from_a_stale_preview_cannot_send_deliveries_of_a_halted_replay(har
 
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.full_except("sqlite-1")
-def test_stopped_replay_sends_nothing_under_random_operations(harness: LedgerHarness, seed: int) -> None:
+def test_random_operator_and_worker_actions_never_leave_a_stopped_replay_with_queued_deliveries(
+    harness: LedgerHarness, seed: int
+) -> None:
     """Whatever operators, destinations and workers do in between: what waits unattempted has a release that runs, the
     report adds up, and the ledger is sound.
     """

@@ -64,7 +64,7 @@ def test_enabling_or_disabling_a_destination_stops_when_reversed_concurrently(
         assert app.operations.verify().ok
 
 
-def test_reconciliation_holds_the_remaining_deliveries_after_an_interrupted_disable(
+def test_reconcile_puts_the_remaining_deliveries_on_hold_after_disabling_a_destination_was_interrupted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(switching, "CHUNK_SIZE", 10)
@@ -95,7 +95,9 @@ def test_republishing_an_event_without_deliveries_with_another_payload_counts_as
         assert (status.rejections, str(status.conflicts)) == ({"conflict": 2}, "1"), "listed with its delivery"
 
 
-def test_delivery_is_no_longer_ambiguous_once_a_check_finds_no_side_effect(tmp_path: Path) -> None:
+def test_possible_side_effect_flag_is_cleared_once_the_receiver_is_found_not_to_have_the_delivery(
+    tmp_path: Path,
+) -> None:
     with opened(tmp_path / "l.db") as harness:
         assert POLICY.max_attempts > 2
         assert harness.now == START

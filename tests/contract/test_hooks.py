@@ -78,7 +78,7 @@ def test_middleware_nests_and_shares_context_with_the_handler(app, kind):
 
 @pytest.mark.promise("hooks-keep-outcomes")
 @pytest.mark.parametrize("fault", ["raises", "exits", "swallows", "yields twice"])
-def test_faulty_middleware_keeps_the_handlers_outcome(app, fault):
+def test_middleware_that_misbehaves_after_the_handler_ran_does_not_change_the_jobs_outcome(app, fault):
     @app.hooks.around_job
     def faulty(ctx, payload):
         try:
@@ -116,7 +116,7 @@ def test_middleware_can_reject_a_job_or_change_its_outcome(app):
     assert states(app) == {"no_op": 1, "dead": 2}
 
 
-def test_a_timeout_unwinds_middleware_and_remains_a_timeout(app):
+def test_handler_timeout_runs_middleware_cleanup_and_is_recorded_even_if_the_cleanup_raises(app):
     unwound = []
 
     @app.handler("slow", timeout=0.01, policy=ONCE)
@@ -138,7 +138,7 @@ def test_a_timeout_unwinds_middleware_and_remains_a_timeout(app):
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_enqueue_middleware_can_edit_reject_and_observe_jobs(app, is_async):
+def test_enqueue_middleware_can_modify_or_reject_jobs_and_sees_the_enqueue_results(app, is_async):
     enqueued_jobs = []
 
     def enqueue(key):
@@ -260,7 +260,7 @@ def test_start_and_stop_hooks_surround_all_work(app):
     assert events == ["start", "job", "dead", "stop 2", "stop 1"]
 
 
-def test_a_failing_start_hook_prevents_claims(app):
+def test_worker_runs_no_jobs_if_its_startup_hook_raises(app):
     app.hooks.on_worker_start(lambda: 1 / 0)
     app.enqueue("work", key=1)
     with pytest.raises(RedriveError, match="ZeroDivisionError"):
@@ -284,7 +284,7 @@ def test_busy_worker_never_claims_jobs_outside_its_handler_filter(app, caplog):
     assert not caplog.records
 
 
-def test_worker_enqueues_scheduled_runs_for_handlers_that_it_excludes(tmp_path):
+def test_worker_still_enqueues_scheduled_jobs_for_handlers_that_it_is_configured_not_to_run(tmp_path):
     now, runs = 1_800_000_030_000_000, []
     with Redrive(f"sqlite:///{tmp_path}/l.db", clock=lambda: now) as app:
         app.init()

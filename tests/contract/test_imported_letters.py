@@ -94,7 +94,9 @@ def imports(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Imports]
         assert report.ok, report.problems
 
 
-def test_imported_dead_letters_may_have_taken_effect_unless_the_consumer_is_idempotent(imports: Imports) -> None:
+def test_imported_dead_letters_are_excluded_from_replay_by_default_unless_the_consumer_is_idempotent(
+    imports: Imports,
+) -> None:
     app = imports.app
     imports.register("orders", idempotent=False)
     imports.store(message(task="shop.charge", id="1"), message(x_first_death_reason="maxlen"))
@@ -141,7 +143,9 @@ def test_replay_excludes_expired_tasks_and_messages_from_unconfigured_queues(imp
 
 
 @pytest.mark.promise("import-replay-watched")
-def test_canary_passes_only_after_its_wait_period_and_an_empty_dead_letter_queue(imports: Imports) -> None:
+def test_replay_to_a_broker_continues_only_once_its_trial_batch_has_stayed_out_of_the_dead_letter_queue(
+    imports: Imports,
+) -> None:
     imports.store(*map(message, range(5)))
     replay = imports.start()
     assert imports.advance(replay).released == 2
@@ -158,13 +162,15 @@ def test_canary_passes_only_after_its_wait_period_and_an_empty_dead_letter_queue
     assert {item.why for item in imports.app.plans.items(replay)[0]} == {"not_seen_again"}
 
 
-def test_replayed_messages_awaiting_confirmation_do_not_count_against_the_in_flight_limit() -> None:
+def test_replayed_messages_already_sent_to_the_broker_do_not_count_against_the_in_flight_limit() -> None:
     progress = ReplayProgress(selected=1000, released=620, skipped=0, delivered=20, failed=0)
     assert [releasable_count(progress, progress, 20, Rate.parse("10/s"), 0, watched) for watched in (0, 600)] == [0, 10]
 
 
 @pytest.mark.full_except("sqlite")
-def test_one_early_failure_among_many_unconfirmed_messages_does_not_halt_a_replay(imports: Imports) -> None:
+def test_one_early_failure_does_not_halt_a_replay_while_many_messages_have_no_known_outcome_yet(
+    imports: Imports,
+) -> None:
     imports.store(*map(message, range(45)))
     replay = imports.start(canary=1, rate="40/s")
     imports.advance(replay)
@@ -196,7 +202,9 @@ def test_imported_message_that_fails_after_three_replays_is_excluded_from_furthe
     assert imports.app.plans.preview(ORDERS).left_out == {"generations_spent": 1}
 
 
-def test_failed_canary_halts_the_replay_and_a_worker_restart_does_not_count_as_a_fix(imports: Imports) -> None:
+def test_failed_trial_batch_halts_the_replay_and_a_worker_restart_is_not_taken_as_evidence_of_a_fix(
+    imports: Imports,
+) -> None:
     imports.store(*map(message, range(5)))
     replay = imports.start()
     imports.advance(replay)

@@ -74,7 +74,7 @@ def test_discarded_dead_letter_is_never_replayed_and_records_the_actor(harness: 
 
 
 @pytest.mark.promise("dead-discard")
-def test_discarding_a_dead_letter_can_record_that_it_took_effect(harness: LedgerHarness) -> None:
+def test_operator_discarding_a_dead_letter_can_record_that_its_side_effect_did_happen(harness: LedgerHarness) -> None:
     delivery_id = create_dead_letter(harness, "a", UNSURE)
     operations = Operations(harness.ledger)
     assert operations.show(delivery_id).effect == "in_doubt"

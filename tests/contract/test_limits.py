@@ -289,7 +289,7 @@ def test_limits_removed_from_the_config_are_cleared_but_operator_limits_stay(har
     assert [view.gate for view in Limits(harness.ledger).list()] == [DEST]
 
 
-def test_operator_can_clear_a_limit_left_by_another_configuration(harness: LedgerHarness) -> None:
+def test_limit_set_by_a_config_file_can_be_cleared_from_a_process_whose_config_lacks_it(harness: LedgerHarness) -> None:
     Limits(harness.ledger, {ACME: Limit(FIVE_PER_SECOND)}).apply()
     Limits(harness.ledger, {}).clear(ACME)
     assert find_gate(harness, ACME) is None
@@ -379,7 +379,7 @@ def test_two_operators_do_not_undo_each_others_changes(
 
 
 @pytest.mark.promise("concurrency-never-one-over")
-def test_uncommitted_claim_counts_under_a_concurrently_set_limit(
+def test_concurrency_limit_set_during_an_uncommitted_claim_counts_the_jobs_of_that_claim(
     job_queue: QueueHarness, limits: Limits, race: RaceRunner
 ) -> None:
     """On PostgreSQL the limit waits for the claim; its lease has a place when ``limit set`` returns."""
@@ -453,7 +453,9 @@ def test_credential_limit_counts_leases_of_all_its_destinations(harness: LedgerH
     assert harness.ledger.read_sync(lambda tx: gates.gates_for_delivery(tx, harness.now, "webhook", "d2", "acme")) == []
 
 
-def test_limits_matching_a_delivery_are_listed_in_scope_order(harness: LedgerHarness, limits: Limits) -> None:
+def test_limits_that_apply_to_a_delivery_are_listed_as_global_then_handler_destination_and_tenant(
+    harness: LedgerHarness, limits: Limits
+) -> None:
     for gate in (ACME, DEST, ALL, HANDLER, Gate(GateKind.TENANT, "other")):
         limits.set(gate, rate="5/s")
     matching_gates = harness.ledger.read_sync(
@@ -490,7 +492,7 @@ def test_expired_lease_extended_in_time_keeps_its_concurrency_slot(job_queue: Qu
 
 
 @pytest.mark.parametrize("extended_first", [True, False])
-def test_lease_that_expired_before_a_concurrency_limit_was_set_cannot_exceed_it(
+def test_extending_a_lease_that_expired_before_a_concurrency_limit_was_set_never_exceeds_the_limit(
     job_queue: QueueHarness, limits: Limits, extended_first: bool
 ) -> None:
     """It may still be extended, as long as nobody has got its place; and then it counts."""
@@ -508,7 +510,9 @@ def test_lease_that_expired_before_a_concurrency_limit_was_set_cannot_exceed_it(
     assert count_leases(harness) == 1
 
 
-def test_retry_reuses_the_deliverys_concurrency_slot_row(job_queue: QueueHarness, limits: Limits) -> None:
+def test_retries_under_a_concurrency_limit_do_not_add_rows_to_the_concurrency_slot_table(
+    job_queue: QueueHarness, limits: Limits
+) -> None:
     job_queue.add(1)
     limits.set(ACME, concurrency=1)
     for _ in range(3):
@@ -616,7 +620,9 @@ def test_every_lease_counts_against_the_concurrency_limit_as_queues_empty_and_re
 
 
 @pytest.mark.parametrize("job_queue", ["postgres"], indirect=True)
-def test_claim_allocates_no_quota_to_a_tenant_with_an_empty_queue(job_queue: QueueHarness, limits: Limits) -> None:
+def test_tenant_without_waiting_jobs_is_allocated_no_share_of_a_claimed_batch(
+    job_queue: QueueHarness, limits: Limits
+) -> None:
     """PostgreSQL looks flows up, and takes from them, in two statements: between those something may come into one."""
     harness = job_queue.desk
     limits.set(ACME, concurrency=4)
@@ -672,7 +678,9 @@ def test_limit_set_during_claims_applies_once_set_returns(
 # --- rates
 
 
-def test_token_bucket_is_refilled_only_when_the_rate_limit_changes(job_queue: QueueHarness, limits: Limits) -> None:
+def test_updating_a_limit_refills_its_token_bucket_only_if_the_rate_or_burst_changed(
+    job_queue: QueueHarness, limits: Limits
+) -> None:
     job_queue.add(40)
     limits.set(ACME, rate="5/s", burst=4)
     assert len(job_queue.take(10)) == 4

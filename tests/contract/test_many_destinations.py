@@ -100,7 +100,7 @@ def registry(harness: LedgerHarness) -> Iterator[Registry]:
         yield Registry(app)
 
 
-def test_destinations_of_one_claim_are_read_together_off_the_event_loop(registry: Registry) -> None:
+def test_settings_of_many_destinations_are_loaded_in_a_few_queries_off_the_event_loop(registry: Registry) -> None:
     ids = registry.add(20, event_types=("order.paid", "invoice.*"))
     *loaded, missing = registry.load([*ids, "dst_missing"])
     assert [compiled.destination for compiled in loaded] == [registry.app.destinations.get(id_) for id_ in ids]
@@ -220,7 +220,9 @@ def test_cancelling_one_caller_does_not_cancel_a_shared_destination_cache_load(r
     asyncio.run(main())
 
 
-def test_credential_scope_of_an_uncached_destination_is_resolved_without_another_query(registry: Registry) -> None:
+def test_finding_which_destinations_share_a_credential_needs_no_query_even_for_uncached_ones(
+    registry: Registry,
+) -> None:
     loaded_id, unloaded_id = registry.add(2, credential_scope="crm")
     registry.load([loaded_id])
     assert registry.cache.account(unloaded_id) == registry.cache.account(loaded_id) != loaded_id

@@ -316,7 +316,7 @@ def test_fairness_index_accounts_for_weights(harness: LedgerHarness) -> None:
 
 
 @pytest.mark.promise("metrics-live")
-def test_scheduler_tick_metric_stops_at_the_first_unprocessed_due_time(harness: LedgerHarness) -> None:
+def test_scheduler_last_tick_metric_stops_advancing_while_a_scheduled_run_is_overdue(harness: LedgerHarness) -> None:
     name = "redrive_scheduler_last_tick_timestamp_seconds"
     assert scrape(harness)(name) == START / 1e6
     due = START + MINUTE

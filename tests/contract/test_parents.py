@@ -58,7 +58,9 @@ def test_timeline_and_doctor_show_two_handlers_that_enqueue_each_other_forever(a
     assert enqueue_loops(app) == {"handler ping": 5}
 
 
-def test_job_that_enqueues_many_jobs_is_not_a_loop_and_its_id_is_hidden_from_other_tenants(app: Redrive) -> None:
+def test_fan_out_to_child_jobs_is_not_reported_as_a_loop_and_other_tenants_cannot_see_the_parent_id(
+    app: Redrive,
+) -> None:
     children: list[str] = []
 
     @app.handler("job")

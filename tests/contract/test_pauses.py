@@ -262,7 +262,7 @@ def test_pause_and_resume_are_audited(harness: PauseHarness) -> None:
     assert resume_row[:4] == ("bob", "gate.resumed", "tenant acme", "done")
 
 
-def test_a_credential_scope_is_paused_for_all_its_destinations(harness: PauseHarness) -> None:
+def test_pausing_a_shared_credential_pauses_the_webhook_destinations_that_use_it(harness: PauseHarness) -> None:
     harness.webhook("e1", "d1")
     harness.change("UPDATE @destination SET credential = 'keys'")
     gate = Gate(GateKind.CREDENTIAL, "keys")
@@ -431,7 +431,7 @@ def test_delivery_does_not_expire_before_an_ended_pause_extends_its_deadline(har
 
 @pytest.mark.parametrize("gate", [ALL, TENANT, DESTINATION, HANDLER], ids=lambda gate: gate.kind.label)
 @pytest.mark.full_except("sqlite")
-def test_cleanup_finishes_extending_deadlines_after_an_interrupted_resume(
+def test_background_task_finishes_adding_paused_time_to_expiry_deadlines_after_an_interrupted_resume(
     harness: PauseHarness, gate: Gate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pauses, "CHUNK_SIZE", 3)
@@ -628,7 +628,7 @@ def disable(harness: PauseHarness, destination: str, enabled: bool) -> None:
 @pytest.mark.promise("one-delivery-held")
 @pytest.mark.parametrize("order", ["held_then_disabled", "disabled_then_held"])
 @pytest.mark.full_except("sqlite")
-def test_delivery_held_by_an_operator_and_a_disabled_destination_needs_both_lifted(
+def test_manually_held_delivery_to_a_disabled_destination_runs_only_once_released_and_reenabled(
     harness: PauseHarness, order: str
 ) -> None:
     held = harness.webhook("e1", "d1")

@@ -156,7 +156,9 @@ def test_rescheduling_a_job_preserves_its_time_left_until_max_age(app: Redrive, 
     assert waiting_jobs(harness) == [(harness.now + DAY, deadline, 2)]
 
 
-def test_new_work_is_not_merged_into_an_expiring_job(app: Redrive, harness: LedgerHarness) -> None:
+def test_enqueue_creates_a_new_job_if_the_pending_job_with_the_same_key_is_about_to_expire(
+    app: Redrive, harness: LedgerHarness
+) -> None:
     app.enqueue("job", key=1, if_pending="keep")
     harness.pass_time(HOUR - SECOND)
     assert app.enqueue("job", key=1, if_pending="keep").created
@@ -179,7 +181,9 @@ def test_full_queue_still_allows_replacing_a_pending_job(app: Redrive) -> None:
         app.enqueue("job", 1, key=2, if_pending="replace")
 
 
-def test_job_that_replaces_a_held_job_is_also_held(app: Redrive, harness: LedgerHarness) -> None:
+def test_job_that_replaces_a_pending_job_put_on_hold_by_an_operator_is_also_on_hold(
+    app: Redrive, harness: LedgerHarness
+) -> None:
     app.operations.pausing.hold(app.enqueue("job", 1, key=1, if_pending="replace").delivery_id, reason="review")
     job = app.enqueue("job", 2, key=1, if_pending="replace")
     assert harness.reserve() == []
@@ -187,7 +191,9 @@ def test_job_that_replaces_a_held_job_is_also_held(app: Redrive, harness: Ledger
     assert harness.attempt(OK).payload == b"2"
 
 
-def test_retention_deletes_an_if_pending_key_only_with_its_newest_job(app: Redrive, harness: LedgerHarness) -> None:
+def test_purge_keeps_a_pending_job_deduplication_key_until_the_newest_job_with_that_key_is_purged(
+    app: Redrive, harness: LedgerHarness
+) -> None:
     for payload in (1, 2):
         app.enqueue("job", payload, key=1, if_pending="replace", delay="3d")
     purge(app, harness)
@@ -208,7 +214,9 @@ def test_concurrent_batches_leave_one_job_per_key(app: Redrive, harness: LedgerH
     assert len(waiting_jobs(harness)) == 3
 
 
-def test_doctor_does_not_report_a_recurring_key_as_a_loop(app: Redrive, harness: LedgerHarness) -> None:
+def test_doctor_does_not_report_a_loop_when_a_key_is_enqueued_again_after_each_job_finishes(
+    app: Redrive, harness: LedgerHarness
+) -> None:
     for _ in range(8):
         app.enqueue_many([JobSpec("job", {"user": 1}, 1, if_pending="keep")] * 2)
         harness.kill([BUSY, OK])

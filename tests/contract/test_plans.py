@@ -63,7 +63,7 @@ def record_destination_test(harness: LedgerHarness, *, ok: bool) -> None:
 
 @pytest.mark.promise("redrive-bounds")
 @pytest.mark.full_except("sqlite")
-def test_destination_change_counts_as_a_fix_for_replay_until_a_test_request_fails(
+def test_replay_requiring_evidence_of_a_fix_accepts_a_url_change_unless_a_later_test_webhook_fails(
     harness: LedgerHarness, app: Redrive
 ) -> None:
     harness.attempt(REFUSED, harness.publish("a", ["billing"])[0])
@@ -117,7 +117,9 @@ def test_resuming_a_halted_replay_requires_a_successful_test_webhook_after_its_f
 
 
 @pytest.mark.promise("api-tenants", "console-tenants")
-def test_plan_digest_is_derived_from_delivery_ids_and_replay_counts(harness: LedgerHarness) -> None:
+def test_replay_preview_digest_is_the_sha256_of_its_delivery_ids_and_their_replay_counts(
+    harness: LedgerHarness,
+) -> None:
     """Numbers of dead letters count up over everybody's work, and a digest of them can be guessed."""
     dead_ids = create_dead_letters(harness, "a", "b")
     digest = Plans(harness.ledger).preview(Selection(deliveries=dead_ids)).digest
@@ -166,7 +168,7 @@ def test_url_change_resets_whether_the_receiver_is_known_to_deduplicate(harness:
 
 @pytest.mark.promise("redrive-bounds")
 @pytest.mark.full_except("sqlite")
-def test_one_tenants_destination_change_does_not_count_as_a_fix_for_another(
+def test_changing_one_tenants_destination_does_not_permit_replay_to_anothers_with_the_same_name(
     harness: LedgerHarness, app: Redrive
 ) -> None:
     """Though both call their destination the same."""
@@ -185,7 +187,7 @@ def test_one_tenants_destination_change_does_not_count_as_a_fix_for_another(
 
 @pytest.mark.promise("redrive-bounds")
 @pytest.mark.full_except("sqlite")
-def test_destination_change_counts_as_a_fix_despite_later_failures_elsewhere(
+def test_destination_url_change_is_evidence_of_a_fix_even_if_another_destination_fails_afterwards(
     harness: LedgerHarness, app: Redrive
 ) -> None:
     settings = DestinationSettings("https://example.com/")

@@ -70,7 +70,7 @@ def wait_for_a_lock(database: str) -> None:
 @pytest.mark.parametrize(
     "worker_change", ["slots = 0", 'routes = \'[["other", 1], ["job", 9]]\'', "stopped_at = 1", "seen_at = 1"]
 )
-def test_old_workers_claim_jobs_needing_isolation_only_if_no_new_worker_is_alive(
+def test_old_version_workers_claim_jobs_that_crashed_a_worker_only_if_no_new_version_worker_is_alive(
     queue: QueueHarness, worker_change: str
 ) -> None:
     """Nobody else: no live worker of a later release that has the handler."""

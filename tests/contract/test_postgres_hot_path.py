@@ -79,7 +79,7 @@ def test_retried_claim_returns_only_the_leases_from_the_lost_response(database: 
 
 
 @pytest.mark.promise("postgres-ambiguous-commit", "claims-not-forgotten")
-def test_acknowledged_leases_are_not_returned_again_after_a_reconnect(database: str) -> None:
+def test_claim_after_a_reconnect_does_not_return_jobs_that_the_worker_already_received(database: str) -> None:
     """One claim may begin its leases at two moments: fresh work, and then, with the lock of its limit, a retry."""
     url = f"{database}?notify=off"
     create(url, "test")

@@ -123,7 +123,7 @@ def role(postgres: PostgresServer, database: str) -> Iterator[str]:
 
 
 @pytest.mark.promise("postgres-migrations")
-def test_a_new_schema_becomes_a_ledger_and_doing_it_again_changes_nothing(
+def test_creating_the_ledger_schema_applies_every_migration_and_is_idempotent(
     postgres: PostgresServer, database: str
 ) -> None:
     assert opening.create(database, ENVIRONMENT) == list(ALL)

@@ -118,12 +118,12 @@ def old_snapshot(traffic: Traffic, database: str) -> Iterator[psycopg.Connection
         yield conn
 
 
-def test_idle_handlers_add_no_page_reads_to_a_single_job(traffic: Traffic) -> None:
+def test_handlers_without_jobs_add_at_most_two_buffer_reads_to_processing_one_job(traffic: Traffic) -> None:
     traffic.reads_per_job()
     assert 0 < traffic.reads_per_job(MANY_ROUTES) <= traffic.reads_per_job() + 2
 
 
-def test_idle_handlers_add_few_buffer_reads_to_a_multi_tenant_claim(traffic: Traffic) -> None:
+def test_handlers_without_jobs_add_few_buffer_reads_to_claiming_jobs_of_several_tenants(traffic: Traffic) -> None:
     for tenant in "ab":
         traffic.enqueue(100, tenant=tenant)
     reads = []
@@ -144,7 +144,7 @@ def test_claim_skips_a_locked_job_when_each_tenant_has_only_one(traffic: Traffic
 
 
 @pytest.mark.parametrize("excluded", [("job", "slow"), ("job/tenant", "noisy")], ids=["destination", "tenant"])
-def test_claim_skips_an_excluded_destination_when_each_tenant_has_only_one_job(
+def test_claim_can_exclude_one_destination_and_still_return_another_tenants_only_job(
     traffic: Traffic, excluded: tuple[str, str]
 ) -> None:
     skipped, other = traffic.enqueue(tenant="noisy", destination="slow"), traffic.enqueue()
@@ -162,7 +162,7 @@ def test_backlog_of_another_handler_does_not_keep_a_new_job_from_being_claimed(t
 
 
 @pytest.mark.parametrize("paused", [0, 100], ids=["plain", "behind-a-paused-tenant"])
-def test_long_lived_snapshot_at_most_doubles_buffer_reads_per_job(
+def test_long_running_transaction_at_most_doubles_buffer_reads_per_job(
     traffic: Traffic, request: pytest.FixtureRequest, paused: int
 ) -> None:
     traffic.run_history()
@@ -182,14 +182,18 @@ def test_long_lived_snapshot_at_most_doubles_buffer_reads_per_job(
         assert len(traffic.claim().leases) == 10
 
 
-def test_job_from_a_long_transaction_is_claimed_on_commit_if_no_old_snapshot_is_open(traffic: Traffic) -> None:
+def test_job_committed_a_minute_after_enqueue_is_claimed_at_once_if_no_other_transaction_blocks_vacuum(
+    traffic: Traffic,
+) -> None:
     traffic.run_history()
     traffic.commit_late(60)
     assert len(traffic.claim().leases) == 1
 
 
 @pytest.mark.usefixtures("old_snapshot")
-def test_job_from_a_one_second_transaction_is_claimed_on_commit_under_an_old_snapshot(traffic: Traffic) -> None:
+def test_job_committed_a_second_after_enqueue_is_claimed_at_once_while_a_transaction_blocks_vacuum(
+    traffic: Traffic,
+) -> None:
     traffic.run_history()
     traffic.commit_late(1)
     assert len(traffic.claim().leases) == 1
@@ -197,7 +201,9 @@ def test_job_from_a_one_second_transaction_is_claimed_on_commit_under_an_old_sna
 
 @pytest.mark.promise("enqueue-not-hidden")
 @pytest.mark.usefixtures("old_snapshot")
-def test_job_from_a_long_transaction_is_claimed_by_the_next_full_scan_under_an_old_snapshot(traffic: Traffic) -> None:
+def test_job_committed_a_minute_after_enqueue_waits_for_a_full_scan_while_a_transaction_blocks_vacuum(
+    traffic: Traffic,
+) -> None:
     traffic.run_history()
     traffic.commit_late(60)
     assert not traffic.claim().leases
@@ -264,7 +270,9 @@ def listen(traffic: Traffic) -> None:
     asyncio.run(connected())
 
 
-def test_empty_claim_is_flagged_as_a_lost_race_only_if_another_worker_keeps_up_with_new_jobs(traffic: Traffic) -> None:
+def test_empty_claim_reports_contention_only_if_another_worker_took_the_new_job_and_has_no_backlog(
+    traffic: Traffic,
+) -> None:
     listen(traffic)
     rival = traffic.harness.register("rival")
     for _ in range(2):
@@ -283,7 +291,9 @@ def test_empty_claim_is_flagged_as_a_lost_race_only_if_another_worker_keeps_up_w
     assert not traffic.claim().overtaken, "the rival is still busy with the previous job"
 
 
-def test_worker_that_lost_a_claim_race_delays_its_next_wakeup_but_does_not_drop_it(traffic: Traffic) -> None:
+def test_worker_delays_but_does_not_ignore_the_next_notification_after_another_worker_took_its_jobs(
+    traffic: Traffic,
+) -> None:
     listen(traffic)
     rival = traffic.harness.register("rival")
     traffic.enqueue(2)
@@ -319,7 +329,7 @@ def test_worker_woken_by_notifications_runs_no_polling_query_between_claims(
     assert traffic.statements == {"reserve": 3}
 
 
-def test_statements_are_prepared_only_on_a_direct_connection(
+def test_prepared_statements_are_used_on_direct_connections_but_not_through_pgbouncer(
     traffic: Traffic, database: str, postgres: PostgresServer
 ) -> None:
     def prepared_count(url: str) -> int:

@@ -226,7 +226,7 @@ def test_plan_diff_shows_new_dead_letters_and_excludes_a_disabled_destination(ha
 
 @pytest.mark.promise("redrive-beside-others")
 @pytest.mark.full_except("sqlite")
-def test_replay_does_not_delay_or_affect_other_tenants_work(harness: LedgerHarness) -> None:
+def test_replaying_one_tenants_dead_letters_does_not_delay_or_affect_other_tenants_jobs(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(30)))
     view = start_replay(harness, Selection(DeadLetterFilter(tenant="acme")))
     assert view.progress.in_flight == 30
@@ -256,7 +256,9 @@ def test_only_an_admin_can_replay_a_delivery_beyond_the_replay_limit(harness: Le
     assert_consistent(harness)
 
 
-def test_replays_that_expired_unattempted_do_not_count_towards_the_replay_limit(harness: LedgerHarness) -> None:
+def test_replay_in_which_a_delivery_expired_unattempted_does_not_count_towards_its_max_replay_count(
+    harness: LedgerHarness,
+) -> None:
     (delivery,) = create_dead_letters(harness, "a")
     for _ in range(MAX_GENERATIONS):
         harness.redrive(1)
@@ -283,7 +285,9 @@ def test_replay_does_not_exceed_its_rate_limit(harness: LedgerHarness) -> None:
 
 
 @pytest.mark.promise("redrive-canary")
-def test_replay_sends_the_remaining_deliveries_only_after_the_canary_succeeds(harness: LedgerHarness) -> None:
+def test_replay_sends_the_remaining_deliveries_only_after_an_initial_trial_batch_succeeds(
+    harness: LedgerHarness,
+) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(6)))
     view = start_replay(harness, pacing=replace(FAST, canary=2))
     assert view.released == 2
@@ -308,7 +312,7 @@ def test_replay_halts_itself_when_too_many_deliveries_fail_again(harness: Ledger
 
 @pytest.mark.promise("redrive-halts-itself")
 @pytest.mark.full_except("sqlite")
-def test_automatically_halted_replay_resumes_with_a_new_canary(harness: LedgerHarness) -> None:
+def test_replay_halted_by_failures_starts_with_a_new_trial_batch_when_resumed(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(6)))
     view = start_replay(harness, pacing=replace(FAST, canary=2))
     harness.attempt(REFUSED)
@@ -324,7 +328,9 @@ def test_automatically_halted_replay_resumes_with_a_new_canary(harness: LedgerHa
 
 @pytest.mark.promise("redrive-halt-resume")
 @pytest.mark.full_except("sqlite")
-def test_replay_queues_at_most_one_second_of_unclaimed_work(harness: LedgerHarness) -> None:
+def test_replay_enqueues_at_most_one_seconds_worth_of_its_rate_while_no_worker_takes_the_jobs(
+    harness: LedgerHarness,
+) -> None:
     """Behind a pause or without a worker no more is let out than goes out in a second."""
     create_dead_letters(harness, *(f"k{n}" for n in range(30)))
     plan = Plans(harness.ledger).create(
@@ -537,7 +543,9 @@ def test_replay_items_are_paged_after_retention_deletes_some(harness: LedgerHarn
 
 @pytest.mark.promise("redrive-by-people")
 @pytest.mark.full_except("sqlite")
-def test_unattended_second_replay_requires_evidence_of_a_fix_since_the_last_failure(harness: LedgerHarness) -> None:
+def test_replaying_jobs_that_failed_a_previous_replay_needs_evidence_of_a_fix_or_manual_confirmation(
+    harness: LedgerHarness,
+) -> None:
     create_dead_letters(harness, "a", "b")
     start_replay(harness)
     for _ in range(2):
@@ -638,7 +646,9 @@ def test_plan_creation_enforces_role_and_tenant_limits(harness: LedgerHarness) -
     assert plans.create(acme, reason="mended", pacing=slow).selected == 2
 
 
-def test_replay_refused_for_lack_of_a_fix_names_the_handler_if_there_is_no_destination(harness: LedgerHarness) -> None:
+def test_error_for_a_replay_without_evidence_of_a_fix_names_the_handler_if_jobs_have_no_destination(
+    harness: LedgerHarness,
+) -> None:
     create_dead_letters(harness, "a", destination="")
     plans = Plans(harness.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
     with pytest.raises(Conflict, match=r"no evidence.* handler job "):
@@ -646,7 +656,9 @@ def test_replay_refused_for_lack_of_a_fix_names_the_handler_if_there_is_no_desti
 
 
 @pytest.mark.promise("redrive-bounds")
-def test_deploying_a_new_app_version_counts_as_a_fix_that_allows_a_replay(harness: LedgerHarness) -> None:
+def test_replay_requiring_evidence_of_a_fix_is_allowed_once_a_new_app_version_is_deployed(
+    harness: LedgerHarness,
+) -> None:
     harness.change("UPDATE @worker SET stopped_at = ?", harness.now)
     harness.worker = harness.register("w2", app_version="2026.11")
     create_dead_letters(harness, "a")
@@ -723,7 +735,9 @@ def test_background_replay_loop_runs_a_started_replay_to_completion(harness: Led
     assert Plans(harness.ledger).show(first.id).progress == (5, 5, 0, 5, 0)
 
 
-def test_workers_notice_a_new_replay_promptly_while_another_is_idle(harness: LedgerHarness) -> None:
+def test_new_replay_begins_within_a_second_even_while_another_replay_is_making_no_progress(
+    harness: LedgerHarness,
+) -> None:
     first, second = create_dead_letters(harness, "a", "b")
     start_replay(harness, selection_of(first))  # nobody attempts it
     plans, releases = Plans(harness.ledger), Releases(harness.ledger)

@@ -59,7 +59,9 @@ def test_replayed_deliveries_respect_pauses_and_limits(harness: LedgerHarness) -
 @pytest.mark.promise("redrive-beside-others")
 @pytest.mark.parametrize("canary", [0, 1])
 @pytest.mark.full_except("sqlite")
-def test_held_delivery_does_not_block_the_rest_of_a_replay(harness: LedgerHarness, canary: int) -> None:
+def test_delivery_put_on_hold_by_an_operator_does_not_block_the_rest_of_a_replay(
+    harness: LedgerHarness, canary: int
+) -> None:
     first, second = create_dead_letters(harness, "k0", "k1")
     view = start_replay(harness, pacing=Pacing(rate=Rate(1, SECOND), canary=canary))
     (held_id,) = [
@@ -124,7 +126,7 @@ def test_large_replay_keeps_to_its_rate_in_every_second(harness: LedgerHarness) 
 
 @pytest.mark.promise("one-timeline")
 @pytest.mark.full_except("sqlite")
-def test_destination_timeline_marks_where_it_is_truncated(
+def test_destination_history_says_when_it_omits_older_dead_letters_and_replays(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(history, "MAX_RECENT", 2)

@@ -893,7 +893,7 @@ def test_worker_runs_retention_automatically_and_stops_promptly(
 
 @pytest.mark.promise("retention-is-a-sweep")
 @pytest.mark.full_except("postgres")
-def test_scheduled_ledger_retention_is_reported_like_a_sweep(
+def test_scheduled_purge_of_old_deliveries_appears_in_the_same_reports_as_application_table_cleanups(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(periodic, "RETENTION_INTERVAL_S", 0.02)
@@ -932,7 +932,9 @@ def test_scheduled_ledger_retention_is_reported_like_a_sweep(
 
 @pytest.mark.promise("retention-is-a-sweep")
 @pytest.mark.full_except("sqlite")
-def test_scheduled_purge_is_left_to_a_worker_that_has_retention_rules(ledger_harness: LedgerHarness) -> None:
+def test_scheduled_purge_job_waits_for_a_worker_that_has_retention_rules_configured(
+    ledger_harness: LedgerHarness,
+) -> None:
     finish_delivery(ledger_harness, "old", "delivered")
     ledger_harness.pass_time(2 * DAY)
     schedule = {"cron": "0 3 * * *", "handler": "sweep", "payload": {"policy": "ledger"}}
@@ -1033,7 +1035,9 @@ def test_invalid_retention_rules_are_rejected(raw: Any, message: str) -> None:
 
 
 @pytest.mark.promise("retention-in-chunks")
-def test_failed_purge_raises_the_first_error_and_audits_its_count(ledger_harness: LedgerHarness) -> None:
+def test_purge_that_fails_midway_raises_and_records_the_number_already_deleted_in_the_audit_log(
+    ledger_harness: LedgerHarness,
+) -> None:
     for n in range(4):
         finish_delivery(ledger_harness, f"k{n}", "delivered")
     ledger_harness.pass_time(2 * DAY)

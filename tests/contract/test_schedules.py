@@ -122,7 +122,9 @@ def test_concurrent_schedulers_create_one_job_per_due_time(harness: ScheduleHarn
 
 
 @pytest.mark.promise("schedule-edit")
-def test_editing_a_schedule_records_past_due_times_without_running_them(harness: ScheduleHarness) -> None:
+def test_changing_a_schedules_timing_records_its_missed_runs_as_skipped_instead_of_running_them(
+    harness: ScheduleHarness,
+) -> None:
     harness.tick(HOURLY)
     harness.pass_time(2 * HOUR + MINUTE)
     frequent = build("report", every="10m", handler="job")
@@ -167,7 +169,9 @@ def test_readded_schedule_does_not_run_times_that_were_due_while_it_was_removed(
 @pytest.mark.promise("schedule-edit", "schedule-pause")
 @pytest.mark.parametrize("restored_first", [True, False], ids=["put back, then resumed", "resumed, then put back"])
 @pytest.mark.full_except("sqlite")
-def test_readded_schedule_does_not_catch_up_after_a_pause(harness: ScheduleHarness, restored_first: bool) -> None:
+def test_schedule_that_was_removed_paused_and_added_back_does_not_run_its_missed_times_on_resume(
+    harness: ScheduleHarness, restored_first: bool
+) -> None:
     stop = "UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?"
     schedules = Schedules(harness.ledger, {"report": HOURLY})
     harness.tick(HOURLY)
@@ -187,7 +191,7 @@ def test_readded_schedule_does_not_catch_up_after_a_pause(harness: ScheduleHarne
 
 @pytest.mark.promise("schedule-edit")
 @pytest.mark.parametrize("own_routes", ['["invoice",1],', ""], ids=["with a handler of its own", "with cleanup alone"])
-def test_another_apps_cleanup_worker_does_not_count_as_removing_the_schedule(
+def test_schedule_is_not_treated_as_removed_because_another_apps_worker_runs_without_it(
     harness: ScheduleHarness, own_routes: str
 ) -> None:
     shared_routes = '["cleanup",1],["sweep",1],["webhook",1]]'
@@ -284,7 +288,9 @@ def test_overlapping_run_is_skipped_or_allowed_as_configured(
 
 
 @pytest.mark.promise("schedule-overlap")
-def test_scheduled_run_counts_as_active_until_the_sweep_it_started_finishes(harness: ScheduleHarness) -> None:
+def test_next_scheduled_cleanup_waits_until_all_jobs_started_by_the_previous_run_have_finished(
+    harness: ScheduleHarness,
+) -> None:
     original_deliver = harness.deliver
     harness.deliver = lambda *due: original_deliver(*due)._replace(destination="notes")  # type: ignore[method-assign]
     hourly = build("notes", cron="0 * * * *", handler="sweep")
@@ -310,7 +316,9 @@ def test_scheduled_run_counts_as_active_until_the_sweep_it_started_finishes(harn
 @pytest.mark.promise("schedule-overlap")
 @pytest.mark.parametrize("held", [False, True], ids=["paused", "held"])
 @pytest.mark.full_except("sqlite")
-def test_paused_or_held_tenant_does_not_block_the_next_sweep(harness: ScheduleHarness, held: bool) -> None:
+def test_cleanup_job_that_is_paused_or_on_hold_for_one_tenant_does_not_block_the_next_scheduled_run(
+    harness: ScheduleHarness, held: bool
+) -> None:
     original_deliver = harness.deliver
     harness.deliver = lambda *due: original_deliver(*due)._replace(destination="notes")  # type: ignore[method-assign]
     hourly = build("notes", cron="0 * * * *", handler="sweep")
@@ -485,7 +493,9 @@ def test_invalid_schedule_requests_are_rejected(harness: ScheduleHarness) -> Non
     assert harness.rows() == []
 
 
-def test_next_wakeup_time_reflects_due_paused_and_manually_triggered_schedules(harness: ScheduleHarness) -> None:
+def test_time_at_which_a_worker_is_next_needed_reflects_due_paused_and_manually_triggered_schedules(
+    harness: ScheduleHarness,
+) -> None:
     def minutes_until_needed() -> int | None:
         next_time: int | None = harness.ledger.read_sync(lambda tx: next_wakeup_at(tx, harness.now))
         return None if next_time is None else (next_time - harness.now) // MINUTE
@@ -503,7 +513,9 @@ def test_next_wakeup_time_reflects_due_paused_and_manually_triggered_schedules(h
     assert minutes_until_needed() is None, "it runs"
 
 
-def test_missed_schedule_still_sets_a_wakeup_time_until_its_app_runs_without_it(harness: ScheduleHarness) -> None:
+def test_overdue_schedule_keeps_requesting_a_worker_until_its_app_has_run_without_that_schedule(
+    harness: ScheduleHarness,
+) -> None:
     def next_needed_time() -> str | None:
         next_time: int | None = harness.ledger.read_sync(lambda tx: next_wakeup_at(tx, harness.now))
         return None if next_time is None else f"{datetime.fromtimestamp(next_time / 1e6, UTC):%H:%M}"

@@ -58,7 +58,7 @@ def test_only_jobs_leased_by_a_crashed_worker_are_retried_in_isolation(queue: Qu
 
 
 @pytest.mark.promise("suspects-are-what-was-leased")
-def test_isolated_retry_is_not_claimed_before_it_is_due(queue: QueueHarness) -> None:
+def test_subprocess_retry_after_a_worker_crash_is_not_claimed_before_it_is_due(queue: QueueHarness) -> None:
     queue.add(1)
     assert len(claim(queue)) == 1
     queue.desk.pass_time(LEASE)
@@ -68,7 +68,9 @@ def test_isolated_retry_is_not_claimed_before_it_is_due(queue: QueueHarness) -> 
 
 
 @pytest.mark.promise("suspects-are-what-was-leased")
-def test_webhook_is_isolated_only_after_its_second_worker_crash(queue: QueueHarness) -> None:
+def test_webhook_is_retried_in_a_subprocess_only_after_two_workers_crashed_while_sending_it(
+    queue: QueueHarness,
+) -> None:
     (seq,) = queue.desk.publish("e1", ["d1"], policy=LONG_LIVED_POLICY)
     assert len(claim(queue)) == 1
     expire_leases(queue)
@@ -109,7 +111,9 @@ def test_crash_on_the_last_isolated_attempt_dead_letters_the_job(queue: QueueHar
 
 
 @pytest.mark.promise("suspicion-ends-with-an-attempt")
-def test_job_leaves_isolation_after_an_attempt_ends_without_a_crash(queue: QueueHarness) -> None:
+def test_job_retried_in_a_subprocess_returns_to_normal_workers_after_failing_without_a_crash(
+    queue: QueueHarness,
+) -> None:
     (lease,) = lease_solo_after_loss(queue)
     queue.desk.end(lease, BUSY)
     queue.desk.pass_time(HOUR)
@@ -129,7 +133,9 @@ def test_job_that_crashes_in_isolation_is_retried_in_isolation(queue: QueueHarne
 
 @pytest.mark.promise("suspicion-ends-with-an-attempt")
 @pytest.mark.parametrize("outcome", [SHUTDOWN, OWN_FAULT, THROTTLED], ids=lambda outcome: str(outcome.kind))
-def test_isolated_job_requeued_before_starting_stays_isolated(queue: QueueHarness, outcome: Outcome) -> None:
+def test_job_requeued_by_a_subprocess_before_starting_is_retried_in_a_subprocess_again(
+    queue: QueueHarness, outcome: Outcome
+) -> None:
     """A child that drains before it has begun has not tried the suspect: the next is alone too."""
     (lease,) = lease_solo_after_loss(queue)
     queue.desk.end(lease, outcome)
@@ -140,7 +146,9 @@ def test_isolated_job_requeued_before_starting_stays_isolated(queue: QueueHarnes
 
 
 @pytest.mark.promise("suspicion-ends-with-an-attempt")
-def test_attempt_interrupted_by_shutdown_does_not_cause_isolation(queue: QueueHarness) -> None:
+def test_job_interrupted_by_a_graceful_shutdown_is_retried_normally_and_not_in_a_subprocess(
+    queue: QueueHarness,
+) -> None:
     queue.add(1)
     (lease,) = claim(queue)
     queue.desk.end(lease, SHUTDOWN)
@@ -150,7 +158,9 @@ def test_attempt_interrupted_by_shutdown_does_not_cause_isolation(queue: QueueHa
 
 
 @pytest.mark.promise("suspicion-ends-with-an-attempt")
-def test_delivery_stays_isolated_after_being_held_and_released(queue: QueueHarness) -> None:
+def test_delivery_awaiting_a_subprocess_retry_still_gets_one_after_being_put_on_hold_and_released(
+    queue: QueueHarness,
+) -> None:
     (seq,) = queue.desk.publish("e1", ["d1"], policy=LONG_LIVED_POLICY)
     for _ in range(2):
         assert len(claim(queue)) == 1

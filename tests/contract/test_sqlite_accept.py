@@ -61,7 +61,7 @@ def test_event_batch_returns_results_in_order(subject: SqliteSubject) -> None:
     ]
 
 
-def test_atomic_batch_with_a_conflict_stores_only_the_conflict_count(subject: SqliteSubject) -> None:
+def test_batch_with_an_idempotency_key_conflict_stores_no_job_but_counts_the_conflict(subject: SqliteSubject) -> None:
     accept_all(subject, work("old"))
     jobs = accept_all(subject, work("new"), work("old", payload=b"other"), work("old"))
     assert [job.decided for job in jobs] == [AcceptResult.CREATED, AcceptResult.CONFLICT, AcceptResult.DUPLICATE]

@@ -246,7 +246,7 @@ def test_queries_for_held_deliveries_read_only_held_rows_or_one_destinations_row
 
 @pytest.mark.promise("worker-start-is-cheap")
 @pytest.mark.full
-def test_held_work_lookup_cost_is_independent_of_backlog_size(tmp_path: Path) -> None:
+def test_cost_of_finding_destinations_with_deliveries_on_hold_does_not_grow_with_the_backlog(tmp_path: Path) -> None:
     """Counted in the virtual machine's own steps: 20,000 deliveries that are not held, then 5,000 that are."""
     path = create_shaped_ledger(tmp_path / "ledger.db", "finished")
     conn = connect(path)

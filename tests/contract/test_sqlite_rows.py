@@ -101,7 +101,9 @@ def test_row_that_cannot_be_expired_does_not_block_others(
     assert [asyncio.run(subject.state(seq)).disposition.label for seq in (1, 2)] == ["waiting", "dead"]
 
 
-def test_policy_cache_is_not_shared_between_ledgers(subject: SqliteSubject, tmp_path: Path, time: ManualTime) -> None:
+def test_retry_policy_cache_is_not_shared_between_databases(
+    subject: SqliteSubject, tmp_path: Path, time: ManualTime
+) -> None:
     policy = replace(PATIENT, max_attempts=96)
     (tmp_path / "other").mkdir()
     with closing(open_sqlite(tmp_path / "other", HostClock(time), fresh=True)) as other_ledger:

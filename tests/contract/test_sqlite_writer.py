@@ -298,7 +298,9 @@ def test_blocked_checkpoint_is_retried_at_the_next_commit(
     assert checkpoints
 
 
-def test_emptied_wal_is_not_checkpointed_again(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checkpointed_wal_is_not_checkpointed_again_just_because_its_file_is_still_large(
+    subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Its file stays as long as it ever was."""
     monkeypatch.setattr(writer, "_CHECKPOINT_BYTES", 512 * 1024)
     checkpoints: list[bool] = []

@@ -54,7 +54,9 @@ def test_daily_storage_growth_counts_only_jobs_from_the_last_24_hours(harness: L
     assert read_storage(harness.ledger, WEEK).daily_growth == 0
 
 
-def test_projected_ledger_size_includes_tombstones_only_for_jobs_with_idempotency_keys(harness: LedgerHarness) -> None:
+def test_projected_database_size_includes_deduplication_records_only_for_jobs_with_idempotency_keys(
+    harness: LedgerHarness,
+) -> None:
     enqueue(harness, 10)
     keyless = read_storage(harness.ledger, WEEK)
     assert (keyless.eventual_size, keyless.advice) == (7 * keyless.daily_growth, None)

@@ -109,7 +109,7 @@ def test_retry_tuning_counts_one_long_outage_as_a_single_incident(deployment):
 
 @on_sqlite
 @pytest.mark.promise("tune-admits-uncertainty")
-def test_retry_tuning_makes_no_recommendation_when_max_attempts_hides_recoveries(deployment):
+def test_no_retry_policy_is_recommended_when_max_attempts_is_too_low_to_show_if_more_retries_help(deployment):
     run_jobs(deployment, [[2, 3, 4]] * 32, replace(STEADY, max_attempts=3))
     finding = run_tune(deployment)
     assert (finding["verdict"], finding["recommendation"]) == ("cut_off", None)
@@ -179,7 +179,7 @@ def test_retry_tuning_treats_a_successful_replay_as_a_sign_of_too_few_retries(de
     assert (before["totals"], before["by_attempt"]) == (after["totals"], after["by_attempt"])
 
 
-def test_dead_letters_kept_past_retention_do_not_bias_the_recovery_rate(deployment):
+def test_retry_success_rate_is_not_skewed_when_successes_are_purged_sooner_than_dead_letters(deployment):
     deployment.destination("crm", policy=replace(QUICK, max_attempts=2))
     send(deployment, BUSY, OK)
     send(deployment, BUSY, BUSY)

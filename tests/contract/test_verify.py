@@ -390,7 +390,7 @@ def test_each_injected_corruption_violates_exactly_one_integrity_rule(
 
 
 @pytest.mark.promise("verify-finds-damage")
-def test_every_documented_rule_has_an_injected_fault() -> None:
+def test_every_documented_integrity_rule_has_a_test_case_that_violates_it() -> None:
     assert verify_module.__doc__ is not None
     injected = {rule for rule, _ in FAULTS} | {"file"}
     documented = set(re.findall(r"\*(\w+)\*", verify_module.__doc__))
@@ -473,7 +473,9 @@ def test_progress_callback_increases_to_the_total_in_chunks(
 
 
 @pytest.mark.promise("postgres-verify")
-def test_large_payloads_are_read_a_few_at_a_time(harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_integrity_check_reads_payloads_in_batches_of_bounded_size(
+    harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(verify_module, "_PAYLOAD_BYTES", 100)
     for n in range(5):
         harness.enqueue(f"k{n}", b"x" * 60)
@@ -543,7 +545,9 @@ def test_concurrently_appended_audit_rows_form_one_chain(harness: LedgerHarness)
 
 @pytest.mark.promise("ledger-clock-repair")
 @only_sqlite
-def test_a_clock_that_ran_ahead_is_set_back_once_and_audited(harness: LedgerHarness) -> None:
+def test_repairing_a_ledger_clock_that_ran_ahead_sets_it_back_is_audited_and_is_idempotent(
+    harness: LedgerHarness,
+) -> None:
     harness.pass_time(9 * HOUR)
     harness.enqueue("a")
     ahead = harness.now
@@ -597,7 +601,9 @@ def test_periodic_jobs_and_worker_liveness_recover_after_a_clock_repair(harness:
 
 @pytest.mark.promise("ledger-clock-repair")
 @only_sqlite
-def test_limits_and_replays_do_not_wait_for_stale_times_after_a_clock_repair(harness: LedgerHarness) -> None:
+def test_setting_the_ledger_clock_back_does_not_leave_limits_or_replays_waiting_for_future_timestamps(
+    harness: LedgerHarness,
+) -> None:
     create_dead_letters(harness, "dead", "dead too")
     harness.pass_time(9 * HOUR)
     plan = start_replay(harness, pacing=Pacing(rate=Rate(1, MINUTE), canary=0))

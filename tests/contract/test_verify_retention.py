@@ -129,7 +129,9 @@ def test_verify_reports_a_purged_payload_with_a_remaining_delivery(harness: Ledg
 
 
 @pytest.mark.promise("retention-verified")
-def test_verify_checks_the_delivery_count_against_the_fan_out(harness: LedgerHarness) -> None:
+def test_integrity_check_compares_an_events_number_of_deliveries_with_its_number_of_destinations(
+    harness: LedgerHarness,
+) -> None:
     first, second = harness.publish("e1", ["dst_1", "dst_2"])
     for table in ("delivery", "delivery_state", "identity"):
         run_unguarded(harness, (f"DELETE FROM @{table} WHERE seq = ?", first))

@@ -159,7 +159,9 @@ def test_retry_explanation_shows_time_attempt_jitter_and_last_error(harness: Led
     assert (explanation.code, explanation.until_at) == ("retry", due)
 
 
-def test_scheduled_and_deferred_first_attempts_are_explained(harness: LedgerHarness) -> None:
+def test_explanation_says_when_a_job_is_scheduled_for_later_or_was_requeued_by_a_shutdown(
+    harness: LedgerHarness,
+) -> None:
     delivery = enqueue_one(harness, delay_us=90 * SECOND)
     assert mentions(why(harness, delivery).text, "scheduled", "2027-01-15 08:01:30Z (in 1 min 30 s)", "1 of 3")
     harness.attempt(SHUTDOWN)
@@ -502,7 +504,9 @@ def test_name_known_only_from_a_pause_is_accepted_and_an_unknown_name_is_rejecte
 
 
 @pytest.mark.promise("why")
-def test_credential_scope_explanation_covers_all_its_destinations(harness: LedgerHarness) -> None:
+def test_explanation_for_a_throttled_credential_counts_deliveries_of_all_destinations_that_share_it(
+    harness: LedgerHarness,
+) -> None:
     with pytest.raises(NotFound, match="no credential scope 'quota'"):
         why(harness, credential="quota")
     for destination_id in ("dst_1", "dst_2", "dst_3"):
@@ -558,7 +562,7 @@ def test_paused_or_blocked_deliveries_are_not_counted_as_due(harness: LedgerHarn
 
 
 @pytest.mark.promise("status-due")
-def test_briefly_throttled_deliveries_count_as_due(harness: LedgerHarness) -> None:
+def test_rate_limited_deliveries_count_as_due_instead_of_blocked_if_the_wait_is_short(harness: LedgerHarness) -> None:
     set_limit(harness, ACME, rate=Rate.parse("6/min"), burst=1)
     set_limit(harness, DEST, concurrency=1)
     for key in ("a", "b", "c"):
@@ -571,7 +575,9 @@ def test_briefly_throttled_deliveries_count_as_due(harness: LedgerHarness) -> No
 
 
 @pytest.mark.promise("status-due")
-def test_throttled_credential_and_open_breaker_count_deliveries_as_blocked(harness: LedgerHarness) -> None:
+def test_deliveries_count_as_blocked_when_their_credential_is_throttled_or_circuit_breaker_is_open(
+    harness: LedgerHarness,
+) -> None:
     for destination_id in ("dst_1", "dst_2"):
         register_destination(harness, destination_id, destination_id)
         harness.enqueue(destination_id, handler="webhook", destination=destination_id)
@@ -589,7 +595,9 @@ def test_throttled_credential_and_open_breaker_count_deliveries_as_blocked(harne
 
 
 @pytest.mark.promise("status-due")
-def test_paused_deliveries_count_as_blocked_even_if_delayed_or_awaiting_isolation(harness: LedgerHarness) -> None:
+def test_paused_deliveries_count_as_blocked_even_if_delayed_or_waiting_for_a_subprocess_retry(
+    harness: LedgerHarness,
+) -> None:
     for stage in (0, 1, 2):
         harness.enqueue(str(stage))
         harness.change("UPDATE @delivery_state SET stage = ? WHERE seq = (SELECT max(seq) FROM @delivery)", stage)
@@ -600,7 +608,7 @@ def test_paused_deliveries_count_as_blocked_even_if_delayed_or_awaiting_isolatio
 
 
 @pytest.mark.promise("status-due")
-def test_destinations_beyond_the_scan_limit_count_as_due_unless_everything_is_paused(
+def test_with_too_many_destinations_to_inspect_the_rest_count_as_unblocked_unless_all_are_paused(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.ledger.stats.throttled.MAX_FLOWS", 3)
@@ -650,7 +658,9 @@ def simulate_arrivals(harness: LedgerHarness, minutes: int, per_minute: int, **o
 
 
 @pytest.mark.full_except("sqlite")
-def test_max_throughput_is_bounded_by_slots_or_the_tightest_limit(harness: LedgerHarness) -> None:
+def test_max_throughput_is_bounded_by_worker_concurrency_or_the_tightest_rate_or_concurrency_limit(
+    harness: LedgerHarness,
+) -> None:
     simulate_arrivals(harness, 5, 12)
     current_load = load(harness)
     assert (current_load.slots, current_load.attempt_us, current_load.per_second, current_load.bound) == (
@@ -709,7 +719,9 @@ def test_sustained_overload_is_reported_with_remedies(harness: LedgerHarness) ->
 
 
 @pytest.mark.promise("overload-is-said")
-def test_overload_of_one_limit_is_reported_when_the_fleet_has_capacity(harness: LedgerHarness) -> None:
+def test_arrivals_above_a_destinations_rate_limit_are_reported_as_overload_despite_idle_workers(
+    harness: LedgerHarness,
+) -> None:
     simulate_arrivals(harness, 5, 12)
     record_worker_minute(harness, 1000, SECOND)
     assert harness.ledger.read_sync(lambda tx: status.status(tx, harness.now)).overloads == ()
@@ -726,7 +738,9 @@ def test_overload_of_one_limit_is_reported_when_the_fleet_has_capacity(harness: 
     assert "overload" not in codes(why(harness, "zeta"))
 
 
-def test_webhook_backlog_is_compared_with_webhook_slots_and_never_advised_to_set_slots(harness: LedgerHarness) -> None:
+def test_webhook_load_is_measured_against_webhook_concurrency_and_advice_omits_the_job_slots_option(
+    harness: LedgerHarness,
+) -> None:
     register_destination(harness, "orders", "dst_1", "acme")
     simulate_arrivals(harness, 5, 12, handler="webhook", destination="dst_1")
     record_worker_minute(harness, 4, 48 * SECOND)
@@ -756,7 +770,9 @@ def test_shared_destination_name_is_qualified_with_its_tenant(harness: LedgerHar
 
 
 @pytest.mark.promise("overload-is-said")
-def test_no_backlog_completion_estimate_while_a_narrower_limit_blocks_some_work(harness: LedgerHarness) -> None:
+def test_no_overall_backlog_completion_estimate_is_given_while_one_tenant_is_rate_limited(
+    harness: LedgerHarness,
+) -> None:
     harness.enqueue("first", tenant="zeta", destination="other", handler="webhook")
     harness.pass_time(SECOND)
     for key in ("a", "b"):

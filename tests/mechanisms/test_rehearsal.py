@@ -187,7 +187,7 @@ def test_self_test_passes_alongside_a_worker_of_an_earlier_release(
 
 @pytest.mark.full
 @SQLITE_ONLY
-def test_self_test_is_inconclusive_if_its_sqs_queue_is_missing_or_the_metric_label_cap_is_hit(
+def test_self_test_is_inconclusive_if_its_sqs_queue_is_missing_or_metrics_have_too_many_destinations(
     app: Redrive, sqs_url: str
 ) -> None:
     @app.handler("job")
@@ -315,7 +315,7 @@ def test_self_test_fails_before_publishing_when_everything_is_paused(app: Redriv
     ("deliveries", "limit", "role", "rate"),
     [(4, "30/min", Role.OPERATOR, "30/min"), (3, "5/s", Role.APPROVER, "1/s"), (9, "5/h", Role.APPROVER, "1/s")],
 )
-def test_self_test_picks_the_lowest_role_and_a_rate_that_the_replay_rules_allow(
+def test_self_test_replays_with_the_least_privileged_role_and_a_rate_that_the_config_permits(
     deliveries: int, limit: str, role: Role, rate: str
 ) -> None:
     rules = RecoveryRules.parse({"operator": {"deliveries": deliveries, "rate": limit}})
@@ -333,7 +333,7 @@ def test_self_test_picks_the_lowest_role_and_a_rate_that_the_replay_rules_allow(
         ([(0, "false")], ["failed", "skipped"]),
     ],
 )
-def test_self_test_sends_a_destination_the_same_event_twice_to_check_deduplication(
+def test_self_test_sends_the_same_event_twice_to_see_whether_the_webhook_receiver_deduplicates(
     app: Redrive, crm: cli_rig.Receiver, responses: list[tuple[int, str]], statuses: list[str]
 ) -> None:
     def respond(headers: dict[str, str], body: bytes) -> dict[str, str]:

@@ -44,7 +44,7 @@ async def depth_becomes(broker: TicketBroker, depth: int) -> None:
 
 
 @on_brokers
-def test_each_receive_removes_one_wakeup_message_from_the_broker(mechanism: str) -> None:
+def test_each_receive_removes_exactly_one_job_notification_from_the_broker(mechanism: str) -> None:
     async def scenario(broker: TicketBroker) -> None:
         assert (await broker.depth(), await broker.take(0), await broker.take(1)) == (0, False, False)
         waiting = asyncio.create_task(broker.take(20))
@@ -73,7 +73,9 @@ def test_messages_of_another_application_are_left_in_the_queue(mechanism: str) -
 @on_sqlite
 @on_brokers
 @pytest.mark.full_except("redis-sqlite")
-def test_relay_queues_wakeup_messages_and_a_burst_worker_consumes_them(fleet: Fleet) -> None:
+def test_relay_process_announces_due_jobs_on_the_broker_and_a_short_lived_worker_consumes_the_messages(
+    fleet: Fleet,
+) -> None:
     fleet.enqueue("plain", 10)
     with fleet.running(as_relay=True):
         until(lambda: on_queue(fleet.mechanism, TicketBroker.depth) >= 3)  # 10 deliveries for workers with 4 slots
@@ -100,7 +102,7 @@ def test_standalone_relay_enqueues_scheduled_jobs(fleet: Fleet) -> None:
 @on_sqlite
 @on_brokers
 @pytest.mark.full_except("redis-sqlite")
-def test_another_worker_takes_over_as_relay_when_the_relay_stops(fleet: Fleet) -> None:
+def test_another_worker_takes_over_sending_job_notifications_when_the_current_sender_stops(fleet: Fleet) -> None:
     with contextlib.ExitStack() as first:
         first.enter_context(fleet.running())
         until(fleet.has_relay)
@@ -114,7 +116,7 @@ def test_another_worker_takes_over_as_relay_when_the_relay_stops(fleet: Fleet) -
 
 @on_redis
 @pytest.mark.full_except("sqlite-redis")
-def test_no_scheduled_run_is_skipped_while_the_relay_role_changes_workers(fleet: Fleet) -> None:
+def test_no_scheduled_run_is_skipped_while_another_worker_takes_over_sending_job_notifications(fleet: Fleet) -> None:
     """Workers that define a schedule but leave it to the relay are no evidence that it was removed."""
     now = [(time.time_ns() // 1000 // HOUR + 1) * HOUR - 5_000_000]
 
@@ -181,7 +183,7 @@ def test_workers_poll_during_a_broker_outage(fleet: Fleet, caplog: pytest.LogCap
 
 @on_sqlite
 @on_redis
-def test_worker_that_sends_job_notifications_runs_the_job_itself_if_they_are_lost(
+def test_worker_that_sends_job_notifications_runs_the_job_itself_if_the_notifications_are_lost(
     fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(TicketBroker, "send", lambda self, count: asyncio.sleep(0))
@@ -212,7 +214,7 @@ def test_switching_the_broker_that_notifies_workers_loses_and_repeats_no_job_in_
 
 
 @without_broker
-def test_only_deliveries_that_limits_allow_to_start_trigger_worker_wakeups(fleet: Fleet) -> None:
+def test_count_of_jobs_to_notify_workers_about_excludes_those_blocked_by_limits_or_pauses(fleet: Fleet) -> None:
     app = fleet.producer
 
     def count(handler: str = "job", cap: int = 100) -> int:
@@ -231,7 +233,7 @@ def test_only_deliveries_that_limits_allow_to_start_trigger_worker_wakeups(fleet
     assert count() == 0
 
 
-def test_stale_broker_queue_depth_causes_neither_too_many_nor_too_few_wakeups() -> None:
+def test_outdated_broker_queue_depth_causes_neither_too_many_nor_too_few_job_notifications() -> None:
     too_low, too_high, moving = LaggingDepth(), LaggingDepth(), LaggingDepth()
     assert 20 < sum(too_low.missing(20, 0, 1, second) for second in range(59)) <= 24
     assert sum(too_high.missing(1, 50, 1, second) for second in range(3)) == 1
@@ -253,7 +255,7 @@ def test_idle_worker_sends_fewer_heartbeats_only_while_it_has_no_leases(monkeypa
 
 @on_sqlite
 @on_redis
-def test_relay_wakes_a_worker_for_outgoing_broker_messages(fleet: Fleet, redis_url: str) -> None:
+def test_enqueuing_an_outgoing_broker_message_sends_workers_a_job_notification(fleet: Fleet, redis_url: str) -> None:
     app = fleet.app(queues={"orders": {"kind": "redis-stream", "url": redis_url, "queue": "announced"}})
     with fleet.running(app, as_relay=True):
         app.send("orders", b"{}", key="1")
@@ -262,7 +264,7 @@ def test_relay_wakes_a_worker_for_outgoing_broker_messages(fleet: Fleet, redis_u
 
 @on_redis
 @pytest.mark.full_except("sqlite-redis")
-def test_worker_finishes_rate_limited_jobs_without_wakeup_messages(
+def test_worker_finishes_rate_limited_jobs_even_if_no_job_notifications_are_sent(
     fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(relay_role, "try_acquire_turn", lambda ledger, name, every_s: False)

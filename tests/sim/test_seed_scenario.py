@@ -164,7 +164,7 @@ def assert_paced(fleet: Fleet, starts: list[int]) -> None:
 
 @pytest.mark.promise("permits-before-reservation", "rate-within-its-burst")
 @pytest.mark.full_except("sqlite-1")
-def test_rate_limit_holds_when_a_tenth_of_sweep_partitions_get_retry_after(fleet: Fleet) -> None:
+def test_rate_limit_is_respected_when_a_tenth_of_the_jobs_ask_to_be_retried_later(fleet: Fleet) -> None:
     """A tenth is told to come back at times of its own, some while the others wait still, some long after."""
     rejected = range(0, PARTITIONS, PARTITIONS // REFUSED)
     after = {n: 1.0 + 0.1 * n for n in rejected}
@@ -204,7 +204,9 @@ def test_rate_limit_holds_when_a_tenth_of_sweep_partitions_get_retry_after(fleet
 
 @pytest.mark.promise("block-on-retry-after")
 @pytest.mark.full
-def test_retry_with_block_true_suspends_the_whole_destination_then_resumes_at_its_rate_limit(fleet: Fleet) -> None:
+def test_handler_can_suspend_its_whole_destination_for_a_delay_after_which_the_rate_limit_still_applies(
+    fleet: Fleet,
+) -> None:
     """One answer closes the dependency to everybody; nobody is charged, and what comes then is paced."""
     count = 60
     fleet.refuse = {n: Retry(after=30, block=True) for n in range(count)}

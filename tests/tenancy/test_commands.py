@@ -160,7 +160,7 @@ def test_new_work_belongs_to_the_selected_tenant(world, cli, monkeypatch):
     assert world.snapshot(world.other) == before
 
 
-def test_an_explicit_default_tenant_does_not_fall_back_to_another(world, cli):
+def test_tenant_option_set_to_default_does_not_match_another_tenants_destination(world, cli):
     world.app.destinations.remove(world.other.destination, reason="testing")
     for target in (world.own.destination_name, world.own.destination):
         refused = run("destination", "remove", target, "--tenant", "default", *shlex.split(CONFIRM), "-o", "json")
@@ -231,7 +231,7 @@ def test_why_command_explains_only_the_selected_tenant(world, cli, monkeypatch):
         assert "zenith" not in error["hint"]
 
 
-def test_schedule_whose_tenant_is_unknown_cannot_be_resumed_while_a_tenant_is_selected(world, cli, tmp_path):
+def test_resuming_a_schedule_missing_from_the_config_needs_all_tenants_if_a_tenant_is_configured(world, cli, tmp_path):
     world.app.schedules.pause("zenith-report", reason="testing")
     file = tmp_path / "redrive.toml"
     file.write_text('environment = "test"\ntenant = "acme"\n')

@@ -68,11 +68,11 @@ def check_isolation(world, backend, actor):
 
 @pytest.mark.full_except("sqlite", "postgres-restricted")
 @pytest.mark.parametrize("actor", [RESTRICTED, SEVERAL, SELECTED], ids=["restricted", "several", "selected"])
-def test_the_library_keeps_an_actor_inside_its_scope(any_world, actor):
+def test_python_api_confines_a_restricted_user_to_the_data_they_may_access(any_world, actor):
     check_isolation(any_world, any_world.app, actor)
 
 
-def test_the_api_keeps_a_token_inside_its_scope(world, monkeypatch):
+def test_http_api_confines_a_single_tenant_token_to_that_tenants_data(world, monkeypatch):
     served = set()
     fields = ApiRoute.fields.func
     monkeypatch.setattr(ApiRoute, "fields", property(lambda row: served.add(row.name) or fields(row)))
@@ -81,7 +81,7 @@ def test_the_api_keeps_a_token_inside_its_scope(world, monkeypatch):
 
 
 @pytest.mark.parametrize("actor", [RESTRICTED, SELECTED], ids=["restricted", "selected"])
-def test_the_client_keeps_an_actor_inside_its_scope_with_an_unrestricted_token(world, actor):
+def test_http_client_acting_for_a_restricted_user_applies_their_restrictions_despite_an_admin_token(world, actor):
     check_isolation(world, world.client(), actor)
 
 
@@ -97,7 +97,7 @@ def test_restricted_user_can_call_every_operation_on_their_own_tenant(world):
 
 
 @pytest.mark.promise("roles-in-use-cases")
-def test_operations_reject_too_low_roles_and_global_ones_reject_users_limited_to_event_types(world):
+def test_operations_reject_insufficient_roles_and_users_limited_to_event_types_where_unsupported(world):
     before, accepted = world.snapshot(world.own), []
     for name, calls in cases(world, world.own).items():
         operation = OPERATIONS[name]

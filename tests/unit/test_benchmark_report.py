@@ -45,7 +45,7 @@ def test_benchmark_is_judged_by_the_median_of_its_runs() -> None:
         ({"median_wait_s": 2.0, "incomplete": "cut off", "exact": ["median_wait_s"]}, True),
     ],
 )
-def test_incomplete_benchmark_run_is_noted_and_passes_only_if_its_metric_is_exact(
+def test_incomplete_benchmark_run_gets_a_note_and_passes_only_if_its_metric_was_still_fully_measured(
     run: dict[str, Any], met: bool
 ) -> None:
     record = hanging_record({"median_wait_s": 2.0}, run)

@@ -305,7 +305,7 @@ FAULTS: list[tuple[Callable[[Record], None], str, str | None]] = [
 
 @pytest.mark.promise("duplicates-bounded", "checker-checked")
 @pytest.mark.parametrize(("fault", "rule", "key"), FAULTS, ids=[fault.__name__.strip("_") for fault, _, _ in FAULTS])
-def test_injected_fault_violates_exactly_one_consistency_rule(
+def test_each_kind_of_corrupted_test_run_data_violates_exactly_one_consistency_rule(
     record: Record, fault: Callable[[Record], None], rule: str, key: str | None
 ) -> None:
     assert record.check().ok
@@ -319,7 +319,7 @@ def test_injected_fault_violates_exactly_one_consistency_rule(
 
 
 @pytest.mark.promise("checker-checked")
-def test_every_consistency_rule_except_overdue_deliveries_has_a_fault_injection_case() -> None:
+def test_every_consistency_rule_except_the_overdue_rule_has_a_test_case_that_violates_it() -> None:
     assert {rule for _, rule, _ in FAULTS} == set(RULES) - {"overdue"}
 
 
@@ -333,7 +333,7 @@ def test_consistency_check_flags_deliveries_never_attempted_in_a_finished_run(re
     assert report.summary()["overdue"] == len(record.names)
 
 
-def test_check_of_an_interrupted_run_flags_only_deliveries_past_the_grace_period(
+def test_consistency_check_of_a_killed_run_reports_unfinished_deliveries_only_after_a_grace_period(
     record: Record, tmp_path: Path
 ) -> None:
     """As a kill left it: its one lease is open, and the logs end there."""
@@ -369,13 +369,13 @@ def test_duplicate_success_is_allowed_after_an_attempt_with_unknown_outcome(reco
     assert report.counts["duplicates_explained"] == before + 1
 
 
-def test_job_side_effects_are_not_checked_without_a_handler_log(record: Record) -> None:
+def test_consistency_check_passes_without_a_log_of_handler_calls(record: Record) -> None:
     report = check(record.producer, record.ledger, record.requests)
     assert report.ok, report
     assert report.counts["handler_calls"] == 0
 
 
-def test_unacknowledged_enqueue_may_or_may_not_be_in_the_ledger(record: Record) -> None:
+def test_consistency_check_accepts_an_unacknowledged_enqueue_whether_or_not_it_was_stored(record: Record) -> None:
     name = record.names["plain-0"]
     record.producer = [
         line for line in record.producer if line["kind"] == "tried" or name not in line["deliveries"]

@@ -185,7 +185,9 @@ def test_failed_heartbeat_is_retried_sooner(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.mark.promise("worker-outage")
-def test_resumed_worker_waits_for_a_heartbeat_before_recovering_expired_leases(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_worker_waking_from_suspension_sends_heartbeats_for_a_while_before_recovering_expired_leases(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """The host slept, or the process was stopped: the ledger may have been away, and its own leases have run out."""
     fleet = Fleet(monkeypatch, [1.0])
     (heart,) = fleet.hearts

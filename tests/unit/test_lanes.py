@@ -13,7 +13,9 @@ from redrive.worker.lanes import Lanes
 @pytest.mark.promise("retry-share")
 @pytest.mark.parametrize("share", [0.0, 0.1, 0.25, 0.5, 0.9, 1.0])
 @pytest.mark.parametrize("sizes", [(1,), (2,), (50,), (1, 2, 3, 500)])
-def test_retries_and_replays_split_their_reserved_capacity_equally(share: float, sizes: tuple[int, ...]) -> None:
+def test_retries_and_replays_each_get_half_of_the_worker_capacity_that_is_not_for_new_jobs(
+    share: float, sizes: tuple[int, ...]
+) -> None:
     lanes, rng = Lanes(share), random.Random(7)
     totals = [0, 0, 0]
     for _ in range(4000):
@@ -27,7 +29,7 @@ def test_retries_and_replays_split_their_reserved_capacity_equally(share: float,
     assert abs(retries - redrives) <= 2 * max(sizes)
 
 
-def test_each_claim_prioritizes_only_one_of_first_attempts_retries_or_replays() -> None:
+def test_successive_claims_take_turns_requesting_only_new_jobs_only_retries_or_only_replays() -> None:
     lanes = Lanes(0.25)
     claims = [lanes.wants(20) for _ in range(8)]
     assert claims == [*[LaneDemand(20)] * 3, LaneDemand(0, 20, 0), LaneDemand(0, 0, 20), *[LaneDemand(20)] * 3]

@@ -196,7 +196,7 @@ def test_shutdown_signals_a_threaded_maintenance_task_to_stop_and_waits_for_it()
     asyncio.run(main())
 
 
-def test_shutdown_waits_for_a_pending_request_to_acquire_a_periodic_task() -> None:
+def test_shutdown_waits_for_an_in_flight_database_call_that_decides_which_worker_runs_a_periodic_task() -> None:
     requested, may_return, returned = threading.Event(), threading.Event(), threading.Event()
 
     def take_turn(name: str, seconds: float) -> bool:

@@ -33,7 +33,7 @@ class FakeClock:
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_backoff_doubles_each_time_a_worker_times_out_draining_for_an_isolated_attempt() -> None:
+def test_draining_the_worker_to_run_a_job_alone_backs_off_exponentially_after_each_timeout() -> None:
     time = FakeClock()
     assert time.works() == 0
     work_periods = []
@@ -44,7 +44,7 @@ def test_backoff_doubles_each_time_a_worker_times_out_draining_for_an_isolated_a
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_running_an_isolated_attempt_resets_the_backoff_between_worker_drains() -> None:
+def test_backoff_for_draining_the_worker_to_run_a_job_alone_resets_once_such_a_job_is_claimed() -> None:
     time = FakeClock()
     time.works()
     for _ in range(3):
@@ -57,7 +57,7 @@ def test_running_an_isolated_attempt_resets_the_backoff_between_worker_drains() 
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_backoff_after_a_failed_isolated_claim_is_proportional_to_the_time_waited() -> None:
+def test_draining_the_worker_for_a_job_that_is_then_unavailable_backs_off_ten_times_the_time_spent() -> None:
     time = FakeClock()
     time.works()
     assert not time.quiet.record_claim(False), "nothing ran, it cost no time"
@@ -74,7 +74,7 @@ SUSPECT = ClaimResult([], [], solo=True)
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_without_child_processes_an_isolated_attempt_runs_alone_in_the_worker() -> None:
+def test_job_suspected_of_crashing_a_worker_runs_alone_in_the_worker_if_subprocesses_are_unavailable() -> None:
     turns = ExclusiveAttempts(lambda: False, 30.0)
     assert not turns.is_active
     assert not turns.observe_claim(SUSPECT)
@@ -87,7 +87,7 @@ def test_without_child_processes_an_isolated_attempt_runs_alone_in_the_worker() 
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_worker_does_not_pause_when_child_processes_run_isolated_attempts() -> None:
+def test_worker_keeps_claiming_other_jobs_when_subprocesses_run_the_jobs_suspected_of_crashing_it() -> None:
     for children_state, is_unavailable in ((True, False), (None, True)):
         turns = ExclusiveAttempts(lambda state=children_state: state, 30.0)  # type: ignore[misc]
         assert turns.observe_claim(SUSPECT) is is_unavailable

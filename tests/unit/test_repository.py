@@ -385,7 +385,9 @@ def test_guarantee_coverage_lint_fails_if_no_guarantees_are_listed(tmp_path: Pat
         (mutant() + mutant(), "used twice"),
     ],
 )
-def test_invalid_mutant_is_refused(tmp_path: Path, mutants: str, expected: str) -> None:
+def test_lint_rejects_an_invalid_entry_in_the_mutation_testing_registry(
+    tmp_path: Path, mutants: str, expected: str
+) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, mutants=mutants))
     assert code == 1, output
     assert expected in output
@@ -422,7 +424,7 @@ def test_mutation_runner_runs_only_the_named_mutants_and_counts_a_timeout_as_kil
 
 
 @pytest.mark.full
-def test_mutant_run_fails_if_its_test_already_fails(tmp_path: Path) -> None:
+def test_mutation_runner_fails_if_a_test_already_fails_on_unmutated_code(tmp_path: Path) -> None:
     tree = small_tree(tmp_path, mutants=mutant())
     write(tree, "tests/unit/test_x.py", TESTS.replace("== 3", "== 4"))
     code, output = run("run_mutants.py", "--root", tree)
@@ -431,7 +433,9 @@ def test_mutant_run_fails_if_its_test_already_fails(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_a_mutant_whose_test_lacks_a_service_is_reported_as_not_run(tmp_path: Path) -> None:
+def test_mutation_runner_reports_a_mutant_as_not_run_if_its_test_is_skipped_for_a_missing_service(
+    tmp_path: Path,
+) -> None:
     tree = small_tree(tmp_path / "tree", mutants=mutant())
     write(tree, "tests/unit/conftest.py", "import pytest\ndef pytest_runtest_setup(): pytest.skip('needs Redis')\n")
     code, output = run("run_mutants.py", "--root", tree, "--reports", tmp_path / "reports")
@@ -440,7 +444,7 @@ def test_a_mutant_whose_test_lacks_a_service_is_reported_as_not_run(tmp_path: Pa
     assert re.search(r"Redis: 1 .*\n.* mutants \(1\)", run("not_run.py", tmp_path / "reports")[1])
 
 
-def test_no_mutants_to_run_is_a_failure(tmp_path: Path) -> None:
+def test_mutation_runner_fails_when_there_are_no_mutants(tmp_path: Path) -> None:
     assert run("run_mutants.py", "--root", small_tree(tmp_path))[0] == 1
 
 

@@ -51,7 +51,7 @@ def counts(output: str) -> dict[str, int]:
 
 
 @pytest.mark.promise("services-real")
-def test_skipped_tests_are_counted_by_missing_service_and_other_errors_still_fail(tmp_path: Path) -> None:
+def test_test_summary_counts_skips_per_missing_service_and_still_reports_real_failures(tmp_path: Path) -> None:
     output = run_sample(tmp_path).stdout
     assert "1 failed, 1 passed, 4 skipped" in output
     final_summary = python(ROOT / "tools/not_run.py", tmp_path / "reports").stdout
@@ -70,7 +70,7 @@ def test_missing_test_service_fails_instead_of_skipping_in_ci(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize(("ci", "status"), [("", 0), ("false", 0), ("true", 1)])
-def test_setup_lists_missing_services_and_fails_only_in_ci(ci: str, status: int) -> None:
+def test_dev_environment_setup_lists_missing_test_services_and_fails_only_in_ci(ci: str, status: int) -> None:
     result = python("-I", needs.__file__, CI=ci)
     assert result.returncode == status
     assert re.search(r"apt-get install .*postgresql .*redis-server", result.stdout + result.stderr)

@@ -60,7 +60,7 @@ def test_documented_worker_concurrency_matches_the_default_settings() -> None:
     assert settings.spare == settings.slots // 5
 
 
-def test_documented_short_retry_policy_equals_the_0_3_0_default() -> None:
+def test_retry_policy_named_short_in_the_docs_equals_the_default_of_version_0_3_0() -> None:
     (text,) = (line.partition(" = ")[2] for line in PAGE.splitlines() if line.startswith("SHORT = "))
     short = eval(text, {"Policy": Policy})
     assert short.version == 2839974666849960895, "as 0.3.0 stored its default"

@@ -54,6 +54,6 @@ def test_script_with_only_definitions_is_safe_to_import_again(main: Path, text: 
 
 @pytest.mark.promise("no-script-runs-twice")
 @pytest.mark.parametrize("text", REPEATED)
-def test_script_with_unguarded_side_effects_is_reported(main: Path, text: str) -> None:
+def test_script_with_side_effects_outside_a_main_guard_is_reported_as_unsafe_to_import(main: Path, text: str) -> None:
     main.write_text(text)
     assert REPEATED[text] in str(script.unsafe_import_reason())

@@ -26,7 +26,7 @@ def test_retries_follow_the_backoff(failure: str) -> None:
     assert (result.attempts, result.p50_us) == (4, (4 + 1 + 2 + 4) * SECOND)
 
 
-def test_percentiles_include_the_wait_for_a_slot() -> None:
+def test_simulated_latency_percentiles_include_time_waiting_for_a_free_worker() -> None:
     result = run("arrivals.count = 100", "workers.slots = 1")
     assert (result.p50_us, result.p99_us) == (50 * SECOND, 99 * SECOND)
 
@@ -58,7 +58,7 @@ def test_deliveries_expire_in_the_queue() -> None:
     assert (result.attempts, result.dead_letters_by_cause) == (3, {"age_exhausted": 7})
 
 
-def test_a_429_blocks_the_destination_without_using_the_budget() -> None:
+def test_simulated_429_suspends_the_destination_without_counting_against_max_attempts() -> None:
     result = run(
         "arrivals = [{ count = 1 }, { count = 9, at = 2 }]",
         'outages = { duration = 30, response = "throttled" }',
@@ -72,7 +72,9 @@ def test_a_429_blocks_the_destination_without_using_the_budget() -> None:
 @pytest.mark.parametrize(
     ("rule", "expected"), [("retry", (0, 3, 2, 2)), ("hold", (0, 1, 0, 2)), ("confirm", (1, 1, 0, 0))]
 )
-def test_unknown_outcomes_follow_the_policy(fault: str, rule: str, expected: tuple[int, ...]) -> None:
+def test_simulated_attempts_with_an_unknown_outcome_follow_the_on_unknown_retry_setting(
+    fault: str, rule: str, expected: tuple[int, ...]
+) -> None:
     result = run("arrivals.count = 1", fault, "policies.p.max_attempts = 3", f'policies.p.on_unknown = "{rule}"')
     assert (result.delivered, result.unknown_outcomes, result.duplicates, result.operator_touches) == expected
 
@@ -103,7 +105,7 @@ def test_429_without_retry_after_slows_the_workers_down() -> None:
     assert adaptive.throttled < fixed.throttled / 5
 
 
-def test_scaling_from_zero_trades_latency_for_worker_time() -> None:
+def test_simulated_scale_to_zero_workers_have_higher_latency_but_less_total_running_time() -> None:
     bursts = ("arrivals = [{ count = 3 }, { count = 3, at = 1000 }]", "workers = { count = 4, slots = 2 }")
     warm, cold = run(*bursts), run(*bursts, fleet=Scaling.FROM_ZERO)
     assert (warm.p50_us, warm.cold_starts, warm.worker_time_us) == (SECOND, 0, 4 * 1001 * SECOND)
@@ -151,7 +153,7 @@ def test_endless_throttling_stops_at_the_attempt_limit(monkeypatch: pytest.Monke
     assert raised.value.param == "policies.p"
 
 
-def test_a_429_that_times_out_does_not_raise_the_minimum_drain_time() -> None:
+def test_simulated_rate_limit_does_not_raise_the_minimum_completion_time_if_every_request_times_out() -> None:
     slow = ('destination.quota = "1/min"', "destination.timeout = 0.5")
     result = run("arrivals.count = 100", "policies.p.max_attempts = 1", *slow)
     assert result.minimum_drain_us == result.drain_us == SECOND // 2

@@ -9,7 +9,7 @@ from redrive.cli.output import Output
 
 
 @pytest.mark.parametrize(("terminal", "heading"), [(True, "SCOPE"), (False, "GATE")])
-def test_cli_table_heading_gate_is_shown_as_scope_only_on_a_terminal(
+def test_cli_table_column_named_gate_is_renamed_to_scope_on_a_terminal_but_not_in_piped_output(
     capsys: pytest.CaptureFixture[str], terminal: bool, heading: str
 ) -> None:
     output = Output()

@@ -60,7 +60,7 @@ def test_worker_statistics_report_each_claim_and_attempt_once() -> None:
     assert counts.drain_report() is None, "it was reported"
 
 
-def test_empty_claims_alone_produce_no_statistics_report() -> None:
+def test_worker_sends_no_statistics_if_it_only_polled_without_finding_jobs() -> None:
     counts = WorkerStatistics()
     counts.record_claim(claimed())
     assert counts.drain_report() is None
@@ -110,7 +110,7 @@ def test_successes_and_failures_are_reported_per_destination() -> None:
 
 
 @pytest.mark.promise("breaker-of-a-silent-destination")
-def test_failing_destination_stays_in_the_next_few_statistics_flushes_without_new_attempts() -> None:
+def test_worker_keeps_including_a_failing_destination_in_its_next_few_statistics_reports() -> None:
     counts = WorkerStatistics()
     counts.record_attempt(lease(1), SERVER_ERROR, 15_000_000)
     assert take_report(counts).destinations == [DestinationTally("d", 0, 1, None, 1, longest_us=15_000_000)]
@@ -120,7 +120,7 @@ def test_failing_destination_stays_in_the_next_few_statistics_flushes_without_ne
 
 
 @pytest.mark.promise("breaker-told-at-once")
-def test_circuit_breaker_probe_outcome_is_reported_immediately() -> None:
+def test_outcome_of_a_circuit_breaker_trial_request_triggers_an_immediate_statistics_report() -> None:
     counts = WorkerStatistics()
     counts.record_claim(claimed(lease(1), lease(2), probes=(2,)))
     counts.record_attempt(lease(1, "other"), DELIVERED, 1)
@@ -131,7 +131,7 @@ def test_circuit_breaker_probe_outcome_is_reported_immediately() -> None:
 
 
 @pytest.mark.promise("breaker-told-at-once")
-def test_breaker_probe_that_never_started_triggers_no_immediate_report() -> None:
+def test_circuit_breaker_trial_request_that_never_started_triggers_no_immediate_statistics_report() -> None:
     counts = WorkerStatistics()
     counts.record_claim(claimed(lease(1), probes=(1,)))
     counts.record_attempt(lease(1), INTERRUPTED, 0)
@@ -144,7 +144,7 @@ def test_breaker_probe_that_never_started_triggers_no_immediate_report() -> None
 
 
 @pytest.mark.promise("breaker-told-at-once")
-def test_breaker_probe_that_ends_during_a_report_is_included_in_the_next_one() -> None:
+def test_circuit_breaker_trial_that_ends_while_statistics_are_being_sent_is_in_the_next_report() -> None:
     """Else its breaker would wait for the end of the lease that tried it."""
     counts = WorkerStatistics()
     sent: list[WorkerReport] = []
@@ -198,7 +198,7 @@ def test_retry_after_throttles_only_its_destination_and_expires(clock: list[floa
     assert not local_blocks.is_blocked(lease(2))
 
 
-def test_shorter_retry_after_does_not_cut_a_longer_one_short(clock: list[float]) -> None:
+def test_later_shorter_retry_after_does_not_shorten_an_earlier_longer_one(clock: list[float]) -> None:
     local_blocks = BlockedDestinations()
     for seconds in (3, 1):
         local_blocks.record_outcome(

@@ -62,13 +62,13 @@ def codes(advice):
     return {caveat.code for caveat in advice.caveats}
 
 
-def test_recovery_rate_excludes_pending_deliveries_but_counts_rejected_ones():
+def test_retry_success_rate_excludes_pending_deliveries_but_counts_permanent_failures():
     recovery = HistoryBuilder(["-", "-+", "-x", "--", "--+"]).recovery
     # Of the four that reach attempt 2, one recovers and one is rejected. The other half recovers at attempt 3.
     assert [(row.rate, row.cumulative) for row in recovery.by_attempt()] == [(0.25, 0.25), (1, 0.75)]
 
 
-def test_recovery_rate_interval_covers_the_true_rate_despite_partial_histories():
+def test_confidence_interval_of_the_retry_success_rate_covers_the_true_rate_despite_unfinished_jobs():
     rng, builder = random.Random(1), HistoryBuilder()
     for _ in range(2000):
         failures = next(n for n in range(1, 99) if rng.random() < 0.5)
@@ -79,7 +79,7 @@ def test_recovery_rate_interval_covers_the_true_rate_despite_partial_histories()
     assert advise(builder.recovery, 0.9).recommendation.max_attempts == 5
 
 
-def test_large_outage_counts_as_one_incident_and_its_lost_recoveries_are_reported():
+def test_retry_advice_counts_a_large_outage_once_and_reports_the_deliveries_it_would_give_up_on():
     builder = HistoryBuilder(["-+"] * 199)
     builder.incident("-------+", size=1000)
     advice = advise(builder.recovery)
@@ -100,7 +100,7 @@ def test_a_partial_outage_is_one_incident_but_background_failures_are_many():
     assert builder.recovery.incidents == 21
 
 
-def test_successes_at_another_destination_do_not_split_an_outage():
+def test_failures_at_one_destination_count_as_one_outage_despite_successes_at_another():
     builder = HistoryBuilder()
     for _ in range(40):
         builder.incident("--", destination="down")
@@ -111,7 +111,9 @@ def test_successes_at_another_destination_do_not_split_an_outage():
     ("unrecovered_script", "cause", "verdict"),
     [("---", None, "unfinished"), ("-", "age_exhausted", "cut_off"), ("-" * 10, "attempts_exhausted", "recommended")],
 )
-def test_no_retry_recommendation_until_the_recovery_rate_levels_off(unrecovered_script, cause, verdict):
+def test_no_retry_policy_is_recommended_while_additional_attempts_might_still_succeed(
+    unrecovered_script, cause, verdict
+):
     builder = HistoryBuilder(["-+"] * 40)
     for _ in range(5):
         builder.incident(unrecovered_script, cause=cause)
@@ -122,7 +124,7 @@ def test_failures_that_never_recover_give_no_retry_recommendation():
     assert advise(HistoryBuilder(["-" * 10] * 40).recovery).verdict == "no_recoveries"
 
 
-def test_recommended_max_age_covers_deliveries_that_waited_without_failing():
+def test_recommended_max_age_is_longer_than_the_queue_wait_of_deliveries_that_never_failed():
     builder = HistoryBuilder(["-+"] * 40)
     assert advise(builder.recovery).recommendation.max_age_us == HOUR
     builder.add("+", wait=5 * HOUR)
@@ -147,12 +149,12 @@ def test_retry_tuning_ignores_failures_under_a_different_backoff_policy():
     assert "other_backoff" in codes(advice)
 
 
-def test_cost_of_each_max_attempts_value_includes_finished_deliveries():
+def test_estimated_attempts_per_delivery_for_each_max_attempts_value_include_finished_deliveries():
     points = tradeoffs(HistoryBuilder(["-+", "--+", "-"]).recovery)
     assert points == [pytest.approx((2, 7 / 5, 1 / 5, SECOND)), pytest.approx((3, 8 / 5, 0, 3 * SECOND))]
 
 
-def test_exported_scenario_separates_outages_from_background_failures():
+def test_simulation_scenario_built_from_history_models_outages_separately_from_sporadic_failures():
     builder = HistoryBuilder(["--+"] * 10 + ["x"] * 5)
     builder.incident("-------+", size=19)
     finding = TuningFinding(None, builder.recovery, advise(builder.recovery), None)

@@ -55,7 +55,9 @@ def synchronous(context: Context, payload: Any) -> None:
         ({"threads": 8}, 100, 8),
     ],
 )
-def test_sync_handlers_lower_the_default_slot_count(options: dict[str, Any], slots: int, threads: int) -> None:
+def test_registering_a_sync_handler_lowers_the_default_worker_concurrency(
+    options: dict[str, Any], slots: int, threads: int
+) -> None:
     app = Redrive(worker=WorkerSettings(**options))
     app.handler("async")(asynchronous)
     assert app.worker_settings == WorkerSettings(**options)

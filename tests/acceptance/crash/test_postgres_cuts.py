@@ -125,7 +125,7 @@ def test_psycopg_received_2_results_error_on_commit_is_treated_as_a_lost_connect
 
 @pytest.mark.promise("postgres-chaos")
 @pytest.mark.full
-def test_postgres_consistency_check_reports_unrun_jobs_marked_delivered_and_overdue_jobs(cut: CutRig) -> None:
+def test_consistency_check_reports_jobs_marked_delivered_without_running_and_jobs_left_unfinished(cut: CutRig) -> None:
     """Closed as delivered with no effect in any log; and what nobody has worked on is not at its end."""
     worker = cut.register()
     cut.close(worker, cut.reserve(worker), DELIVERED)
@@ -312,7 +312,7 @@ def test_enqueue_that_loses_its_reply_is_retryable_only_with_an_idempotency_key(
 
 @pytest.mark.promise("api-errors", "client-as-library")
 @pytest.mark.full
-def test_sweep_request_that_loses_its_connection_is_retryable_only_if_it_sets_the_run_time(
+def test_starting_a_sweep_is_safe_to_retry_after_a_lost_connection_only_if_given_an_explicit_time(
     cut: CutRig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.ledger.postgres.transact.RETRY_TIMEOUT_S", 0.0)

@@ -97,7 +97,7 @@ def test_cleanup_policy_must_specify_its_legal_holds_option() -> None:
     assert raised.value.hint is not None
 
 
-def test_policy_version_ignores_period_units_and_the_deletion_ratio_limit() -> None:
+def test_cleanup_policy_hash_is_the_same_for_equal_periods_in_other_units_and_ignores_max_share_option() -> None:
     years, months = (
         parse_policies({"notes": {**NOTES, **change}})["notes"] for change in ({}, {"keep": "84mo", "max_share": "20%"})
     )

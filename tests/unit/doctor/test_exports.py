@@ -71,7 +71,7 @@ def test_sqs_message_with_an_excessive_receive_count_is_reported(receives: int, 
     assert rules(examine(LogReader().entries(response.encode()))) == expected
 
 
-def test_many_attempts_are_not_reported_if_within_the_logged_max_attempts() -> None:
+def test_job_with_many_attempts_is_not_reported_as_a_retry_loop_while_within_its_max_attempts() -> None:
     assert rules(examine(job("a", 0, "f" * 60, max_attempts=100))) == []
 
 

@@ -146,7 +146,7 @@ def test_breaker_opens_at_the_failure_ratio_and_minimum_volume(succeeded: int, f
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
-def test_breaker_opens_only_after_all_workers_had_time_to_report() -> None:
+def test_closed_breaker_does_not_open_until_every_worker_has_had_time_to_send_its_failure_counts() -> None:
     assert judge_closed_breaker(BreakerWindow(0, 500, NOW - HEARD_US + 1)) is None
     assert judge_closed_breaker(BreakerWindow(0, 500, NOW - HEARD_US)) is not None
     assert HEARD_US >= 1.5 * INTERVAL_S * SECOND, "the longest time between two reports"

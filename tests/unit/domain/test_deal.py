@@ -49,7 +49,7 @@ def test_each_tenant_stays_within_one_round_of_its_weighted_allocation(weights: 
         assert abs(turn - count * weights[share] / sum(weights.values())) <= weights[share]
 
 
-def test_weighted_round_robin_resumes_with_the_tenant_that_has_turns_left() -> None:
+def test_weighted_round_robin_first_finishes_the_tenant_whose_turn_the_previous_call_cut_short() -> None:
     weights = {1: 3, 2: 1, 3: 1}
     assert allocate_leases(weights, 1, 2, 1) == ({1: 1, 2: 0, 3: 0}, (1, 1))
     assert allocate_leases(weights, 1, 2, 2) == ({1: 2, 2: 0, 3: 0}, (1, 0))

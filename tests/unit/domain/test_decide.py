@@ -326,7 +326,9 @@ def test_shutdown_interruption_never_counts_as_an_attempt() -> None:
 @pytest.mark.parametrize(
     ("prior_faults", "entry"), [(0, EntryKind.DEFERRAL), (18, EntryKind.DEFERRAL), (19, EntryKind.ATTEMPT)]
 )
-def test_twentieth_consecutive_internal_fault_counts_as_an_attempt(prior_faults: int, entry: EntryKind) -> None:
+def test_worker_internal_errors_count_as_one_attempt_only_after_twenty_in_a_row(
+    prior_faults: int, entry: EntryKind
+) -> None:
     assert OWN_FAULTS_PER_ATTEMPT == 20
     decision = judge(leased(own_faults=prior_faults), OWN_FAULT)
     assert (decision.disposition, decision.entry) == (Disposition.WAITING, entry)
@@ -343,7 +345,7 @@ def test_requeues_not_caused_by_an_internal_fault_never_count_as_an_attempt(cate
 
 @pytest.mark.promise("decide-deferred-never-charges")
 @pytest.mark.parametrize("category", Category)
-def test_interrupted_attempt_is_requeued_whatever_its_category(category: Category) -> None:
+def test_interrupted_attempt_is_requeued_whatever_the_reason_for_the_interruption(category: Category) -> None:
     decision = judge(leased(attempt=6, own_faults=10**6), Outcome(OutcomeKind.INTERRUPTED, category))
     assert (decision.disposition, decision.entry) == (Disposition.WAITING, EntryKind.DEFERRAL)
 
@@ -363,7 +365,7 @@ def test_delay_doubles_with_consecutive_internal_faults() -> None:
     assert decide(leased(own_faults=1), OWN_FAULT, SIX_ATTEMPT_POLICY, NOW, 0.5, MINUTE).delay_us == MINUTE
 
 
-def test_disabled_destination_holds_the_delivery_until_max_age() -> None:
+def test_delivery_to_a_disabled_destination_is_put_on_hold_and_dead_lettered_at_max_age() -> None:
     held = judge(leased(own_faults=19), DISABLED)
     assert (held.disposition, held.hold) == (Disposition.WAITING, HoldReason.DESTINATION_DISABLED)
     expired = judge(leased(deadline_at=NOW + 1), DISABLED)
@@ -397,7 +399,7 @@ def test_requested_cancellation_applies_unless_the_attempt_succeeded(
 
 @pytest.mark.parametrize("state", [d for d in Disposition if d is not Disposition.LEASED])
 @pytest.mark.parametrize("kind", OutcomeKind)
-def test_outcome_after_lease_expiry_changes_state_only_if_it_is_a_success_for_a_waiting_delivery(
+def test_outcome_reported_after_lease_expiry_is_applied_only_if_it_is_a_success_and_a_retry_is_pending(
     state: Disposition, kind: OutcomeKind
 ) -> None:
     row = DeliverySnapshot(state, 1, 6, FAR_DEADLINE, ambiguous=True)
@@ -413,7 +415,7 @@ def test_outcome_after_lease_expiry_changes_state_only_if_it_is_a_success_for_a_
     )
 
 
-def test_late_success_is_accepted_even_past_max_attempts_and_max_age() -> None:
+def test_success_reported_after_lease_expiry_is_accepted_even_past_max_attempts_and_max_age() -> None:
     row = DeliverySnapshot(Disposition.WAITING, 6, 6, NOW - DAY, ambiguous=True)
     decision = judge(row, outcomes.DELIVERED, OnUnknown.HOLD)
     assert (decision.disposition, decision.ambiguous) == (Disposition.DELIVERED, False)

@@ -48,7 +48,7 @@ def test_jains_index_is_between_one_nth_and_one_and_scale_invariant(shares: list
     assert 1 / len(shares) * (1 - 1e-9) <= index <= 1.0
 
 
-def test_capacity_is_the_minimum_of_slot_rate_and_concurrency_bounds() -> None:
+def test_max_throughput_is_the_lowest_allowed_by_worker_slots_rate_limit_and_concurrency_limit() -> None:
     half = 500_000.0
     assert capacity(10, half, None, None) == Capacity(20.0, Bottleneck.SLOTS)
     assert capacity(10, half, 5.0, None) == Capacity(5.0, Bottleneck.RATE)
@@ -59,7 +59,7 @@ def test_capacity_is_the_minimum_of_slot_rate_and_concurrency_bounds() -> None:
     assert capacity(10, half, 9.0, 4) == Capacity(8.0, Bottleneck.CONCURRENCY)
 
 
-def test_capacity_is_zero_without_workers_and_unknown_without_duration_data() -> None:
+def test_max_throughput_is_zero_without_workers_and_unknown_without_job_durations_or_a_rate_limit() -> None:
     assert capacity(0, 500_000.0, 5.0, 3) == Capacity(0.0, Bottleneck.NO_WORKER)
     assert capacity(4, None, None, 3) == Capacity(None, Bottleneck.UNKNOWN)
     assert capacity(4, 0.0, None, None) == Capacity(None, Bottleneck.UNKNOWN)
@@ -106,7 +106,7 @@ def test_expected_attempts_per_delivery_is_at_least_one() -> None:
     assert expected_attempts(3, 7) == 1.0, "cancelled ones had none"
 
 
-def test_rate_over_a_short_window_is_not_inflated() -> None:
+def test_per_second_rate_is_averaged_over_at_least_one_minute() -> None:
     assert per_second(600, 300 * SECOND) == 2.0
     assert per_second(60, 1 * SECOND) == 1.0
     assert per_second(0, 0) == 0.0

@@ -69,7 +69,7 @@ def test_token_interval_rounds_up_and_default_burst_is_valid(rate: Rate) -> None
     assert Limit(rate, rate.default_burst).burst == rate.default_burst
 
 
-def test_default_burst_is_a_tenth_of_a_second_and_at_least_one() -> None:
+def test_default_rate_limit_burst_is_100_ms_worth_of_tokens_and_at_least_one_token() -> None:
     assert [Rate.parse(text).default_burst for text in ("1/h", "5/s", "19/s", "20/s", "500/s")] == [1, 1, 1, 2, 50]
 
 
@@ -129,7 +129,7 @@ def test_idle_bucket_refills_only_up_to_the_burst() -> None:
 
 
 @given(sound_rates, st.integers(1, 1000))
-def test_token_bucket_refill_batch_is_between_one_token_and_the_burst(rate: Rate, burst: int) -> None:
+def test_tokens_taken_from_the_bucket_at_once_number_between_one_and_the_burst_size(rate: Rate, burst: int) -> None:
     chunk_size = gates.token_batch_size(rate.interval_ns, burst)
     assert 1 <= chunk_size <= burst
     assert chunk_size == 1 or chunk_size * rate.interval_ns <= gates.CHUNK_S * 1e9
@@ -176,7 +176,7 @@ def test_bucket_state_fits_in_63_bits(rate: Rate, burst: int | None) -> None:
     assert tat + used * rate.interval_ns < 2**63
 
 
-def test_limit_is_empty_only_without_any_setting() -> None:
+def test_limit_object_is_empty_only_if_none_of_its_options_is_set() -> None:
     assert Limit().empty
     assert not Limit(weight=2).empty
     assert not Limit(concurrency=1).empty
@@ -206,7 +206,7 @@ def test_only_throttling_responses_suspend_the_whole_destination() -> None:
 
 
 @pytest.mark.promise("paced-by-answers")
-def test_adaptive_rate_starts_at_the_accepted_rate_and_converges() -> None:
+def test_rate_limit_learned_from_429_responses_converges_on_the_rate_that_the_receiver_accepts() -> None:
     """A receiver that takes ten a second, all others of which it answers 429."""
     rate = gates.next_adaptive_rate(None, 10, 90)
     assert str(rate) == "10/s"

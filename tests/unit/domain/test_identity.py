@@ -161,7 +161,7 @@ def test_different_keys_produce_different_ids(key: Any, other_key: Any) -> None:
     assert identity.event_id("t", key) != identity.event_id("t", other_key)
 
 
-def test_nfc_and_nfd_samples_are_canonically_equivalent() -> None:
+def test_unicode_test_strings_differ_only_in_nfc_versus_nfd_normalization() -> None:
     assert unicodedata.normalize("NFC", NFD) == NFC != NFD
 
 

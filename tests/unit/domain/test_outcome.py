@@ -148,7 +148,7 @@ def test_side_effect_check_callback_may_return_booleans_zero_or_one(returned: ob
 
 @pytest.mark.promise("unknown-confirm")
 @pytest.mark.parametrize("returned", [-1, 2, 200, 1.0, "", "no", (), [1]], ids=repr)
-def test_side_effect_check_callback_may_not_return_other_truthy_or_falsy_values(returned: object) -> None:
+def test_confirm_callback_result_that_is_merely_truthy_or_falsy_raises_type_error(returned: object) -> None:
     with pytest.raises(TypeError, match="True, False or None"):
         outcome_from_confirmation(returned)
 
@@ -163,7 +163,7 @@ def test_outcome_constants_have_the_expected_kind_and_category() -> None:
     ]
 
 
-def test_enqueue_and_publish_inputs_have_no_attempt_or_state_fields() -> None:
+def test_records_passed_to_enqueue_and_publish_cannot_preset_attempt_count_or_delivery_state() -> None:
     for record in (NewDelivery, EventToInsert):
         assert not set(record._fields) & {
             "attempt",

@@ -17,7 +17,7 @@ from redrive.domain.release import HALT_SAMPLE, ReplayProgress, exceeds_halt_thr
         (0, 9, 10, False),
     ],
 )
-def test_failure_ratio_halts_a_replay_once_enough_deliveries_ended(
+def test_replay_halts_on_a_high_failure_rate_only_after_a_minimum_number_of_deliveries_finished(
     delivered: int, failed: int, canary: int, halts: bool
 ) -> None:
     progress = ReplayProgress(1000, delivered + failed, 0, delivered, failed)

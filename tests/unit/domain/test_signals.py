@@ -92,7 +92,9 @@ def test_fractional_second_retry_delays_convert_without_rounding_error() -> None
 
 @pytest.mark.promise("deferred-engine-only")
 @pytest.mark.parametrize("category", Category)
-def test_permanent_error_with_a_reserved_category_is_recorded_as_rejected(category: Category) -> None:
+def test_permanent_exception_with_an_internal_only_error_category_falls_back_to_the_rejected_category(
+    category: Category,
+) -> None:
     expected = category if category.value in ALLOWED else Category.REJECTED
     assert Permanent(category).category is Permanent(category.value).category is expected
     assert (f"``{category.value}``" in (Permanent.__doc__ or "")) is (category.value in ALLOWED)

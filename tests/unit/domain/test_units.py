@@ -39,13 +39,13 @@ def test_timestamp_in_seconds_or_milliseconds_instead_of_microseconds_warns(
         assert getattr(record(**required, **{field: value}), field) == value
 
 
-def test_loading_a_stored_signing_secret_does_not_repeat_the_timestamp_unit_warning() -> None:
+def test_warning_about_a_secret_expiry_given_in_seconds_is_not_repeated_when_loaded_from_storage() -> None:
     with pytest.warns(UserWarning, match="until"):
         settings = DestinationSettings("https://example.com/", secrets=(SigningSecret("env:A", NOW_S),))
     assert DestinationSettings.from_json(settings.to_json(), url=settings.url, scope=None, event_types=()) == settings
 
 
-def test_plan_lifetime_that_looks_like_seconds_warns_unless_it_has_an_explicit_unit() -> None:
+def test_replay_plan_lifetime_that_looks_like_seconds_instead_of_microseconds_warns_without_a_unit() -> None:
     with pytest.warns(UserWarning, match="good_for"):
         rules = RecoveryRules(good_for=7200)
     assert rules == RecoveryRules.parse({"good_for": "7200us"})

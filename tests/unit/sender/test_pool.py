@@ -138,7 +138,7 @@ def connection_of(pools: Pools, endpoint: HttpEndpoint, sockets: list[socket.soc
 
 
 @pytest.mark.promise("pool-per-destination")
-def test_slot_of_an_evicted_idle_connection_is_granted_once():
+def test_pool_capacity_freed_by_evicting_an_idle_connection_goes_to_only_one_request():
     async def main() -> None:
         pools, sockets = make_pools(2, 2), []
         idle = connection_of(pools, A, sockets)
@@ -156,7 +156,7 @@ def test_slot_of_an_evicted_idle_connection_is_granted_once():
 
 
 @pytest.mark.promise("pool-per-destination")
-def test_replacing_the_only_connection_of_an_endpoint_keeps_its_slot_count():
+def test_replacing_an_endpoints_only_connection_keeps_the_count_of_connections_in_use_correct():
     async def main() -> None:
         pools, sockets = make_pools(9, 1), []
         pools.release(connection_of(pools, A, sockets))

@@ -99,7 +99,7 @@ def test_every_transport_failure_maps_to_its_expected_outcome(phase: Phase, faul
         (Phase.PROXY, Fault.REFUSED),
     ],
 )
-def test_unsent_failures_are_retried_within_the_budget(phase: Phase, fault: Fault) -> None:
+def test_transport_failures_before_the_request_was_sent_are_retryable(phase: Phase, fault: Fault) -> None:
     assert TABLE.classify(TransportFailure(phase, fault, False), NOW_US).kind is R
 
 
@@ -155,7 +155,7 @@ def test_a_truncated_body_is_flagged_and_never_flips_the_outcome(status: int) ->
 
 @pytest.mark.promise("receiver-duplicate")
 @pytest.mark.parametrize("value", [b"true", b"TRUE", b" true "])
-def test_duplicate_header_flags_the_response_as_already_received(value: bytes) -> None:
+def test_webhook_duplicate_response_header_marks_the_delivery_as_already_seen_by_the_receiver(value: bytes) -> None:
     outcome = TABLE.classify(response(200, (b"date", b"x"), (b"webhook-duplicate", value)), NOW_US)
     assert outcome == Outcome(D, Category.RECEIVER_DUPLICATE, status=200, flags=Flag.RECEIVER_DUPLICATE)
     outcome = TABLE.classify(response(503, (b"webhook-duplicate", value)), NOW_US)

@@ -112,7 +112,7 @@ def test_documented_request_headers_match_the_code() -> None:
 
 
 @pytest.mark.promise("webhooks-page-true")
-def test_documented_override_and_duplicate_rules_match_the_code() -> None:
+def test_documented_http_status_overrides_and_duplicate_response_handling_match_the_code() -> None:
     table = OutcomeTable.build("200-204", 208, {"404": "retryable", "410": "retryable", "4xx": "unknown"})
     assert kind_and_category(table.classify(Response(226), 0)) == ("unknown", "bad_response")
     assert kind_and_category(table.classify(Response(208), 0)) == ("delivered", "receiver_duplicate")
