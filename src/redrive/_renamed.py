@@ -196,6 +196,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "redrive.cleanup.conditions": {"Conditions.under": "descends_from", "Conditions.unflagged": "not_held_conditions"},
     "redrive.cleanup.confirmation": {"grant": "confirm_sweep", "pending": "load_unconfirmed_sweep"},
+    "redrive.cleanup.counting": {"Due": "TenantBacklog"},
     "redrive.cleanup.custom_partitions": {"CHUNK": "CHUNK_SIZE"},
     "redrive.cleanup.graph": {"Graph.may_do": "can_continue_sweep", "Link": "TableLink"},
     "redrive.cleanup.health": {"worry": "find_health_problem"},

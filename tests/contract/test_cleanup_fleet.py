@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from tests.contract.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Policy, Redrive
-from redrive.cleanup import admission, sweeps
+from redrive.cleanup import admission, cancellation
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import HOUR
 from redrive.recovery.preview import Selection
@@ -186,7 +186,7 @@ def test_large_tenant_is_split_into_sweep_partitions_in_short_transactions(
 def test_large_sweep_resumes_in_short_transactions_and_survives_interruption(
     swept: Swept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sweeps, "CHUNK_SIZE", 2)
+    monkeypatch.setattr(cancellation, "CHUNK_SIZE", 2)
     swept.make()
     swept.do(*(f"INSERT INTO note VALUES ({number}, 't{number}', '{OLD}')" for number in range(5)))
     updates_per_transaction = [0]

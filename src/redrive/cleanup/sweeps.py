@@ -4,82 +4,44 @@ from __future__ import annotations
 
 import json
 import logging
-import re
-from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
-import sqlalchemy as sa
-
 from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
-from redrive.cleanup import archive_check, archive_report, confirmation, ledger_retention, privileges, report
-from redrive.cleanup.admission import CHUNK_SIZE, Queue, SweepPartition, admit_sweep, sweep_id
-from redrive.cleanup.batch import PartitionResult
+from redrive.cleanup import archive_check, archive_report, confirmation, ledger_retention, listing, report
+from redrive.cleanup.admission import Queue, admit_sweep, sweep_id
+from redrive.cleanup.cancellation import cancel_sweep, reopen_sweep
 from redrive.cleanup.check import PolicyFinding, check_policy
 from redrive.cleanup.cleaner import Cleaner
+from redrive.cleanup.counting import TenantBacklog as TenantBacklog
+from redrive.cleanup.counting import count_by_table, count_by_tenant, count_overdue
 from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
-from redrive.cleanup.guard import admit_alone, stop_batches
-from redrive.cleanup.impact import Impact, measure_impact, short_period
+from redrive.cleanup.impact import Impact, short_period
 from redrive.cleanup.lifecycle import Lifecycle
 from redrive.cleanup.monitor import Monitor
 from redrive.cleanup.policy import RetentionPolicy, last_name
 from redrive.cleanup.removal import first_statement
-from redrive.cleanup.report import (
-    ReceiptVerification,
-    Standing,
-    SweepView,
-    TenantView,
-    awaits_confirmation,
-    build_sweep_view,
-    load_sweep,
-)
+from redrive.cleanup.report import ReceiptVerification, Standing, SweepView, TenantView, awaits_confirmation, load_sweep
 from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
 from redrive.cleanup.restore_schema import RestoreOptions
-from redrive.cleanup.rows import Scope, Value
+from redrive.cleanup.rows import Scope
 from redrive.cleanup.suggest import suggest
-from redrive.cleanup.survey import scopes
-from redrive.cleanup.tables import PARTITION, SWEEP, check_installed
-from redrive.cleanup.target import (
-    LONG_LOCK_TIMEOUT_MS,
-    LONG_TIMEOUT_MS,
-    SweptDatabase,
-    SweptDatabases,
-    translate_errors,
-)
-from redrive.cleanup.tenant_counts import count_each
+from redrive.cleanup.tables import check_installed
+from redrive.cleanup.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, SweptDatabases, translate_errors
 from redrive.domain.actor import Role
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.metrics import SweepBacklog
 from redrive.domain.units import SECOND
-from redrive.domain.values import check_label, check_reason, utc_us
+from redrive.domain.values import check_reason, utc_us
 from redrive.errors import ConfigError, Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.records import Record
 from redrive.ledger.tables.audit import append_audit
 
 _log = logging.getLogger("redrive.cleanup")
-
-
-@dataclass(frozen=True, slots=True)
-class TenantBacklog(Record):
-    """One tenant's expired rows."""
-
-    tenant: str
-    eligible: int
-    """All expired rows, including held and blocked ones."""
-    held: int
-    """Expired rows under a legal hold."""
-    blocked: int = 0
-    """Expired rows that another row refers to, or that have an unexpired child."""
-
-    @property
-    def removable(self) -> int:
-        """Expired rows that are neither held nor blocked."""
-        return self.eligible - self.held - self.blocked
 
 
 class Sweeps:
@@ -237,16 +199,7 @@ class Sweeps:
         return self._measure_impact(self._cleanup_policy(policy), self._resolve_due_at(at))
 
     def _measure_impact(self, policy: RetentionPolicy, due_at: int) -> Impact:
-        target = self._targets.for_policy(policy)
-        rows = target.rows(_without_partitioner(policy))
-        with target.read_transaction(snapshot=True) as db:
-            for _, message, hint in privileges.find_missing_privileges(db, privileges.count_privileges(rows.graph)):
-                raise ConfigError(message, param="cleanup", hint=hint)
-            return replace(
-                measure_impact(db, rows, due_at - policy.keep_us),
-                upper_bound=policy.divide is not None,
-                archive_us=policy.archive_us,
-            )
+        return count_by_table(self._targets.for_policy(policy), policy, due_at)
 
     @operation(Role.VIEWER, "view sweeps")
     def plan(
@@ -257,24 +210,7 @@ class Sweeps:
         target = self._targets.for_policy(cleanup_policy)
         with translate_errors():
             rows, cutoff_at = target.rows(cleanup_policy), self._resolve_due_at(at) - cleanup_policy.keep_us
-        if cleanup_policy.divide is not None:
-            totals = defaultdict[str, Counter[str]](Counter)
-            with translate_errors(), target.read_transaction() as db:
-                for scope in scopes(db, rows, cutoff_at):
-                    if str(scope.tenant) > (after or "") and (counts := rows.count(db, scope)).due:
-                        totals[str(scope.tenant)].update(eligible=counts.due, held=counts.held, blocked=counts.blocked)
-            yield from (TenantBacklog(name, **totals[name]) for name in sorted(totals))
-            return
-        last_tenant: Value | None = after
-        while True:
-            with translate_errors(), target.read_transaction() as db:
-                tenants = db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK_SIZE)).all()
-                expired = (Scope(tenant, cutoff_at) for tenant, has_old_rows, _ in tenants if has_old_rows)
-                for scope, counts in count_each(db, rows, expired):
-                    yield TenantBacklog(str(scope.tenant), counts.due, counts.held, counts.blocked)
-            if not tenants:
-                return
-            last_tenant = tenants[-1][0]
+        yield from count_by_tenant(target, rows, cutoff_at, after)
 
     @operation(Role.VIEWER, "view sweeps")
     @translate_errors()
@@ -356,19 +292,7 @@ class Sweeps:
         """Cancel a sweep. It deletes nothing after this method returns."""
         check_reason(reason)
         _, target = self._policy_and_target(sweep)
-        with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
-            stop_batches(db, sweep)
-            row = load_sweep(db, sweep)
-            if row.cancelled_by is not None:
-                raise Conflict(f"{sweep} is already cancelled", param="sweep")
-            if build_sweep_view(db, row).ended_at is not None:
-                raise Conflict(f"{sweep} has ended: there is nothing left to cancel", param="sweep")
-            cancellation = {
-                "cancelled_at": self._now(),
-                "cancelled_by": check_label(actor, "actor"),
-                "cancelled_why": reason,
-            }
-            db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**cancellation))
+        cancel_sweep(target, sweep, reason, actor, self._now)
         self._audit("sweep.cancelled", sweep, reason, actor)
         return self.show(sweep)
 
@@ -395,55 +319,9 @@ class Sweeps:
                 confirmation.request_again(db, sweep, stop_reason)
             self._audit("sweep.resumed", sweep, reason, actor)
             return self.show(sweep)
-        last_number: int | None = 0
-        while last_number is not None:  # one transaction per page, because each blocks other writers on SQLite
-            with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
-                admit_alone(db, sweep)
-                stop_batches(db, sweep)
-                row = load_sweep(db, sweep)
-                last_number = self._reopen_partitions(db, row, last_number)
+        reopen_sweep(target, sweep)
         self._audit("sweep.resumed", sweep, reason, actor)
         return self.show(admit_sweep(target, policy, row.due_at, self._now, self._queue))
-
-    @staticmethod
-    def _reopen_partitions(db: sa.Connection, sweep: Any, last_number: int) -> int | None:
-        """Reset the next page of cancelled or disabled partitions to run as new jobs, and return the last one's number.
-
-        If none follow ``last_number``, mark the sweep for readmission and return None.
-        """
-        partition_columns = PARTITION.c
-        columns = (
-            partition_columns.delivery,
-            partition_columns.number,
-            partition_columns.round,
-            partition_columns.tenant,
-            partition_columns.bounds,
-        )
-        is_stopped = (
-            partition_columns.sweep == sweep.sweep,
-            partition_columns.result.in_((PartitionResult.CANCELLED, PartitionResult.DISABLED)),
-        )
-        page_query = (
-            sa.select(*columns)
-            .where(*is_stopped, partition_columns.number > last_number)
-            .order_by(partition_columns.number)
-            .limit(CHUNK_SIZE)
-        )
-        partitions = db.execute(page_query).all()
-        for delivery, number, round_, tenant, bounds in partitions:
-            next_round = SweepPartition(sweep.policy, sweep.sweep, number, round_ + 1, tenant, bounds.get("key"))
-            changes = {"delivery": next_round.delivery, "round": next_round.round, "fence": 0}
-            changes |= dict.fromkeys(("result", "ended_at", "differs_at", "problem"))
-            db.execute(sa.update(PARTITION).where(partition_columns.delivery == delivery).values(**changes))
-        if partitions:
-            return int(partitions[-1].number)
-        is_open = partition_columns.sweep == sweep.sweep, partition_columns.result.is_(None)
-        first_open = db.scalar(sa.select(sa.func.min(partition_columns.number)).where(*is_open))
-        if first_open or sweep.cancelled_at is not None:
-            cleared = dict.fromkeys(("cancelled_at", "cancelled_by", "cancelled_why", "admitted_at"))
-            queued = {"queued": first_open - 1} if first_open else {}
-            db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep).values(**cleared, **queued))
-        return None
 
     # The archive.
 
@@ -545,7 +423,7 @@ class Sweeps:
     ) -> Sequence[SweepView]:
         """List sweeps and ledger purges, newest first. ``after`` is the last ID of the previous page."""
         try:
-            cursor = None if after is None else _sort_key(self.show(after))
+            cursor = None if after is None else listing.sort_key(self.show(after))
         except NotFound:
             raise InvalidInput("the 'after' parameter must be a sweep ID", param="after") from None
         if policy == OWN_RETENTION:
@@ -556,15 +434,9 @@ class Sweeps:
         for target, policies in self._policies_by_target():
             names = [candidate.name for candidate in policies if policy in (None, candidate.name)]
             with target.read_transaction() as db:
-                check_installed(db)
-                query = sa.select(SWEEP).where(SWEEP.c.policy.in_(names)).order_by(SWEEP.c.due_at.desc())
-                if cursor is not None:
-                    query = query.where(SWEEP.c.due_at <= cursor[0])
-                # Up to one sweep per policy shares the cursor's due time and may be filtered out below.
-                sweeps += [self._build_view(db, row) for row in db.execute(query.limit(limit + len(names))).all()]
-        return sorted(
-            (sweep for sweep in sweeps if cursor is None or _sort_key(sweep) < cursor), key=_sort_key, reverse=True
-        )[:limit]
+                sweeps += listing.read_page(db, names, limit, cursor, self._delivery_state)
+        sweeps = [sweep for sweep in sweeps if cursor is None or listing.sort_key(sweep) < cursor]
+        return sorted(sweeps, key=listing.sort_key, reverse=True)[:limit]
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/{sweep}", "show_sweep"))
     @translate_errors()
@@ -575,19 +447,7 @@ class Sweeps:
         _, target = self._policy_and_target(sweep)
         with target.read_transaction() as db:
             check_installed(db)
-            return self._build_view(db, load_sweep(db, sweep))
-
-    def _build_view(self, db: sa.Connection, row: Any) -> SweepView:
-        """Build a sweep's status, adding its archive summary and, while it runs, any failed partition."""
-        sweep_view = build_sweep_view(db, row)
-        if {"archive", "after_delete"} & set(re.split("[ ;]", row.subject)):  # otherwise the role may lack access
-            sweep_view = replace(sweep_view, archive=archive_report.summary(db, row.sweep))
-        if sweep_view.ended_at is not None or row.cancelled_at is not None:
-            return sweep_view
-        return replace(
-            sweep_view,
-            problem=report.describe_failed_partition(db, sweep_view.id, self._delivery_state) or sweep_view.problem,
-        )
+            return listing.build_status(db, load_sweep(db, sweep), self._delivery_state)
 
     def describe_problem(self, policy: str) -> str | None:
         """Return the reason why a policy's latest sweep needs an operator, or None if it does not."""
@@ -606,15 +466,8 @@ class Sweeps:
 
     @translate_errors()
     def _count_backlog(self, policy: str) -> SweepBacklog:
-        """Count a policy's expired rows that are under no legal hold, and look up its last complete sweep."""
         cleanup_policy, target = self._policy_and_target(policy)
-        rows, cutoff_at = (
-            target.rows(_without_partitioner(cleanup_policy)),
-            self._resolve_due_at(None) - cleanup_policy.keep_us,
-        )
-        with target.read_transaction(statement_ms=LONG_TIMEOUT_MS) as db:
-            overdue = sum(counts.due - counts.held for _, counts in count_each(db, rows, scopes(db, rows, cutoff_at)))
-            return SweepBacklog(overdue, report.last_complete(db, policy))
+        return count_overdue(target, cleanup_policy, self._resolve_due_at(None))
 
     @operation(Role.VIEWER, "view sweeps")
     def tenants(self, sweep: str, after: str | None = None, *, actor: str = "library") -> Iterator[TenantView]:
@@ -681,16 +534,3 @@ class Sweeps:
         for policy in self._policies.values():
             policies_by_target.setdefault(self._targets.for_policy(policy), []).append(policy)
         yield from policies_by_target.items()
-
-
-def _without_partitioner(policy: RetentionPolicy) -> RetentionPolicy:
-    """Return the policy without its custom partitioning function (``divide``), so that counting rows does not call it.
-
-    Applications can rely on one call of that function per sweep.
-    """
-    return replace(policy, divide=None)
-
-
-def _sort_key(sweep: SweepView) -> tuple[int, str]:
-    """Return a sweep's sort key."""
-    return sweep.due_at, sweep.id
