@@ -64,6 +64,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "redrive.api.routes.destinations": {
         "DestinationDecision": "DestinationActionRequest",
+        "Destinations": "DestinationQuery",
         "Disabling": "DisableRequest",
         "OneDestination": "DestinationRequest",
         "Rotation": "RotateSecretRequest",
@@ -103,7 +104,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Redrives": "ReplayQuery",
         "previewed": "verify_preview",
     },
-    "redrive.api.routes.schedules": {"Occurrences": "OccurrenceQuery"},
+    "redrive.api.routes.schedules": {"Occurrences": "OccurrenceQuery", "Sweeps": "SweepQuery"},
     "redrive.api.routes.work": {
         "MOST": "MAX_BATCH_SIZE",
         "RetryPolicy.over": "applied_to",

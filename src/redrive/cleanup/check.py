@@ -281,4 +281,4 @@ def _lock_timeout_problems(db: Connection, policy: RetentionPolicy) -> Iterator[
             )
 
 
-__getattr__ = lazy_names(__name__, "redrive.cleanup.indexes", "create_index")
+__getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "create_index", "missing_indexes")

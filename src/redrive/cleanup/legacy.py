@@ -1,4 +1,4 @@
-"""Adapters for names that earlier releases exported from ``holds``, ``references`` and ``schema``.
+"""Adapters for names that earlier releases exported from ``check``, ``holds``, ``references`` and ``schema``.
 
 Sweeps do not use them. They describe only single-column keys, hold tables and direct children.
 """
@@ -16,6 +16,7 @@ from redrive.cleanup.columns import TEXT, Types, any_row, has_columns, is_typed,
 from redrive.cleanup.graph import Graph, Node, Protection
 from redrive.cleanup.holds import held
 from redrive.cleanup.identifiers import normalized_id_sql
+from redrive.cleanup.indexes import create_index as create_index
 from redrive.cleanup.policy import Holds, HoldSource, RetentionPolicy, as_tuple
 from redrive.cleanup.references import ForeignKey, SchemaCatalog
 from redrive.cleanup.schema import read_schema
@@ -161,3 +162,21 @@ def unheld(source: HoldSource, rows: sa.TableClause, schema: Schema | Graph) -> 
     if holds in schema.closed_too:
         tests.append(any_row(hold_table, rows.c[key_column] == hold_table.c[holds.object]))
     return sa.and_(*(~test for test in tests))
+
+
+def missing_indexes(catalog: SchemaCatalog, graph: Graph) -> Iterator[tuple[str, tuple[str, ...], tuple[str, ...]]]:
+    """Yield each missing ordinary index: the table, its ideal columns and the required ones.
+
+    Superseded by :func:`redrive.cleanup.indexes.missing_indexes`, which also consults the query planner.
+    """
+    for table, columns, required_count in graph.indexes():
+        required = columns[:required_count]
+        # A composite reference can be looked up by any of its columns.
+        choices: list[tuple[str, ...]] = [required] if table == graph.root.table else [(name,) for name in columns]
+        # Rails and Django index a polymorphic reference by its type first, which the child's condition supplies.
+        conditions = [node.path[-1].where or "" for node in graph.nodes[1:] if node.table == table]
+        type_column = catalog.type_column(table, columns[0])
+        if type_column and conditions and all(type_column in where for where in conditions):
+            choices.append((type_column, columns[0]))
+        if not any(catalog.has_index(table, choice) for choice in choices):
+            yield table, columns, required

@@ -82,8 +82,8 @@ def without_change(destinations: Iterable[str], found: Iterable[PreflightResult]
 
     A worker restart counts only if ``restart_counts`` is true, because routine restarts fix nothing.
     """
-    found = [check for check in found if check.name != ORIGIN_DEPTH]
-    changed = {check.destination for check in found if check.ok and (restart_counts or check.name != RESTARTED)}
+    checks = [check for check in found if check.name != ORIGIN_DEPTH]
+    changed = {check.destination for check in checks if check.ok and (restart_counts or check.name != RESTARTED)}
     return sorted(set(destinations) - changed)
 
 

@@ -16,7 +16,7 @@ from redrive.domain.effect import Ambiguity
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
 from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, ReplayEligibility, exclusion_reason
-from redrive.errors import InvalidInput
+from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names, pauses
 from redrive.ledger.queries import timeline
@@ -209,7 +209,7 @@ def restrict_selection(tx: Tx, selection: Selection, actor: str) -> Selection:
     return replace(selection, filter=lookup.restrict_filters(tx, actor, selection.filter))
 
 
-def selected_pages(tx: Tx, selection: Selection, actor: str) -> Iterator[list[tuple[int, DeadLetterView]]]:
+def selected_pages(tx: Tx, selection: Selection, actor: str = "library") -> Iterator[list[tuple[int, DeadLetterView]]]:
     """Yield pages of (delivery seq, dead letter) for a result of :func:`restrict_selection`, newest first."""
     from redrive.ledger.queries import search
 
@@ -485,3 +485,16 @@ class _PreviewBuilder:
         """Return a destination's unique display name, or the handler names for jobs without a destination."""
         handlers = sorted(self.handlers.get(destination, ()))
         return self.names.get(destination, destination) or f"handler {', '.join(handlers)}"
+
+
+def check_tenant(actor: str, letter: DeadLetterView | DeliveryView) -> None:
+    """Raise :class:`Forbidden` if the delivery is outside the actor's scope. Kept for released callers."""
+    tenant_scope = tenants_of(actor)
+    if tenant_scope is not None and letter.tenant not in tenant_scope:
+        raise Forbidden(
+            "the selection includes deliveries of other tenants",
+            param="tenant",
+            hint="filter by a tenant that you can access",
+        )
+    if not can_access(actor, letter.tenant, letter.event_type):
+        raise Forbidden("the selection includes event types that you cannot access", param="event_type")

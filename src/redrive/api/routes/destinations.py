@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated, Any, Final
 
 from redrive.api.authorization import Caller, DestinationName, DestinationOwner, Owner, Whose
+from redrive.api.legacy import released_names
 from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse, TaggedResponse
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import PageParams, Reason, WhyNot, check_match, paginate
 from redrive.api.routes.work import Time
 from redrive.api.settings import Settings, apply_update, locate_setting_errors
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.etags import schema_etag
 from redrive.domain.payload import canonical_json
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
-from redrive.webhooks.destinations import Destination, Destinations
+from redrive.webhooks.destinations import Destination
+from redrive.webhooks.destinations import Destinations as DestinationService  # Destinations is a released alias here
 from redrive.webhooks.probe import ProbeResult
 from redrive.webhooks.settings import DestinationSettings
 
@@ -44,7 +47,7 @@ class DestinationRequest:
     """A request that identifies a destination."""
 
     destination: DestinationName
-    tenant: DestinationOwner
+    tenant: DestinationOwner = field(default_factory=lambda: DEFAULT_TENANT, kw_only=True)
 
 
 def show_destination(caller: Caller, given: DestinationRequest) -> TaggedResponse[Destination]:
@@ -243,15 +246,17 @@ def remove_schema(caller: Caller, given: RemoveSchemaRequest) -> RemoveSchemaRes
 
 
 ROUTES: Final = (
-    service_route("GET", "/destinations", list_destinations, Destinations.list),
-    service_route("POST", "/destinations", add_destination, Destinations.add),
-    service_route("GET", "/destinations/{destination}", show_destination, Destinations.get),
-    service_route("PATCH", "/destinations/{destination}", change_destination, Destinations.update, edits=True),
-    service_route("POST", "/destinations/{destination}/test", test_destination, Destinations.test),
-    service_route("POST", "/destinations/{destination}/rotate-secret", rotate_secret, Destinations.rotate_secret),
-    service_route("POST", "/destinations/{destination}/enable", enable_destination, Destinations.enable),
-    service_route("POST", "/destinations/{destination}/disable", disable_destination, Destinations.disable),
-    service_route("GET", "/schemas", list_schemas, Destinations.schemas),
-    service_route("POST", "/schemas", set_schema, Destinations.set_schema, edits=True),
-    service_route("POST", "/schemas/remove", remove_schema, Destinations.set_schema, edits=True),
+    service_route("GET", "/destinations", list_destinations, DestinationService.list),
+    service_route("POST", "/destinations", add_destination, DestinationService.add),
+    service_route("GET", "/destinations/{destination}", show_destination, DestinationService.get),
+    service_route("PATCH", "/destinations/{destination}", change_destination, DestinationService.update, edits=True),
+    service_route("POST", "/destinations/{destination}/test", test_destination, DestinationService.test),
+    service_route("POST", "/destinations/{destination}/rotate-secret", rotate_secret, DestinationService.rotate_secret),
+    service_route("POST", "/destinations/{destination}/enable", enable_destination, DestinationService.enable),
+    service_route("POST", "/destinations/{destination}/disable", disable_destination, DestinationService.disable),
+    service_route("GET", "/schemas", list_schemas, DestinationService.schemas),
+    service_route("POST", "/schemas", set_schema, DestinationService.set_schema, edits=True),
+    service_route("POST", "/schemas/remove", remove_schema, DestinationService.set_schema, edits=True),
 )
+
+__getattr__ = released_names(__name__)

@@ -8,12 +8,14 @@ from itertools import islice
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller
+from redrive.api.legacy import released_names
 from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import Limit, PageParams
 from redrive.cleanup.report import SweepView, TenantView
-from redrive.cleanup.sweeps import Sweeps, TenantBacklog
+from redrive.cleanup.sweeps import Sweeps as SweepService  # Sweeps is a released alias here
+from redrive.cleanup.sweeps import TenantBacklog
 from redrive.domain.values import utc_us
 from redrive.ledger.times import format_iso
 from redrive.scheduling.schedules import OccurrenceView, Schedules
@@ -89,7 +91,9 @@ def list_sweep_tenants(caller: Caller, given: SweepTenants) -> PageResponse[Tena
 
 ROUTES: Final = (
     service_route("GET", "/schedules/{schedule}/runs", list_schedule_runs, Schedules.history),
-    service_route("GET", "/sweeps", list_sweeps, Sweeps.latest),
-    service_route("GET", "/sweeps/preview", preview_sweep, Sweeps.plan),
-    service_route("GET", "/sweeps/{sweep}/tenants", list_sweep_tenants, Sweeps.tenants),
+    service_route("GET", "/sweeps", list_sweeps, SweepService.latest),
+    service_route("GET", "/sweeps/preview", preview_sweep, SweepService.plan),
+    service_route("GET", "/sweeps/{sweep}/tenants", list_sweep_tenants, SweepService.tenants),
 )
+
+__getattr__ = released_names(__name__)

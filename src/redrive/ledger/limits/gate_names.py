@@ -14,7 +14,7 @@ from typing import Final
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.spelling import closest_name
-from redrive.errors import NotFound
+from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
@@ -126,3 +126,30 @@ def suggest_name(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
         known_names = [row[0] for row in tx.rows(sql("gate_names"), (int(gate.kind),))]
         known_names += _waiting_handlers(tx) if gate.kind is GateKind.HANDLER else []
     return closest_name(gate.name, [name for name in known_names if not name.startswith("dst_")])
+
+
+def destination(tx: Tx, name: str, tenant: str | None) -> list[Gate]:
+    """Return the scopes that a destination name or ID can refer to: the webhook destination, then the job destination.
+
+    Kept for released callers; ``Naming.resolve`` also applies the actor's scope. Raises :class:`InvalidInput` if
+    several tenants use the name, and :class:`NotFound` for an unknown ID or a name that ``tenant`` does not have.
+    """
+    rows = [row for row in destinations.list_destinations(tx, tenant) if name in (row.destination_id, row.name)]
+    if len(rows) > 1:
+        raise InvalidInput(
+            f"tenants {', '.join(row.tenant for row in rows)} each have a destination {name!r}",
+            param="destination",
+            hint="add --tenant or use the destination's ID; for a job destination with this name, add --as-is",
+        )
+    gates = [Gate(GateKind.DESTINATION, row.destination_id) for row in rows]
+    if tenant is None and not name.startswith("dst_"):
+        gates.append(Gate(GateKind.DESTINATION, name))
+    if not gates:
+        suggestion = suggest_name(tx, Gate(GateKind.DESTINATION, name), tenant)
+        raise NotFound(
+            f"there is no destination {name!r}" if tenant is None else f"tenant {tenant!r} has no destination {name!r}",
+            param="destination",
+            hint=(f"did you mean {suggestion}? " if suggestion else "")
+            + "to see all destinations, run: redrive destination list",
+        )
+    return gates
