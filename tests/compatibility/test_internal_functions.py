@@ -64,6 +64,7 @@ def test_released_request_classes_keep_their_arguments() -> None:
     assert destinations.Destinations(removed=True).removed
     assert schedules.Sweeps(policy="notes").policy == "notes"
     assert fleet.Lately().window == "5m"
+    assert redrives.Redrives(None, 10).limit == 10
 
 
 def test_released_views_accept_released_requests_and_return_released_responses(app: Redrive) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, RedriveId
@@ -120,7 +120,7 @@ class ReplayQuery:
     before: Annotated[
         int | None,
         field_doc("List only replays with a lower ledger-wide number. Requires an unrestricted token.", minimum=1),
-    ] = None
+    ] = field(default=None, kw_only=True)
     limit: Limit = 50
 
 
