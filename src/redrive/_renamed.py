@@ -64,6 +64,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "redrive.api.routes.destinations": {
         "DestinationDecision": "DestinationActionRequest",
+        "Destinations": "DestinationQuery",
         "Disabling": "DisableRequest",
         "OneDestination": "DestinationRequest",
         "Rotation": "RotateSecretRequest",
@@ -103,7 +104,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Redrives": "ReplayQuery",
         "previewed": "verify_preview",
     },
-    "redrive.api.routes.schedules": {"Occurrences": "OccurrenceQuery"},
+    "redrive.api.routes.schedules": {"Occurrences": "OccurrenceQuery", "Sweeps": "SweepQuery"},
     "redrive.api.routes.work": {
         "MOST": "MAX_BATCH_SIZE",
         "RetryPolicy.over": "applied_to",
@@ -196,6 +197,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "redrive.cleanup.conditions": {"Conditions.under": "descends_from", "Conditions.unflagged": "not_held_conditions"},
     "redrive.cleanup.confirmation": {"grant": "confirm_sweep", "pending": "load_unconfirmed_sweep"},
+    "redrive.cleanup.counting": {"Due": "TenantBacklog"},
     "redrive.cleanup.custom_partitions": {"CHUNK": "CHUNK_SIZE"},
     "redrive.cleanup.graph": {"Graph.may_do": "can_continue_sweep", "Link": "TableLink"},
     "redrive.cleanup.health": {"worry": "find_health_problem"},
