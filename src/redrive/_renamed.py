@@ -120,7 +120,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "fields": "required_object",
         "many": "array_schema",
     },
-    "redrive.api.settings": {"changed": "apply_update", "shapes": "setting_parsers"},
+    "redrive.api.settings": {"shapes": "setting_parsers"},
     "redrive.app": {
         "Redrive.cleaning": "cleanup_policies",
         "Redrive.examine": "diagnose",

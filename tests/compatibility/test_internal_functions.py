@@ -14,7 +14,7 @@ import pytest
 import sqlalchemy as sa
 
 from redrive import Redrive
-from redrive.api import legacy
+from redrive.api import authorization, legacy, settings
 from redrive.api.authorization import Caller
 from redrive.api.routes import deliveries, destinations, fleet, redrives, schedules
 from redrive.api.routes.pagination import EmptyRequest
@@ -23,10 +23,11 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.schema import read_schema
 from redrive.domain.actor import Actor, Role
+from redrive.domain.gates import Gate, GateKind
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.limits import gate_names
 from redrive.recovery import access, preview
-from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
 ADMIN = Actor("admin", Role.ADMIN)
 ACME = Actor("support", Role.OPERATOR, tenants=frozenset({"acme"}), event_types=frozenset({"order.*"}))
@@ -121,3 +122,20 @@ def test_missing_indexes_accepts_a_graph_and_yields_tuples() -> None:
         db.exec_driver_sql("CREATE INDEX note_age ON note (tenant, at)")
         assert list(check.missing_indexes(SchemaCatalog(db), graph)) == []
     engine.dispose()
+
+
+def test_admit_and_seen_apply_the_callers_restrictions(app: Redrive) -> None:
+    caller = Caller(app, ACME)
+    authorization.admit(caller, Role.OPERATOR, of_tenants=True, of_events=True)
+    for role, tenants, events in ((Role.ADMIN, True, True), (Role.VIEWER, False, True), (Role.VIEWER, True, False)):
+        with pytest.raises(Forbidden):
+            authorization.admit(caller, role, of_tenants=tenants, of_events=events)
+    gates = [Gate(GateKind.ALL), Gate(GateKind.TENANT, "acme"), Gate(GateKind.TENANT, "globex")]
+    assert authorization.seen(caller, "acme", gates, lambda gate: gate) == gates[:2]
+
+
+def test_changed_takes_an_actor_and_refuses_privileged_settings() -> None:
+    assert settings.changed(ACME, SETTINGS, {"url": "https://example.com/v2"}).url == "https://example.com/v2"
+    with pytest.raises(Forbidden) as error:
+        settings.changed(ACME, SETTINGS, {"secrets": (SigningSecret("env:SECRET"),)})
+    assert error.value.param == "settings.secrets"

@@ -1,14 +1,25 @@
-"""Views and their request and response classes that earlier releases defined in ``routes/``.
+"""Functions and classes that earlier releases defined in ``authorization``, ``settings`` and ``routes/``.
 
-:mod:`redrive.api.derived` now builds these routes. Each released name is resolved from the route table on first use.
+:mod:`redrive.api.derived` builds the routes. Their released names are resolved from the route table on first use.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import field, fields, make_dataclass
 from functools import cache, wraps
-from typing import Any, Final
+from typing import Any, Final, TypeVar
+
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation
+from redrive.api.authorization import Caller
+from redrive.api.settings import apply_update, locate_setting_errors
+from redrive.domain.actor import Actor, Role
+from redrive.domain.gates import Gate, GateKind
+from redrive.errors import Forbidden
+from redrive.webhooks.privileged_settings import permit_settings
+from redrive.webhooks.settings import DestinationSettings
+
+T = TypeVar("T")
 
 _VIEWS: Final = {
     "deliveries": "cancel_delivery explain_delivery list_attempts show_delivery show_progress show_result "
@@ -94,3 +105,34 @@ def _with_tuple(view: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         return type(response)(*map(tuple, vars(response).values()))
 
     return released_view
+
+
+def admit(caller: Caller, least: Role, *, of_tenants: bool, of_events: bool) -> None:
+    """Raise :class:`Forbidden` unless the caller's role, tenants and event types permit the route."""
+    actor = caller.actor
+    Operation(least, "use this endpoint", BY_EVENT_TYPE if of_events else BY_TENANT).authorize(actor)
+    if actor.tenants is not None and not of_tenants:
+        allowed = ", ".join(sorted(actor.tenants))
+        raise Forbidden(f"this endpoint requires access to all tenants; {actor} is limited to {allowed}", param="actor")
+
+
+def seen(caller: Caller, tenant: str | None, found: list[T], gate_of: Callable[[T], Gate]) -> list[T]:
+    """Filter pauses or limits to those that apply globally, to ``tenant`` or to one of its destinations.
+
+    A ``tenant`` of None means all tenants, limited to the destinations that receive the caller's event types.
+    """
+    if tenant is None and caller.actor.is_unrestricted:
+        return found
+    destinations = caller.app.operations.naming.destinations(caller.actor)
+    owners = {destination_id: owner for destination_id, (owner, _) in destinations.items() if tenant in (None, owner)}
+    tenants = set(owners.values()) if tenant is None else {tenant}
+    allowed = {GateKind.ALL: {""}, GateKind.TENANT: tenants, GateKind.DESTINATION: set(owners)}
+    return [item for item in found if gate_of(item).name in allowed.get(gate_of(item).kind, ())]
+
+
+def changed(actor: Actor, base: DestinationSettings, given: Mapping[str, Any]) -> DestinationSettings:
+    """Apply a partial update to ``base``. Raises :class:`Forbidden` if a change needs an unrestricted admin."""
+    settings = apply_update(base, given)
+    with locate_setting_errors():
+        permit_settings(actor, base, settings)
+    return settings

@@ -9,6 +9,7 @@ from dataclasses import fields, replace
 from functools import cache
 from typing import Annotated, Any, Final, get_type_hints
 
+from redrive._compat import lazy_names
 from redrive.api.authorization import Caller
 from redrive.api.requests import FieldFormat, FieldParser, RequestSchemas, field_doc
 from redrive.domain.policy import Policy
@@ -110,3 +111,6 @@ def _merge_policy(base: Policy, overrides: Mapping[str, Any]) -> Policy:
     except ConfigError as exc:
         param = "settings.policy" + (f".{exc.param}" if exc.param else "")
         raise InvalidInput(exc.message, param=param, hint=exc.hint) from None
+
+
+__getattr__ = lazy_names(__name__, "redrive.api.legacy", "changed")

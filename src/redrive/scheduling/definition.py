@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import Any, Final
 
 from redrive.domain.options import Option, errors_at, one_of, optional, read_table, string
@@ -14,6 +15,7 @@ from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.schedule_timing import time_zone
 
+Duration = float | timedelta | str  # a released name
 _log = logging.getLogger("redrive.worker")
 
 

@@ -262,8 +262,8 @@ def _render_preview(
         waiting=_has_waiting_matches(visit, shown_preview),
         bound=_violated_rule(visit, shown_preview),
         reason=visit.param("reason") or "",
-        mended=_suggested_reason(visit, shown_preview),  # prefills the reason field
         settled=preview.consent if preview.settled else None,  # consent to replay possible duplicates
+        suggested_reason=_suggested_reason(visit, shown_preview),
         consent=preview.consent,
         consent_lapsed=selected.doubts_settled and not preview.settled,
         frozen=frozen_query,  # the filters, with absolute times
