@@ -19,6 +19,9 @@ class BatchSize:
     """Adapts the size of claims to a backlog's cost. Larger claims drain it faster, but delay other tenants more.
 
     A backlog that mostly fails gains little from speed, so it gets the smallest claims while other tenants are active.
+
+    If a claim serves no tenant twice, it covers at most one round of the round robin. A tenant with new work waits for
+    its turn in that round whatever the size, so such claims grow to the maximum.
     """
 
     def __init__(self, maximum: int) -> None:
@@ -38,8 +41,16 @@ class BatchSize:
     @property
     def limit(self) -> int:
         """Return the next claim's maximum size, which is minimal if tenants compete and most attempts fail."""
-        should_shrink = self._failure_ratio > 0.5 and time.monotonic() < self._multi_tenant_until
-        return MIN_SIZE if should_shrink else int(self._size)
+        return MIN_SIZE if self._should_yield else int(self._size)
+
+    @property
+    def should_pause(self) -> bool:
+        """Whether the last claim held only one tenant's failing backlog, while other tenants are active."""
+        return self._should_yield and len(self._tenants) == 1
+
+    @property
+    def _should_yield(self) -> bool:
+        return self._failure_ratio > 0.5 and time.monotonic() < self._multi_tenant_until
 
     def observe(self, leases: Sequence[Lease], failures: int, *, is_backlog: bool) -> None:
         """Adapt the claim size to the CPU time per delivery, given a claim and the total ``failures`` so far.
@@ -56,6 +67,7 @@ class BatchSize:
             self._failure_ratio += (min(1.0, (failures - self._failures) / len(leases)) - self._failure_ratio) / 4
             self._failures = failures
         if is_backlog and len(leases) >= MIN_SIZE and cpu_s > self._cpu_s:
-            target_size = len(leases) * _BATCH_S / (cpu_s - self._cpu_s)
+            is_partial_round = len(tenants) == len(leases)
+            target_size = self._maximum if is_partial_round else len(leases) * _BATCH_S / (cpu_s - self._cpu_s)
             self._size = max(MIN_SIZE, min(self._maximum, self._size + (target_size - self._size) / 4))
         self._cpu_s = cpu_s

@@ -90,6 +90,11 @@ class ClaimPlanner:
         self.new_room = asyncio.Event()
         """Set when something that the last claim omitted may have room now."""
 
+    @property
+    def should_pace(self) -> bool:
+        """Whether to pause before the next claim, because a failing backlog competes with other tenants."""
+        return self._batch_size is not None and self._batch_size.should_pause
+
     def routes(self) -> Routes:
         """Return the ``(handler, envelope version)`` pairs whose handlers may start another attempt on this worker."""
         return self._within_limits(self._routes)

@@ -47,6 +47,8 @@ _STUCK_S: Final = 0.25
 """Seconds without a free slot after which spare slots are offered to other destinations."""
 _GATHER_S: Final = 0.002
 """Seconds that short attempts get to finish before the next claim, so that a backlog is claimed in full batches."""
+_PACE_S: Final = 0.008
+"""Seconds between the claims of a failing backlog while other tenants are active, unless new work arrives."""
 SHORT_TIMEOUT_S: Final = 0.5
 _log = logging.getLogger("redrive.worker")
 
@@ -140,6 +142,8 @@ class Worker:
         self._planner = ClaimPlanner(self._slots, self._routes, settings, siblings)
         self.tally = self._slots.statistics
         self._stopping = asyncio.Event()
+        self._new_work = asyncio.Event()
+        """Set when new work has been announced since the last claim was sent."""
         self._lease_us = int(settings.lease_s * 1e6)
         self._registration = Registration(
             lambda: ledger.register_worker(
@@ -166,6 +170,11 @@ class Worker:
     def number(self) -> int:
         """The worker's ID in the ledger, or 0 before registration. Newer workers have higher IDs."""
         return self._registration.number
+
+    def wake(self) -> None:
+        """Claim as soon as possible, because there may be new work. Call this in the event loop's thread."""
+        self._new_work.set()
+        self._mechanism.hint()
 
     def stop(self) -> None:
         """Stop claiming, so that :meth:`run` drains and returns. Call this in the event loop's thread."""
@@ -295,6 +304,8 @@ class Worker:
                 earlier_webhooks = self._slots.in_webhook_slots
                 self._start_leases(leases)
                 if is_more_due and self._pending_claim is None:
+                    if self._planner.should_pace:
+                        await self._pace()
                     # Give the new attempts a moment to finish, so that the next claim is a full batch.
                     await self._slots.wait_until_at_most(earlier_webhooks, _GATHER_S)
                 elif not (is_more_due or request.plan.partial):
@@ -311,6 +322,14 @@ class Worker:
                 await run_unless_stopped(self._stopping, asyncio.sleep(failures.record_failure(exc)))
             else:
                 failures.record_success()
+
+    async def _pace(self) -> None:
+        """Leave the worker and the database idle for a moment, or until new work is announced."""
+        timer = asyncio.get_running_loop().call_later(_PACE_S, self._new_work.set)
+        try:
+            await self._new_work.wait()
+        finally:
+            timer.cancel()
 
     async def _request_claim(self) -> _PendingClaim | None:
         """Request deliveries for the worker's free slots, or for its spare slots if slow destinations fill the rest.
@@ -379,6 +398,7 @@ class Worker:
 
     def _send_claim(self, plan: ClaimPlan) -> _PendingClaim:
         self._planner.sent(plan)
+        self._new_work.clear()
         self._pending_claim = _PendingClaim(asyncio.create_task(self._receive(plan)), plan)
         return self._pending_claim
 
