@@ -166,8 +166,7 @@ class Dialler:
             sock.setblocking(False)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            async with asyncio.timeout_at(until):
-                await _connect_socket(sock, address, port)
+            await _connect_socket(sock, address, port, until)
         except BaseException as exc:
             if sock is not None:
                 sock.close()
@@ -248,19 +247,32 @@ class Dialler:
         return connection
 
 
-async def _connect_socket(sock: socket.socket, address: str, port: int) -> None:
-    """Connect to an IP address. uvloop's ``sock_connect`` would first wait for one of its four DNS threads."""
+async def _connect_socket(sock: socket.socket, address: str, port: int, until: float) -> None:
+    """Connect to an IP address, or raise ``TimeoutError`` at the event loop time ``until``.
+
+    uvloop's ``sock_connect`` would first wait for one of its four DNS threads.
+    """
     error = sock.connect_ex((address, port))
     if error in (errno.EINPROGRESS, errno.EINTR):
-        loop, writable = asyncio.get_running_loop(), asyncio.Event()
-        loop.add_writer(sock, writable.set)
-        try:
-            await writable.wait()
-        finally:
-            loop.remove_writer(sock)
+        if not _is_connected(sock):  # a receiver or proxy on this host has usually accepted already
+            loop, writable = asyncio.get_running_loop(), asyncio.Event()
+            loop.add_writer(sock, writable.set)
+            try:
+                async with asyncio.timeout_at(until):
+                    await writable.wait()
+            finally:
+                loop.remove_writer(sock)
         error = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
     if error:
         raise OSError(error, os.strerror(error))
+
+
+def _is_connected(sock: socket.socket) -> bool:
+    try:
+        sock.getpeername()
+    except OSError:
+        return False
+    return True
 
 
 def _tls_fault(exc: OSError | ValueError) -> tuple[Fault, str]:

@@ -163,14 +163,13 @@ def literal_address(host: str) -> str | None:
     Accepts every form that ``inet_aton`` and ``getaddrinfo`` do (``127.1``, ``2130706433``, ``0x7f000001``,
     ``0177.0.0.1``), so that the SSRF check sees the real address.
     """
-    try:
-        address = ipaddress.ip_address(host)
-        if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None and not address.scope_id:
-            # Python releases differ on how to print these.
-            return f"::ffff:{address.ipv4_mapped}"
-        return str(address)
-    except ValueError:
-        pass
+    if ":" in host:
+        with contextlib.suppress(ValueError):
+            address = ipaddress.IPv6Address(host)
+            if address.ipv4_mapped is not None and not address.scope_id:
+                # Python releases differ on how to print these.
+                return f"::ffff:{address.ipv4_mapped}"
+            return str(address)
     try:
         return socket.inet_ntoa(socket.inet_aton(host))
     except OSError:
