@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import weakref
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -16,14 +18,17 @@ from tests.services.pgbouncer import PgBouncer
 from tests.services.postgres import PostgresServer
 
 from redrive.domain import identity
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus
 from redrive.domain.gates import GateKind
 from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.domain.units import SECOND
 from redrive.ledger.base import EnqueueRequest
+from redrive.ledger.postgres import close as bulk_close
 from redrive.ledger.postgres import resume
 from redrive.ledger.postgres.connect import PostgresUrl, connect
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import policies
 from redrive.queues import database as database_queue
 from redrive.queues.database import DatabaseMechanism
 
@@ -331,3 +336,28 @@ def test_statements_are_prepared_only_on_a_direct_connection(
     with PgBouncer.start(postgres) as pooler:
         assert prepared_count(pooler.url(database.rpartition("/")[2])) == 0
     assert prepared_count(database) == 1
+
+
+def test_first_failures_of_a_retry_policy_are_recorded_in_bulk(
+    traffic: Traffic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    traffic.enqueue(5)
+    leases = traffic.claim().leases
+    monkeypatch.setattr(policies, "_policy_cache", {})
+    monkeypatch.delattr(bulk_close, "close_rest")
+    statuses = traffic.harness.end_all([AttemptCompletion.of(lease, RETRYABLE, 0.5, 1000) for lease in leases])
+    assert statuses == [CompletionStatus.APPLIED] * 5
+
+
+def test_reused_cursor_returns_fresh_rows_and_does_not_keep_its_connection_alive(
+    traffic: Traffic, database: str
+) -> None:
+    params = (f"{{{identity.compute_route_id(*JOB)}}}", -1, 0)
+    with closing(connect(PostgresUrl.parse(database))) as conn:
+        assert PsycopgTx(conn, "redrive").rows(sql("look"), params)[0][1] is None
+        traffic.enqueue()
+        assert PsycopgTx(conn, "redrive").rows(sql("look"), params)[0][1] is not None
+    reference = weakref.ref(conn)
+    del conn
+    gc.collect()
+    assert reference() is None

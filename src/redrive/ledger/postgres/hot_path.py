@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import time
 from collections.abc import Callable, Sequence
@@ -10,8 +11,9 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.domain import identity
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey, lease_key, leases_from_rows
+from redrive.domain.outcome import SUCCESS
 from redrive.domain.ports import ClaimResult, Granted, LaneDemand, RenewalResult, Unregistered, ignore_grant
-from redrive.errors import LedgerUnavailable
+from redrive.errors import LedgerUnavailable, RedriveError
 from redrive.ledger.lifecycle import failure_batches
 from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
@@ -25,7 +27,7 @@ from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import workers
+from redrive.ledger.tables import policies, workers
 from redrive.process.threads import to_daemon_thread
 
 if TYPE_CHECKING:
@@ -226,6 +228,7 @@ class HotPath:
             for group, members in bulk_close.group_successes(closings).items():
                 recorded_keys |= self._record_successes(conn, worker, group, members)
             if len(recorded_keys) < len(closings):
+                self._load_policies(conn, closings)
                 for batch_key, failures in failure_batches.group_failures(closings).items():
                     recorded_keys |= self._record_failures(conn, worker, batch_key, failures)
             if len(recorded_keys) == len(closings):
@@ -261,6 +264,13 @@ class HotPath:
             if get_sqlstate(exc) != LOCK_NOT_AVAILABLE:
                 raise
             return set()
+
+    def _load_policies(self, conn: psycopg.Connection[Any], closings: Sequence[AttemptCompletion]) -> None:
+        """Cache the retry policies of failed attempts, without which they cannot be recorded in bulk."""
+        tx = PsycopgTx(conn, self._url.schema)
+        for version in {c.lease.policy_version for c in closings if c.lease and c.outcome.kind not in SUCCESS}:
+            with contextlib.suppress(RedriveError):  # missing or unreadable: those outcomes are recorded one by one
+                policies.load_policy(tx, version)
 
     def _record_failures(
         self, conn: psycopg.Connection[Any], worker: int, batch_key: FailureBatchKey, failures: Sequence[Failure]
