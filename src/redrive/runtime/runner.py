@@ -251,7 +251,7 @@ async def _work(
 
     def wake_worker() -> None:
         with contextlib.suppress(RuntimeError):
-            loop.call_soon_threadsafe(mechanism.hint)
+            loop.call_soon_threadsafe(worker.wake)
 
     idle_s = isolation.BURST_IDLE_S if burst else isolation.IDLE_TIMEOUT_S
     isolation_pool = isolation.create_pool(app, child_command, wake_worker, idle_s) if parent_fd is None else None
