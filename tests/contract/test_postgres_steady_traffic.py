@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import weakref
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -16,14 +18,17 @@ from tests.services.pgbouncer import PgBouncer
 from tests.services.postgres import PostgresServer
 
 from redrive.domain import identity
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus
 from redrive.domain.gates import GateKind
 from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.domain.units import SECOND
 from redrive.ledger.base import EnqueueRequest
+from redrive.ledger.postgres import close as bulk_close
 from redrive.ledger.postgres import resume
 from redrive.ledger.postgres.connect import PostgresUrl, connect
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import policies
 from redrive.queues import database as database_queue
 from redrive.queues.database import DatabaseMechanism
 
@@ -118,12 +123,12 @@ def old_snapshot(traffic: Traffic, database: str) -> Iterator[psycopg.Connection
         yield conn
 
 
-def test_idle_handlers_add_no_page_reads_to_a_single_job(traffic: Traffic) -> None:
+def test_handlers_without_jobs_add_at_most_two_buffer_reads_to_processing_one_job(traffic: Traffic) -> None:
     traffic.reads_per_job()
     assert 0 < traffic.reads_per_job(MANY_ROUTES) <= traffic.reads_per_job() + 2
 
 
-def test_idle_handlers_add_few_buffer_reads_to_a_multi_tenant_claim(traffic: Traffic) -> None:
+def test_handlers_without_jobs_add_few_buffer_reads_to_claiming_jobs_of_several_tenants(traffic: Traffic) -> None:
     for tenant in "ab":
         traffic.enqueue(100, tenant=tenant)
     reads = []
@@ -144,7 +149,7 @@ def test_claim_skips_a_locked_job_when_each_tenant_has_only_one(traffic: Traffic
 
 
 @pytest.mark.parametrize("excluded", [("job", "slow"), ("job/tenant", "noisy")], ids=["destination", "tenant"])
-def test_claim_skips_an_excluded_destination_when_each_tenant_has_only_one_job(
+def test_claim_can_exclude_one_destination_and_still_return_another_tenants_only_job(
     traffic: Traffic, excluded: tuple[str, str]
 ) -> None:
     skipped, other = traffic.enqueue(tenant="noisy", destination="slow"), traffic.enqueue()
@@ -162,7 +167,7 @@ def test_backlog_of_another_handler_does_not_keep_a_new_job_from_being_claimed(t
 
 
 @pytest.mark.parametrize("paused", [0, 100], ids=["plain", "behind-a-paused-tenant"])
-def test_long_lived_snapshot_at_most_doubles_buffer_reads_per_job(
+def test_long_running_transaction_at_most_doubles_buffer_reads_per_job(
     traffic: Traffic, request: pytest.FixtureRequest, paused: int
 ) -> None:
     traffic.run_history()
@@ -182,14 +187,18 @@ def test_long_lived_snapshot_at_most_doubles_buffer_reads_per_job(
         assert len(traffic.claim().leases) == 10
 
 
-def test_job_from_a_long_transaction_is_claimed_on_commit_if_no_old_snapshot_is_open(traffic: Traffic) -> None:
+def test_job_committed_a_minute_after_enqueue_is_claimed_at_once_if_no_other_transaction_blocks_vacuum(
+    traffic: Traffic,
+) -> None:
     traffic.run_history()
     traffic.commit_late(60)
     assert len(traffic.claim().leases) == 1
 
 
 @pytest.mark.usefixtures("old_snapshot")
-def test_job_from_a_one_second_transaction_is_claimed_on_commit_under_an_old_snapshot(traffic: Traffic) -> None:
+def test_job_committed_a_second_after_enqueue_is_claimed_at_once_while_a_transaction_blocks_vacuum(
+    traffic: Traffic,
+) -> None:
     traffic.run_history()
     traffic.commit_late(1)
     assert len(traffic.claim().leases) == 1
@@ -197,7 +206,9 @@ def test_job_from_a_one_second_transaction_is_claimed_on_commit_under_an_old_sna
 
 @pytest.mark.promise("enqueue-not-hidden")
 @pytest.mark.usefixtures("old_snapshot")
-def test_job_from_a_long_transaction_is_claimed_by_the_next_full_scan_under_an_old_snapshot(traffic: Traffic) -> None:
+def test_job_committed_a_minute_after_enqueue_waits_for_a_full_scan_while_a_transaction_blocks_vacuum(
+    traffic: Traffic,
+) -> None:
     traffic.run_history()
     traffic.commit_late(60)
     assert not traffic.claim().leases
@@ -264,7 +275,9 @@ def listen(traffic: Traffic) -> None:
     asyncio.run(connected())
 
 
-def test_empty_claim_is_flagged_as_a_lost_race_only_if_another_worker_keeps_up_with_new_jobs(traffic: Traffic) -> None:
+def test_empty_claim_reports_contention_only_if_another_worker_took_the_new_job_and_has_no_backlog(
+    traffic: Traffic,
+) -> None:
     listen(traffic)
     rival = traffic.harness.register("rival")
     for _ in range(2):
@@ -283,7 +296,9 @@ def test_empty_claim_is_flagged_as_a_lost_race_only_if_another_worker_keeps_up_w
     assert not traffic.claim().overtaken, "the rival is still busy with the previous job"
 
 
-def test_worker_that_lost_a_claim_race_delays_its_next_wakeup_but_does_not_drop_it(traffic: Traffic) -> None:
+def test_worker_delays_but_does_not_ignore_the_next_notification_after_another_worker_took_its_jobs(
+    traffic: Traffic,
+) -> None:
     listen(traffic)
     rival = traffic.harness.register("rival")
     traffic.enqueue(2)
@@ -319,7 +334,7 @@ def test_worker_woken_by_notifications_runs_no_polling_query_between_claims(
     assert traffic.statements == {"reserve": 3}
 
 
-def test_statements_are_prepared_only_on_a_direct_connection(
+def test_prepared_statements_are_used_on_direct_connections_but_not_through_pgbouncer(
     traffic: Traffic, database: str, postgres: PostgresServer
 ) -> None:
     def prepared_count(url: str) -> int:
@@ -331,3 +346,28 @@ def test_statements_are_prepared_only_on_a_direct_connection(
     with PgBouncer.start(postgres) as pooler:
         assert prepared_count(pooler.url(database.rpartition("/")[2])) == 0
     assert prepared_count(database) == 1
+
+
+def test_first_failures_of_a_retry_policy_are_recorded_in_bulk(
+    traffic: Traffic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    traffic.enqueue(5)
+    leases = traffic.claim().leases
+    monkeypatch.setattr(policies, "_policy_cache", {})
+    monkeypatch.delattr(bulk_close, "close_rest")
+    statuses = traffic.harness.end_all([AttemptCompletion.of(lease, RETRYABLE, 0.5, 1000) for lease in leases])
+    assert statuses == [CompletionStatus.APPLIED] * 5
+
+
+def test_reused_cursor_returns_fresh_rows_and_does_not_keep_its_connection_alive(
+    traffic: Traffic, database: str
+) -> None:
+    params = (f"{{{identity.compute_route_id(*JOB)}}}", -1, 0)
+    with closing(connect(PostgresUrl.parse(database))) as conn:
+        assert PsycopgTx(conn, "redrive").rows(sql("look"), params)[0][1] is None
+        traffic.enqueue()
+        assert PsycopgTx(conn, "redrive").rows(sql("look"), params)[0][1] is not None
+    reference = weakref.ref(conn)
+    del conn
+    gc.collect()
+    assert reference() is None
