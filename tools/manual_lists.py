@@ -43,6 +43,10 @@ AUDIT_DETAILS = {
     "destination.disable destination.enable": "Destination ID | Old and new state",
     "destination.remove": "Destination ID | Old and new name",
     "destination.tested": "Destination ID | `ok`, `status`, `category`, `duration_us`",
+    "endpoint.described endpoint.secret_revealed": "Destination ID |",
+    "endpoint.example endpoint.recover endpoint.resend": "Destination ID | The delivery, or the recovered counts",
+    "endpoint.template": "`endpoints` | The template, without its event catalog",
+    "event.payload_erased": "Event ID |",
     "event_type.schema": "Event type | The schema",
     "gate.paused gate.resumed": "Limit scope, such as `tenant acme` | The end time, and whether deliveries age",
     "gate.trial_requested": "Destination with an open circuit breaker |",
@@ -57,6 +61,7 @@ AUDIT_DETAILS = {
     "retention.uninstalled": "`cleanup` | The policies, and whether it was forced",
     "schedule.paused schedule.removed schedule.resumed schedule.triggered": "`schedule NAME` | The requested runs, "
     "and a removed schedule's handler and timing",
+    "secrets.rekeyed": "`ledger` | The key's ID and the number of secrets, per batch",
     "sweep.cancelled sweep.confirmed sweep.resumed sweep.run": "`sweep POLICY:TIME` | The confirmed rows, by table",
     "sweep.exported sweep.restore sweep.restored": "`sweep POLICY:TIME` | The tenants, and the restored counts",
     "token.created token.revoked": "`token NAME` | Role, tenants, event types and expiry",

@@ -38,6 +38,8 @@ from redrive.domain.policy import Policy
 from redrive.domain.recovery_rules import RecoveryRules, ReplayLimit
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.scheduling import definition as schedule_definition
+from redrive.webhooks.endpoint_template import EndpointTemplate
+from redrive.webhooks.signature_formats import SignatureFormat
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = ("configuration.md", "cli.md", "python-api.md", "errors.md", *LIST_PAGES)
@@ -60,12 +62,13 @@ INTERNAL = {
     "Audit": "recent_activity refuse",
     "BreakerRules": "open_for window_start",
     "CleanupPolicies": "close serve_schedules target",
-    "DestinationSettings": "filters from_json proxy_address table target tls to_json",
+    "DestinationSettings": "allows_text_keys expiring_secrets filters from_json proxy_address table target tls to_json",
     "Destinations": "disable_automatically disable_gone reconcile record_probe",
+    "EndpointTemplate": "apply digest spec",
     "Limits": "apply",
     "Operations": "cursor decode_cursor exceeded_limits find_similar_key has_result",
     "Redrive": "accept confirms correction hurry is_sandboxed job_handlers known_schedules place"
-    " attributed_to publish_system_event random",
+    " attributed_to publish_system_event random signing",
     "Releases": "run step",
     "Schedules": "rules timing",
     "WorkerSettings": "for_threads runs",
@@ -75,6 +78,8 @@ TABLES = {
     "retention": options_of(RetentionRules),
     "limits": LIMIT_OPTIONS,
     "breaker": BREAKER_OPTIONS,
+    "endpoint_template": options_of(EndpointTemplate),
+    "signature_formats": options_of(SignatureFormat),
     "schedules": schedule_definition.OPTIONS,
     "recovery": options_of(RecoveryRules),
     "queues": queue_settings.OPTIONS,
@@ -87,6 +92,8 @@ TABLE_OF_CLASS = {
     "BreakerRules": "breaker",
     "RecoveryRules": "recovery",
     "QueueSettings": "queues",
+    "EndpointTemplate": "endpoint_template",
+    "SignatureFormat": "signature_formats",
 }
 MICROSECONDS = {"d": 86_400_000_000, "h": 3_600_000_000, "m": 60_000_000, "s": 1_000_000}
 
@@ -303,8 +310,10 @@ def python_api() -> Iterator[str]:
             yield from definition(f"{package}.{name}", module[name])
     yield "## Management APIs"
     app = source()["redrive.app.Redrive"]
-    for name, member in sorted({**app.members, "hooks": app.all_members["hooks"]}.items()):
-        for cls in named_types([member.annotation] if "property" in member.labels else []):
+    members = {**app.members, "hooks": app.all_members["hooks"]}
+    services = {name: member.annotation for name, member in members.items() if "property" in member.labels}
+    for name, hint in sorted({**services, "endpoints": app["endpoints"].returns}.items()):
+        for cls in named_types([hint]):
             if cls.canonical_path not in listed:
                 listed[cls.canonical_path] = cls
                 yield from definition(f"app.{name}", cls, constructor=False)

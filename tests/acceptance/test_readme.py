@@ -145,6 +145,13 @@ def test_the_webhook_example_runs_unchanged_and_repeatedly(tmp_path: Path, envir
     assert printed == "{'order': 'A-1', 'total_cents': 4200} signed: True\n" * 2
 
 
+def test_the_endpoint_example_prints_a_signing_secret(tmp_path: Path, environ: dict[str, str]) -> None:
+    (code,) = blocks("Let customers manage their webhooks", "python")
+    (tmp_path / "example.py").write_text(f"from redrive import Redrive\n{code}")
+    printed = shell("python -W error example.py", tmp_path, environ | {"REDRIVE_SECRET_KEY": "k" * 32})
+    assert printed.startswith("whsec_")
+
+
 def test_a_rejected_webhook_is_replayed(tmp_path: Path, environ: dict[str, str]) -> None:
     (replay,) = blocks("Replay dead letters", "sh")
     with closing(SandboxReceiver()) as inbox:

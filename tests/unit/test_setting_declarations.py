@@ -24,6 +24,8 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.scheduling import definition as schedules
+from redrive.webhooks.endpoint_template import EndpointTemplate
+from redrive.webhooks.signature_formats import SignatureFormat
 from redrive.worker.settings import WorkerSettings
 
 SOURCES = {path.relative_to(ROOT / "src/redrive").as_posix(): path for path in (ROOT / "src/redrive").rglob("*.py")}
@@ -32,6 +34,8 @@ SECTIONS = {
     "retention": options_of(RetentionRules),
     "limits": LIMIT_OPTIONS,
     "breaker": BREAKER_OPTIONS,
+    "endpoint_template": options_of(EndpointTemplate),
+    "signature_formats": options_of(SignatureFormat),
     "schedules": schedules.OPTIONS,
     "recovery": options_of(RecoveryRules),
     "queues": queues.OPTIONS,
@@ -41,6 +45,8 @@ SMALLEST_TABLES = {
     "retention": "[retention]",
     "limits": "[limits.tenant.a]",
     "breaker": "[breaker]",
+    "endpoint_template": "[endpoint_template]",
+    "signature_formats": '[signature_formats.a]\nheader = "X-Signature"',
     "schedules": "[schedules.a]\nevery = 60",
     "recovery": "[recovery]",
     "queues": '[queues.a]\nkind = "redis-stream"\nurl = "redis://localhost"',
