@@ -19,7 +19,7 @@ LIST_PAGES = ("api.md", "audit.md", "first-job.md")
 EXTRAS = {
     "asyncio": "Async SQLAlchemy sessions on SQLite",
     "bullmq": "BullMQ [queues](queues.md)",
-    "console": "The web console and the REST API server",
+    "console": "The web console, the customer portal and the REST API server",
     "otel": "OpenTelemetry tracing",
     "postgres": "PostgreSQL",
     "rabbitmq": "RabbitMQ",

@@ -49,6 +49,7 @@ PACKAGES = (
     "redrive.testing",
     "redrive.client",
     "redrive.console",
+    "redrive.portal",
     "redrive.api",
     "redrive.contrib.alembic",
     "redrive.contrib.sentry",
@@ -71,6 +72,7 @@ INTERNAL = {
     " attributed_to publish_system_event random signing",
     "Releases": "run step",
     "Schedules": "rules timing",
+    "SignatureFormat": "key",
     "WorkerSettings": "for_threads runs",
 }
 """Members meant only for redrive's own packages, by class. The Python API reference omits them."""
