@@ -73,6 +73,7 @@ INTERNAL = {
     "Releases": "run step",
     "Schedules": "rules timing",
     "SignatureFormat": "key",
+    "Tokens": "create_portal_link",
     "WorkerSettings": "for_threads runs",
 }
 """Members meant only for redrive's own packages, by class. The Python API reference omits them."""

@@ -137,7 +137,7 @@ def test_documented_defaults_of_each_toml_section_match_the_parsed_defaults(
 
 @pytest.mark.parametrize(("name", "smallest"), SMALLEST_TABLES.items())
 def test_misspelled_key_in_any_toml_section_gets_a_suggestion(tmp_path: Path, name: str, smallest: str) -> None:
-    key = "reclaim" if name == "queues" else list(SECTIONS[name])[-1]
+    key = {"queues": "reclaim", "signature_formats": "algorithm"}.get(name) or list(SECTIONS[name])[-1]
     with pytest.raises(ConfigError) as caught:
         load_file(tmp_path, f"{smallest}\n{key[:-1]} = 1".encode())
     assert (caught.value.param, caught.value.hint) == (name, f"did you mean {key}?")
