@@ -24,6 +24,8 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.scheduling import definition as schedules
+from redrive.webhooks.endpoint_template import EndpointTemplate
+from redrive.webhooks.signature_formats import SignatureFormat
 from redrive.worker.settings import WorkerSettings
 
 SOURCES = {path.relative_to(ROOT / "src/redrive").as_posix(): path for path in (ROOT / "src/redrive").rglob("*.py")}
@@ -32,6 +34,8 @@ SECTIONS = {
     "retention": options_of(RetentionRules),
     "limits": LIMIT_OPTIONS,
     "breaker": BREAKER_OPTIONS,
+    "endpoint_template": options_of(EndpointTemplate),
+    "signature_formats": options_of(SignatureFormat),
     "schedules": schedules.OPTIONS,
     "recovery": options_of(RecoveryRules),
     "queues": queues.OPTIONS,
@@ -41,6 +45,8 @@ SMALLEST_TABLES = {
     "retention": "[retention]",
     "limits": "[limits.tenant.a]",
     "breaker": "[breaker]",
+    "endpoint_template": "[endpoint_template]",
+    "signature_formats": '[signature_formats.a]\nheader = "X-Signature"',
     "schedules": "[schedules.a]\nevery = 60",
     "recovery": "[recovery]",
     "queues": '[queues.a]\nkind = "redis-stream"\nurl = "redis://localhost"',
@@ -131,7 +137,7 @@ def test_documented_defaults_of_each_toml_section_match_the_parsed_defaults(
 
 @pytest.mark.parametrize(("name", "smallest"), SMALLEST_TABLES.items())
 def test_misspelled_key_in_any_toml_section_gets_a_suggestion(tmp_path: Path, name: str, smallest: str) -> None:
-    key = "reclaim" if name == "queues" else list(SECTIONS[name])[-1]
+    key = {"queues": "reclaim", "signature_formats": "algorithm"}.get(name) or list(SECTIONS[name])[-1]
     with pytest.raises(ConfigError) as caught:
         load_file(tmp_path, f"{smallest}\n{key[:-1]} = 1".encode())
     assert (caught.value.param, caught.value.hint) == (name, f"did you mean {key}?")
