@@ -49,6 +49,9 @@ VALUES: Final[Mapping[str, Any]] = {
     "event_type": "order.paid",
     "schema": {"type": "object"},
     "approve_over": "500",
+    "url": "not a URL",
+    "portal_url": "/portal",
+    "event_id": "E",
 }
 """What a route is given where it needs something. A new one may need a new name here."""
 
@@ -81,6 +84,10 @@ LIMITS: Final[Mapping[str, Mapping[str, list[str]]]] = {
 """What somebody's token is for."""
 
 
+OPERATOR_ROUTES: Final = [route for route in routes() if not route.path.startswith("/endpoints")]
+"""The other routes need an endpoint, and ``tests/tenancy/test_endpoints.py`` checks their isolation."""
+
+
 def allows_restricted_token(route: ApiRoute, restriction: str) -> bool:
     """Whether a route is for those, too, who may see some tenants or event types only."""
     return {"all": True, "tenant": route.allows_tenant_scope, "event type": route.allows_event_scope}[restriction]
@@ -91,11 +98,13 @@ def test_every_route_enforces_its_role_and_scope(access_rig: ApiRig) -> None:
     mismatches = []
     for role in Role:
         for restriction, limits in LIMITS.items():
+            if role is Role.CUSTOMER and restriction != "tenant":
+                continue
             user = access_rig.person(f"{role.label} of {restriction}", role, **limits)
             for route in routes():
                 # A tenant's token is refused any schedule but its own, whether or not it exists.
                 refused = (
-                    role < route.role
+                    (not route.operation.customers if role is Role.CUSTOMER else role < route.role)
                     or not allows_restricted_token(route, restriction)
                     or (restriction != "all" and "schedule" in route.path_parameters)
                 )
@@ -182,7 +191,9 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
     other_scope = ("zoe", None) if restriction == "tenant" else ("acme", "invoice")
     own_ids = seed_work(access_rig, "acme", None if restriction == "tenant" else "order")
     ada = access_rig.person("ada", Role.ADMIN, **LIMITS[restriction])
-    get_routes = [route for route in routes() if route.method == "GET" and allows_restricted_token(route, restriction)]
+    get_routes = [
+        route for route in OPERATOR_ROUTES if route.method == "GET" and allows_restricted_token(route, restriction)
+    ]
 
     def read_all(person: ApiUser) -> dict[str, str]:
         responses = {
@@ -213,7 +224,7 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
     state = access_rig.night.desk.ask("SELECT * FROM @delivery_state ORDER BY seq")
     dead_letters = access_rig.night.desk.ask("SELECT * FROM @dead_letter ORDER BY dead_letter")
     checked = 0
-    for route in routes():
+    for route in OPERATOR_ROUTES:
         if not allows_restricted_token(route, restriction):
             continue
         for name, prefix in IDS.items():
@@ -277,7 +288,7 @@ def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
             ada = desk.person("ada", Role.ADMIN, ["acme"])
             plan = ada.post("/redrives", deliveries=dead, reason="well again")["id"]
             ids = {"delivery": dead[0], "destination": console.ids["acme-hooks"], "redrive": plan}
-            get_routes = [route for route in routes() if route.method == "GET" and route.allows_tenant_scope]
+            get_routes = [route for route in OPERATOR_ROUTES if route.method == "GET" and route.allows_tenant_scope]
             bodies = [
                 call_route(ada, route, {name: ids[name] for name in route.path_parameters}).text for route in get_routes
             ]

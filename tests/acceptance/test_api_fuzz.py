@@ -19,6 +19,7 @@ CHECKS = [not_a_server_error, response_schema_conformance, status_code_conforman
 
 def fuzz_all_routes(api_rig: ApiRig, examples: int) -> int:
     """So many requests of each kind to every route; how many were answered."""
+    api_rig.night.app.configure_webhooks(secret_keys=["any text of 32 characters or more"])
     ids, token = seed_work(api_rig, "acme"), api_rig.night.token("ada")
     schema = schemathesis.openapi.from_asgi("/api/v1/openapi.json", api_rig.api)
     answered = 0

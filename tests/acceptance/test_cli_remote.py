@@ -39,6 +39,7 @@ DATABASE_ONLY_COMMANDS: Final = {
     "backup": ("copy.db",),
     "ledger copy": ("--to", "postgresql:///unused"),
     "ledger reopen": ("--reason", "postponed"),
+    "ledger rekey": (),
     "audit export": (),
     "sweep export": (SWEEP,),
     "audit verify": (),

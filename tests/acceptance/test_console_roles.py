@@ -97,6 +97,9 @@ def endpoint() -> Iterator[Receiver]:
         yield server
 
 
+STAFF_ROLES = [role for role in Role if role is not Role.CUSTOMER]
+
+
 @pytest.fixture
 def form_rig(tmp_path: Path, endpoint: Receiver, monkeypatch: pytest.MonkeyPatch) -> Iterator[FormRig]:
     monkeypatch.setenv("PORTAL_SECRET", SECRET)
@@ -109,7 +112,7 @@ def test_every_form_enforces_its_role_and_scope(form_rig: FormRig, endpoint: Rec
     assert {path for path, *_ in FORMS} == ACTIONS.keys()
     mismatches = []
     for restriction, limits in LIMITS.items():
-        for role in Role:
+        for role in STAFF_ROLES:
             user = form_rig.here.browser(f"{role.label} of {restriction}", role, **limits)
             for path, filled, min_role in FORMS:
                 refused = role < min_role
@@ -128,7 +131,7 @@ def test_every_form_enforces_its_role_and_scope(form_rig: FormRig, endpoint: Rec
 @pytest.mark.full
 def test_no_form_touches_another_tenants_work(form_rig: FormRig) -> None:
     before = form_rig.stands()
-    for role in Role:
+    for role in STAFF_ROLES:
         stranger = form_rig.here.browser(f"{role.label} of zoe", role, ["zoe"])
         for path, filled, _ in FORMS:
             status = form_rig.post(stranger, path, filled)

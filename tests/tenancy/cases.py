@@ -80,7 +80,7 @@ def cases(world, tenant):
     ]
     unfinished = [[tenant.waiting], *filters(DeliveryFilter)]
     whole_ledger, policy, sweep = [{}], [{"policy": "notes"}], [{"sweep": world.sweep}]
-    ids = (tenant.destination, tenant.dead, tenant.planned)
+    ids = (tenant.destination, tenant.dead, tenant.planned, tenant.event)
     return {
         "audit.list": calls_with("filters", None, *(AuditFilter(target=target) for target in (*ids, tenant.name))),
         "audit.recent_activity": [{"since": 0}],
@@ -223,6 +223,7 @@ def cases(world, tenant):
             *destination(settings=replace(world.settings, excerpt=5)),
         ],
         "destinations.rotate_secret": destination(ref="env:TENANCY_TEST_SECRET", overlap_us=60_000_000),
+        "destinations.rekey": whole_ledger,
         "destinations.disable": destination(**REASON),
         "destinations.enable": destination(),
         "destinations.remove": destination(**REASON),

@@ -22,7 +22,7 @@ LOCAL_ONLY = {
     *("operations.purge", "operations.repair_clock", "operations.verify", "releases.canary", "releases.list_running"),
     *("sweeps.explain", "sweeps.export", "sweeps.install", "sweeps.receipts", "sweeps.suggest"),
     *("sweeps.install_sql", "sweeps.uninstall", "sweeps.uninstall_sql"),
-    *("tokens.create", "tokens.list", "tokens.revoke"),
+    *("tokens.create", "tokens.list", "tokens.revoke", "destinations.rekey"),
 }
 """Operations that need direct database access."""
 RESOLVED_BY_THE_SERVER = {f"operations.naming.{name}" for name in ("resolve", "unknown", "labels", "destination_key")}
@@ -86,7 +86,7 @@ def test_the_client_gives_the_same_results_as_the_library(tmp_path_factory, monk
     def populated():
         """Open a ledger whose destinations get the same IDs each time, because some lists are sorted by them."""
         ids = SimpleNamespace(token_bytes=random.Random(1).randbytes)
-        monkeypatch.setattr("redrive.webhooks.destinations.secrets", ids)
+        monkeypatch.setattr("redrive.webhooks.saving.secrets", ids)
         folder = tmp_path_factory.mktemp("ledger")
         return open_world(folder / "ledger.db", folder)
 

@@ -7,6 +7,7 @@ from tests.tenancy.cases import OPERATIONS, attempt, cases, find
 from tests.tenancy.world import NOBODY, anonymous, leaks
 
 from redrive.access.declaration import AccessPartition
+from redrive.access.endpoint_routes import ENDPOINT_ROUTES
 from redrive.api.derived import SERVICES
 from redrive.api.route import ApiRoute
 from redrive.api.router import routes
@@ -25,7 +26,7 @@ INTERNAL = {
     "releases": "advance run step",
     "schedules": "rules",
     "sweeps": "backlogs describe_failure describe_problem policy",
-    "tokens": "authenticate create_sign_in_link sign_in sign_out",
+    "tokens": "authenticate create_portal_link create_sign_in_link sign_in sign_out",
 }
 """Public methods that only redrive itself calls, on behalf of no user."""
 
@@ -77,7 +78,8 @@ def test_the_api_keeps_a_token_inside_its_scope(world, monkeypatch):
     fields = ApiRoute.fields.func
     monkeypatch.setattr(ApiRoute, "fields", property(lambda row: served.add(row.name) or fields(row)))
     check_isolation(world, world.client(tenants=["acme"]), "")
-    assert {row.name for row in routes() if row.allows_tenant_scope} - served == {"publish_events", "enqueue_jobs"}
+    tested_elsewhere = {"publish_events", "enqueue_jobs", *(route.name for route in ENDPOINT_ROUTES.values())}
+    assert {row.name for row in routes() if row.allows_tenant_scope} - served == tested_elsewhere
 
 
 @pytest.mark.parametrize("actor", [RESTRICTED, SELECTED], ids=["restricted", "selected"])
@@ -101,7 +103,7 @@ def test_operations_reject_too_low_roles_and_global_ones_reject_users_limited_to
     before, accepted = world.snapshot(world.own), []
     for name, calls in cases(world, world.own).items():
         operation = OPERATIONS[name]
-        actors = [Actor("ada", role) for role in Role if role < operation.role]
+        actors = [Actor("ada", role) for role in Role if Role.CUSTOMER < role < operation.role]
         if operation.partition < AccessPartition.EVENT_TYPE:
             actors.append(Actor("ada", Role.ADMIN, event_types=frozenset({"**"})))
         for actor in actors:

@@ -20,9 +20,10 @@ import inspect
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final, ParamSpec, TypeVar, get_type_hints
 
 from redrive.domain.actor import Actor, Role, require_permission
+from redrive.domain.identity import KeyPart
 from redrive.errors import Forbidden
 
 P = ParamSpec("P")
@@ -139,12 +140,18 @@ def operations_of(service: type) -> Iterator[Callable[..., Any]]:
             yield member
 
 
-def request_fields(method: Callable[..., Any]) -> dict[str, inspect.Parameter]:
+def type_hints(method: Callable[..., Any]) -> dict[str, Any]:
+    """Return a method's annotations. Unlike ``get_type_hints``, this resolves the recursive type of a key."""
+    return get_type_hints(method, localns={"KeyPart": KeyPart})
+
+
+def request_fields(method: Callable[..., Any], route: RouteDeclaration | None = None) -> dict[str, inspect.Parameter]:
     """Map the parameter names of the REST endpoint generated from ``method`` to the method's own parameters.
 
     ``actor`` and callbacks are not sent. A duration such as ``window_us`` is sent as text, under the name ``window``.
+    ``route`` is needed if the method does not declare its own.
     """
-    endpoint = declaration_of(method).endpoint
+    endpoint = route or declaration_of(method).endpoint
     assert endpoint is not None
     _, *parameters = inspect.signature(method).parameters.values()
     placeholders = re.findall(r"{(\w+)}", endpoint.path)

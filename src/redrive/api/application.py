@@ -20,6 +20,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from redrive.api import errors
 from redrive.api.authorization import RESTRICT_PARAMETER, Caller
+from redrive.api.customer_errors import for_customer
 from redrive.api.openapi import openapi
 from redrive.api.quota import Quota
 from redrive.api.requests import from_query
@@ -28,7 +29,7 @@ from redrive.api.router import API_PREFIX, ApiRoute, routes
 from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
 from redrive.config.recovery import with_file_rules
-from redrive.domain.actor import Actor
+from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Rate
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import as_utf8
@@ -99,37 +100,45 @@ class Api:
     async def answer(self, request: Request, by_method: Mapping[str, ApiRoute]) -> Response:
         """Handle a request, converting any exception to an error response."""
         caller: Caller | None = None
+        user: Actor | None = None
+
+        def reject(exc: RedriveError, **headers: str) -> Response:
+            # Until a caller of the customers' routes is authenticated, it may be a customer.
+            for_customers = any(route.operation.customers for route in by_method.values())
+            if for_customers if user is None else user.role is Role.CUSTOMER:
+                exc = for_customer(exc)
+            return error_response(request, exc, **headers)
+
         try:
             with self._quota.concurrency_slot():
                 route = by_method.get("GET" if request.method == "HEAD" else request.method)
                 if route is None:
                     raise errors.MethodNotAllowed(f"method not allowed for {request.url.path[:200]}")
                 host_actor = None if self._resolve_actor is None else await resolve_actor(self._resolve_actor, request)
-                caller = self._make_caller(
-                    request, await self._authenticate(request) if host_actor is None else _api_actor(host_actor)
-                )
+                user = await self._authenticate(request) if host_actor is None else _api_actor(host_actor)
+                caller = self._make_caller(request, user)
                 if host_actor is not None and route.method != "GET":
                     self._check_origin(request)
                 route.operation.authorize(caller.actor)  # before the body is read
                 return _success_response(await self._call_view(request, route, caller))
         except errors.MethodNotAllowed as exc:
-            return error_response(request, exc, allow=", ".join(sorted(by_method)))
+            return reject(exc, allow=", ".join(sorted(by_method)))
         except Forbidden as exc:
             if caller is not None:
                 with contextlib.suppress(errors.TooManyRequests):
-                    self._quota.charge(caller.actor, _DENIAL_COST)
+                    self._quota.charge(caller.user, _DENIAL_COST)
                 await run_in_threadpool(self._audit_denial, caller, f"{request.method} {request.url.path}", exc)
-            return error_response(request, exc)
+            return reject(exc)
         except RedriveError as exc:
-            return error_response(request, exc)
+            return reject(exc)
         except ClientDisconnect:
             return Response(status_code=400)  # the client has disconnected
         except Exception as exc:
             error_id = secrets.token_hex(6)
             _log.exception("request %s: unexpected %s", error_id, type(exc).__name__)
-            return error_response(
-                request, errors.InternalError(f"internal error; search the server log for request {error_id}")
-            )
+            error = errors.InternalError(f"internal error; search the server log for request {error_id}")
+            error.request_id = error_id
+            return reject(error)
 
     def _check_origin(self, request: Request) -> None:
         """Raise :class:`Forbidden` for a cross-site request.
@@ -169,7 +178,7 @@ class Api:
 
     def _audit_denial(self, caller: Caller, action: str, exc: Forbidden) -> None:
         try:
-            self._denial_log.record(caller.actor, action[:200], exc.message)
+            self._denial_log.record(caller.user, action[:200], exc.message)
         except RedriveError as audit_error:
             _log.warning("could not record a denied request in the audit log: %s", audit_error)
 

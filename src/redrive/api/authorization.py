@@ -31,16 +31,17 @@ class Caller:
     """The context of an authenticated request.
 
     Attributes:
-        actor: The authenticated user.
+        actor: The authenticated user, with the access that remains after :meth:`restrict`.
+        user: The authenticated user with all of their access. Rate limits and denials count against it.
         app: The application, set up to record this user as the producer of new deliveries.
         if_match: Value of the If-Match header, if any.
     """
 
-    __slots__ = ("actor", "app", "if_match")
+    __slots__ = ("actor", "app", "if_match", "user")
 
     def __init__(self, app: Redrive, actor: Actor, if_match: str | None = None) -> None:
         self.app = app
-        self.actor = actor
+        self.actor = self.user = actor
         self.if_match = if_match
 
     @property
@@ -68,7 +69,10 @@ class Caller:
             tenants = frozenset(lookup.resolve_owner(actor, tenant) for tenant in restriction.tenants)
         if restriction.event_types is not None:
             types = frozenset(lookup.event_type(actor, pattern) for pattern in restriction.event_types)
-        role = min(actor.role, Role.read(restriction.role))
+        role, higher_role = sorted((actor.role, Role.read(restriction.role)))
+        if role is Role.CUSTOMER and higher_role not in (Role.CUSTOMER, Role.ADMIN):
+            # Only an admin has all of a customer's permissions, so neither of these roles is a part of the other.
+            raise Forbidden(f"{actor.role.person} cannot act as {Role.read(restriction.role).person}", param="restrict")
         restricted_actor = Actor(actor, role, actor.source, tenants, types)
         self.actor = restricted_actor.within(actor.selected_tenant).within(restriction.selected_tenant)
 
@@ -109,20 +113,20 @@ def _parse_destination_owner(value: Any, param: str, caller: Caller) -> str:
     return caller.explicit_tenant(_parse_tenant(value, param, caller)) or DEFAULT_TENANT
 
 
-_NAME_SCHEMA: Final = {"type": "string", "minLength": 1, "maxLength": 200}
+NAME_SCHEMA: Final = {"type": "string", "minLength": 1, "maxLength": 200}
 Whose = Annotated[
     str | None,
-    FieldFormat(_NAME_SCHEMA, _parse_tenant),
+    FieldFormat(NAME_SCHEMA, _parse_tenant),
     field_doc("Filter by tenant. Defaults to all tenants, or to the token's only tenant."),
 ]
 Owner = Annotated[
     str,
-    FieldFormat(_NAME_SCHEMA, _parse_owner, lambda caller: _parse_owner(None, "tenant", caller)),
+    FieldFormat(NAME_SCHEMA, _parse_owner, lambda caller: _parse_owner(None, "tenant", caller)),
     field_doc("Owning tenant. Defaults to the token's only tenant, or else to `default`."),
 ]
 DestinationOwner = Annotated[
     str,
-    FieldFormat(_NAME_SCHEMA, _parse_destination_owner, lambda caller: DEFAULT_TENANT),
+    FieldFormat(NAME_SCHEMA, _parse_destination_owner, lambda caller: DEFAULT_TENANT),
     field_doc(
         "Tenant that owns the destination. Without it, a name belongs to the tenant `default`. For a token with one "
         "tenant, `default` means that tenant."

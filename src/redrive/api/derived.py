@@ -79,7 +79,7 @@ def _build_view(attribute: str, method: Callable[..., Any], endpoint: RouteDecla
     """
     parameters, service_of = request_fields(method), attrgetter(attribute)
     result_type = get_type_hints(method)["return"]
-    response_type = _response_type(result_type, endpoint)
+    response_type = response_class(result_type, endpoint)
 
     def view(caller: Caller, given: Any) -> Any:
         arguments = {}
@@ -97,7 +97,7 @@ def _build_view(attribute: str, method: Callable[..., Any], endpoint: RouteDecla
         return result if response_type is None else (get_origin(response_type) or response_type)(result)
 
     view.__name__ = endpoint.name
-    view.__doc__ = find_description(endpoint.name) or _description(method)
+    view.__doc__ = find_description(endpoint.name) or method_description(method)
     view.__annotations__ = {
         "given": _request_type(method, endpoint),
         "return": response_type or result_type,
@@ -111,7 +111,7 @@ def _request_type(method: Callable[..., Any], endpoint: RouteDeclaration) -> typ
     Path placeholders, the audit reason, the tenant and durations (``*_us``) get the API's own types, which parse and
     document them. ``WhyNot`` is an optional audit reason.
     """
-    hints, descriptions = get_type_hints(method), _argument_descriptions(method)
+    hints, descriptions = get_type_hints(method), argument_descriptions(method)
     specs = []
     for name, parameter in request_fields(method).items():
         hint, default = hints[parameter.name], MISSING if parameter.default is parameter.empty else parameter.default
@@ -139,7 +139,7 @@ def _duration_text(default: Any) -> Any:
     return f"{default}us" if default % MINUTE else f"{default // MINUTE}m"
 
 
-def _response_type(hint: Any, endpoint: RouteDeclaration) -> Any:
+def response_class(hint: Any, endpoint: RouteDeclaration) -> Any:
     """Return the class that contains a method's result in the response, or None if the result is the response."""
     if endpoint.wrapper is not None:
         schema, _, name = endpoint.wrapper.partition(".")
@@ -149,12 +149,12 @@ def _response_type(hint: Any, endpoint: RouteDeclaration) -> Any:
     return PageResponse[get_args(hint)[0]] if origin in (Sequence, list) else None  # type: ignore[misc]
 
 
-def _description(method: Callable[..., Any]) -> str:
+def method_description(method: Callable[..., Any]) -> str:
     """Return the text of a docstring that precedes its sections, as Markdown."""
     return _to_markdown(re.split(r"^\w+:\n", inspect.getdoc(method) or "", maxsplit=1, flags=re.MULTILINE)[0].strip())
 
 
-def _argument_descriptions(method: Callable[..., Any]) -> dict[str, str]:
+def argument_descriptions(method: Callable[..., Any]) -> dict[str, str]:
     """Return the entries of a docstring's ``Args`` section, by name."""
     section = re.search(r"^Args:\n((?:    .*\n?)+)", inspect.getdoc(method) or "", re.MULTILINE)
     entries = re.findall(r"^    (\w+): (.*(?:\n {8}.*)*)", section[1] if section else "", re.MULTILINE)

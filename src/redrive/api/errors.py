@@ -15,6 +15,7 @@ from redrive.errors import (
     LedgerUnavailable,
     MaybeDone,
     NotFound,
+    RateLimited,
     RedriveError,
     Unauthenticated,
 )
@@ -30,6 +31,8 @@ ERROR_TYPES: Final = {
     503: "unavailable",
 }
 """Error types by HTTP status. Any other status has the type ``invalid_request``."""
+_UNKNOWN_WAIT_S: Final = 30.0
+"""Retry-After of a rate limit that cannot tell when the call will be allowed."""
 
 
 class BadRequest(InvalidInput):
@@ -83,6 +86,7 @@ class InternalError(RedriveError):
     """An unexpected error occurred in redrive. The server log has a traceback under the request ID in the message."""
 
     code = "internal"
+    request_id = ""
 
 
 @contextlib.contextmanager
@@ -120,6 +124,8 @@ def error_headers(exc: RedriveError) -> Iterator[tuple[str, str]]:
     if isinstance(exc, Unauthenticated):
         yield "www-authenticate", "Bearer"
     retry_after_s = getattr(exc, "retry_after_s", 1.0 if isinstance(exc, LedgerError) else None)
+    if retry_after_s is None and isinstance(exc, RateLimited):
+        retry_after_s = _UNKNOWN_WAIT_S
     if retry_after_s is not None and exc.http_status in (429, 503):
         yield "retry-after", str(max(1, math.ceil(retry_after_s)))
 

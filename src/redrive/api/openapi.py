@@ -16,7 +16,8 @@ _WIDTH: Final = 140
 _API_DESCRIPTION: Final = """Publish webhook events, enqueue jobs, replay dead letters and operate redrive over HTTP.
 
 Authenticate every request with a bearer token from `redrive token create`. A token has a role and may be restricted to
-some tenants or event types. Each operation lists the access that it requires.
+some tenants or event types. A `customer` token can only manage one tenant's endpoints. Each operation lists the access
+that it requires.
 
 Timestamps are ISO 8601 in UTC. Fields ending in `_us` are durations in microseconds. Paths and fields use `redrive` for
 a replay of dead letters."""
@@ -71,6 +72,8 @@ def _build_operation(route: ApiRoute, shapes: RequestSchemas, responses: Respons
         f"Requires the {route.role.label} role{' and access to all ' if full_scopes else ''}"
         f"{' and '.join(full_scopes)}."
     )
+    if route.operation.customers:
+        access_note += " A customer token may call it too."
     body = {}
     if body_fields:
         required = [name for name in request_fields.required if name in body_fields]

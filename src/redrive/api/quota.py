@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from typing import Final
 
 from redrive.api.errors import Overloaded, TooManyRequests
 from redrive.domain import gates
+from redrive.domain.actor import budget_key
 from redrive.domain.gates import Rate
 
 MAX_CONCURRENT_REQUESTS: Final = 1_000
@@ -23,7 +24,7 @@ class Quota:
         self._burst = max(1, int(rate.per_second))
         self._max_concurrency = at_once
         self._in_flight = 0
-        self._bucket_full_at_ns: dict[str, int] = {}
+        self._bucket_full_at_ns: dict[Hashable, int] = {}
         """When each caller's bucket is full again."""
 
     @contextlib.contextmanager
@@ -40,7 +41,8 @@ class Quota:
     def charge(self, caller: str, requests: int = 1) -> None:
         """Take ``requests`` tokens from the caller's bucket. Raises :class:`TooManyRequests` if it is empty."""
         now_us, interval_ns = time.monotonic_ns() // 1000, self._rate.interval_ns
-        full_at_ns = self._bucket_full_at_ns.get(caller, 0)
+        key = budget_key(caller)
+        full_at_ns = self._bucket_full_at_ns.get(key, 0)
         if not gates.available_tokens(full_at_ns, interval_ns, self._burst, now_us):
             wait_us = gates.refilled_at(full_at_ns, interval_ns, self._burst, 1) - now_us
             raise TooManyRequests(f"{caller} exceeded the API rate limit of {self._rate}", wait_us / 1e6)
@@ -51,4 +53,4 @@ class Quota:
                 for name, bucket_full_ns in self._bucket_full_at_ns.items()
                 if bucket_full_ns > now_us * 1000
             }
-        self._bucket_full_at_ns[caller] = gates.spend_tokens(full_at_ns, interval_ns, now_us, requests)
+        self._bucket_full_at_ns[key] = gates.spend_tokens(full_at_ns, interval_ns, now_us, requests)

@@ -6,6 +6,7 @@ from functools import cache
 from typing import Final
 
 from redrive.api.derived import derived_routes
+from redrive.api.endpoints import endpoint_routes
 from redrive.api.route import ApiRoute as ApiRoute
 from redrive.api.routes import (
     bulk,
@@ -28,4 +29,4 @@ API_PREFIX: Final = "/api/v1"
 def routes() -> tuple[ApiRoute, ...]:
     """Return the hand-written routes, followed by those derived from service methods."""
     modules = (work, deliveries, bulk, dead_letters, redrives, resends, destinations, gates, schedules, fleet)
-    return (*(route for module in modules for route in module.ROUTES), *derived_routes())
+    return (*(route for module in modules for route in module.ROUTES), *derived_routes(), *endpoint_routes())

@@ -5,7 +5,10 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
+from collections.abc import Hashable
 from typing import TYPE_CHECKING, Final, Protocol
+
+from redrive.domain.actor import budget_key
 
 if TYPE_CHECKING:
     from redrive.operations.audit import Audit
@@ -31,13 +34,13 @@ class DenialRecorder:
         self._max_per_minute = most
         self._shared_limit = together
         self._minute = 0
-        self._logged_counts: Counter[str] = Counter()
-        self._suppressed_counts: Counter[str] = Counter()
+        self._logged_counts: Counter[Hashable] = Counter()
+        self._suppressed_counts: Counter[Hashable] = Counter()
         self._lock = threading.Lock()
 
     def record(self, actor: str, doing: str, why: str) -> int | None:
         """Record a denied request. Return the audit entry's number, or None if the entry was suppressed."""
-        key, minute = "" if self._shared_limit else str(actor), int(time.monotonic() // 60)
+        key, minute = "" if self._shared_limit else budget_key(actor), int(time.monotonic() // 60)
         with self._lock:
             if minute != self._minute:
                 self._minute = minute

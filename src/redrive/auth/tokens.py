@@ -267,17 +267,12 @@ def _get_valid_row(tx: Tx, now: int, secret: str, source: str, kinds: Sequence[s
         raise Unauthenticated(
             "unknown token", param="token", hint="create a token: redrive token create --role operator"
         )
-    _, kind, *_, expires_at, ended_at = rows[0]
+    _, kind, _, role, *_, expires_at, ended_at = rows[0]
+    hint = None if role == Role.CUSTOMER.label else "create a new token: redrive token create --role operator"
     if ended_at is not None:
         reason = "was already used" if kind == "link" else "was revoked"
-        raise Unauthenticated(
-            f"the {kind} {reason}", param="token", hint="create a new token: redrive token create --role operator"
-        )
+        raise Unauthenticated(f"the {kind} {reason}", param="token", hint=hint)
     if expires_at <= now:
         expiry_text = format_iso(expires_at)[:16].replace("T", " ")
-        raise Unauthenticated(
-            f"the {kind} expired on {expiry_text}",
-            param="token",
-            hint="create a new token: redrive token create --role operator",
-        )
+        raise Unauthenticated(f"the {kind} expired on {expiry_text}", param="token", hint=hint)
     return rows[0]

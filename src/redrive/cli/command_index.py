@@ -74,7 +74,7 @@ SECTIONS: Final = {
         "audit": CommandEntry("audit", "List, export and verify the audit log."),
         "verify": CommandEntry("verify", "Check that each delivery's state matches its history."),
         "backup": CommandEntry("backup", "Back up a SQLite ledger, even while workers run."),
-        "ledger": CommandEntry("ledger", "Move a SQLite ledger to PostgreSQL."),
+        "ledger": CommandEntry("ledger", "Move a SQLite ledger to PostgreSQL, or encrypt its secrets with a new key."),
         "purge": CommandEntry("purge", "Delete finished deliveries past their retention period."),
     },
 }

@@ -56,6 +56,12 @@ OPTIONS: Final[Mapping[str, Any]] = {
     "generate_secret": _text_option(
         "--generate-secret", _EVENTS_PANEL, "Write a new signing secret to this file and use it", "FILE"
     ),
+    "signatures": _repeatable_option(
+        "--signature",
+        _EVENTS_PANEL,
+        "Signature format: standard, github, stripe, svix or one that you define (default: standard)",
+        "NAME",
+    ),
     "max_attempts": _option(
         int, "--max-attempts", _RETRY_PANEL, "Maximum attempts, including the first (default: 24)", "N"
     ),
@@ -194,6 +200,7 @@ POLICY_OPTIONS: Final = {name: OPTIONS[name] for name in _POLICY_FIELDS}
 _TIMEOUTS: Final = ("dns", "connect", "tls", "first_byte", "total")
 _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "event_types": tuple,
+    "signatures": tuple,
     "headers": lambda items: tuple(map(_parse_header, items)),
     "secrets": lambda items: tuple(map(SigningSecret, items)),
     "overrides": lambda items: tuple(map(_parse_override, items)),
@@ -233,7 +240,7 @@ def _default_values(names: list[str]) -> dict[str, Any]:
     valid_names = [field.name for field in fields(DestinationSettings) if field.name != "url"]
     changes = {}
     for name in names:
-        aliases = {"header": "headers", "secret": "secrets", "override": "overrides", "event_type": "event_types"}
+        aliases = {alias: f"{alias}s" for alias in ("header", "secret", "override", "event_type", "signature")}
         setting = aliases.get(name.replace("-", "_"), name.replace("-", "_"))
         if setting not in valid_names:
             raise InvalidInput(

@@ -58,6 +58,7 @@ class CliSession:
         self._app: Redrive | None = None
         self._remote: RemoteApp | None = None
         self._module: str | None = None
+        self._is_app_imported = False
 
     @property
     def settings(self) -> Settings:
@@ -115,7 +116,7 @@ class CliSession:
         needs_app = handlers or not all(map(settings.is_set, ("ledger", "environment", *_ADDRESS_SETTINGS)))
         has_default_retention = settings.default_retention is not None and not settings.is_set("retention")
         if settings.app is not None and (needs_app or has_default_retention):
-            app = self.load_app(settings.app)
+            app, self._is_app_imported = self.load_app(settings.app), True
             settings = self._settings = _reconcile(settings, app)
             app.worker_settings = settings.worker(app.worker_settings)
             app.address_policy = settings.addresses(app.address_policy)
@@ -171,6 +172,13 @@ class CliSession:
         app.producer = f"cli:{settings.actor}"[:200]
         self._app = app
         return app
+
+    def import_app(self) -> None:
+        """Make :meth:`app` return the configured application, if there is one, even if it has run without it."""
+        if self.settings.app is not None and not self._is_remote and not self._is_app_imported:
+            self.close()
+            self._app = None
+            self.app(handlers=True)
 
     @property
     def _is_remote(self) -> bool:

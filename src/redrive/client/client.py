@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from redrive.client.audit import RemoteAudit
     from redrive.client.bulk import RemoteBulk
     from redrive.client.destinations import RemoteDestinations
+    from redrive.client.endpoints import RemoteEndpoints
     from redrive.client.gates import RemoteLimits, RemoteSchedules
     from redrive.client.insight import RemoteHistory, RemoteInsight
     from redrive.client.operations import RemoteOperations
@@ -77,6 +78,7 @@ class Client:
         scope: str | None = None,
         content_type: str = "application/json",
         occurred_at: datetime | None = None,
+        destination: str | None = None,
     ) -> Publication:
         """Publish an event to the tenant's subscribed destinations.
 
@@ -90,13 +92,17 @@ class Client:
             scope: Label for filtering deliveries within the tenant.
             content_type: Media type of the payload.
             occurred_at: Timezone-aware time of the event.
+            destination: Name or ID of the only destination or endpoint that gets the event, if it subscribes to the
+                event type.
 
         Raises:
-            Conflict: The event ID was already published with a different payload.
+            Conflict: The event ID was already published with a different type, payload or destination.
+            NotFound: The tenant has no such ``destination``.
         """
         from redrive.webhooks.publish import Event
 
-        return self.publish_many([Event(event_type, payload, event_id, tenant, scope, content_type, occurred_at)])[0]
+        event = Event(event_type, payload, event_id, tenant, scope, content_type, occurred_at, destination)
+        return self.publish_many([event])[0]
 
     def publish_many(self, events: Iterable[Event]) -> list[Publication]:
         """Publish up to 500 events atomically. After a validation error or conflict, none is published."""
@@ -184,6 +190,12 @@ class Client:
         from redrive.client.destinations import RemoteDestinations
 
         return RemoteDestinations(self._http)
+
+    def endpoints(self, tenant: str | None = None) -> RemoteEndpoints:
+        """Return the API for one tenant's webhook endpoints. ``tenant`` defaults to the token's only tenant."""
+        from redrive.client.endpoints import RemoteEndpoints
+
+        return RemoteEndpoints(self._http, tenant)
 
     @property
     def plans(self) -> RemotePlans:
@@ -282,6 +294,7 @@ def _encode_event(event: Event) -> dict[str, Any]:
         "event_type": event.event_type,
         "event_id": _encode_key(event.event_id),
         "content_type": event.content_type,
+        "destination": event.destination,
     }
     return (
         _without_none({**fields, **_ownership_fields(event), "occurred_at": _encode_time(event.occurred_at)})

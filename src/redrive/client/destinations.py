@@ -71,7 +71,12 @@ class RemoteDestinations(RemoteService):
         """Replace a destination's settings. Raises :class:`Conflict` if they differ from ``current``."""
         if isinstance(settings.url, MaskedUrl) and settings.url.destination_id != name:
             check_source(settings.url, self.get(name, tenant=tenant, actor=actor).destination_id)
-        body = {"settings": _encode_settings(settings), "tenant": _tenant_param(tenant), "reason": reason}
+        encoded = _encode_settings(settings)
+        if "signatures" not in encoded:  # older servers reject this setting, so it is sent only to change it
+            stored = current or self.get(name, tenant=tenant, actor=actor).settings
+            if stored.signatures != settings.signatures:
+                encoded["signatures"] = list(settings.signatures)
+        body = {"settings": encoded, "tenant": _tenant_param(tenant), "reason": reason}
         http = self._http.acting_as(actor).if_match(None if current is None else etag_of(current))
         return _decode_destination(http.post(_path(name), body, method="PATCH"))
 
@@ -196,4 +201,5 @@ def _decode_destination(document: dict[str, Any]) -> Destination:
         disabled_why=document["disabled_why"],
         created_at=created_at or 0,
         receiver_duplicates=document["receiver_duplicates"],
+        is_endpoint=document.get("is_endpoint", False),
     )

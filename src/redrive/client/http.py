@@ -65,6 +65,7 @@ class Http:
         self._retry_timeout_s = patience_s
         self._restriction: dict[str, Any] | None = None
         """The role, tenants and event types to which :meth:`acting_as` limits the token's access."""
+        self._error_by_code: Mapping[str, type[RedriveError]] = _ERROR_BY_CODE
 
     def acting_as(self, actor: str | None) -> Http:
         """Return a transport whose requests have only the access that both the token and ``actor`` have."""
@@ -85,6 +86,12 @@ class Http:
         if etag is not None:
             conditional._headers = {**self._headers, "if-match": etag}
         return conditional
+
+    def raising(self, error_class: type[RedriveError]) -> Http:
+        """Return a transport that also raises this exception, which ``redrive.errors`` does not define."""
+        extended = copy.copy(self)
+        extended._error_by_code = {**self._error_by_code, error_class.code: error_class}
+        return extended
 
     def get(self, path: str, **query: Any) -> Any:
         """Send a GET request and return the decoded body. Query values of None are omitted."""
@@ -125,7 +132,10 @@ class Http:
             status, document, delay = response.status, _parse_body(response), _retry_after(response)
             if status == 200 and document is not None:
                 return document
-            error = _api_error(status, document)
+            error = _api_error(status, document, self._error_by_code)
+            if isinstance(error, errors.RateLimited):  # the library does not wait for a tenant's quota either
+                error.retry_after_s = delay
+                raise error
             # Only the API can promise that a rejected request had no effect.
             may_retry = status in (429, 503) if error else idempotent and status in _TRANSIENT_STATUSES
             error = error or _proxy_error(self.where, response)
@@ -184,13 +194,13 @@ _ERROR_BY_CODE: Final = {
 }
 
 
-def _api_error(status: int, document: Any) -> RedriveError | None:
+def _api_error(status: int, document: Any, error_by_code: Mapping[str, type[RedriveError]]) -> RedriveError | None:
     """Rebuild the API's exception. Return None if the body is not in the API's error format."""
     match document:
         case {"error": {"code": str(code), "message": str(message), "type": str()}}:
             details = document["error"]
             fallback = _ERROR_BY_STATUS.get(status, RedriveError if status >= 500 else errors.InvalidInput)
-            return _ERROR_BY_CODE.get(code, fallback)(message, param=details.get("param"), hint=details.get("hint"))
+            return error_by_code.get(code, fallback)(message, param=details.get("param"), hint=details.get("hint"))
     return None
 
 

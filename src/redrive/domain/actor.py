@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Hashable, Iterable
 from typing import Final, Self
 
 from redrive.domain.event_filter import EventFilter, filter_matches
@@ -152,6 +152,11 @@ def check_customer_scope(tenants: Collection[str] | None, event_types: Collectio
 def role_of(actor: str) -> Role:
     """Return the actor's role. A plain string is an admin, since its caller has direct database access."""
     return actor.role if isinstance(actor, Actor) else Role.ADMIN
+
+
+def budget_key(actor: str) -> Hashable:
+    """Return the key of an actor's rate limits. Different tenants may give their users the same name."""
+    return (str(actor), actor.tenants, actor.role is Role.CUSTOMER) if isinstance(actor, Actor) else actor
 
 
 def tenants_of(actor: str) -> frozenset[str] | None:

@@ -58,7 +58,8 @@ class Audit:
     ) -> Page[AuditChange]:
         """Return a page of audit entries, newest first.
 
-        A restricted actor must set ``target`` to the ID of a delivery, destination or replay that it may access.
+        A restricted actor must set ``target`` to the ID of a delivery, event, destination or replay that it may
+        access.
 
         Args:
             filters: Conditions to match. None matches all entries.
@@ -148,13 +149,15 @@ def _check_target(tx: Tx, actor: str, target: str) -> None:
     kind = target[:3] if is_id(target) else None
     if kind == "dlv":
         lookup.resolve_delivery(tx, actor, target)
+    elif kind == "evt":
+        lookup.resolve_event(tx, actor, target)
     elif kind == "rdr":
         lookup.resolve_replay(tx, actor, target)
     elif kind != "dst" or lookup.resolve_destination(tx, actor, target).destination_id != target:
         raise Forbidden(
             "the audit log requires access to all tenants and event types",
             param="actor",
-            hint="filter by the ID of one of your deliveries, destinations or replays",
+            hint="filter by the ID of one of your deliveries, events, destinations or replays",
         )
 
 

@@ -20,6 +20,14 @@ _TEMPLATES: Final = {
     "destination.enable": "enabled {}",
     "destination.disable": "disabled {}",
     "destination.remove": "removed {}",
+    "endpoint.described": "changed the description of {}",
+    "endpoint.example": "sent an example event to {}",
+    "endpoint.recover": "recovered the missed deliveries of {}",
+    "endpoint.resend": "resent a delivery to {}",
+    "endpoint.secret_revealed": "viewed the signing secret of {}",
+    "endpoint.template": "set the endpoint template",
+    "event.payload_erased": "erased the payload of event {}",
+    "secrets.rekeyed": "encrypted the stored secrets with the current key",
     "delivery.payload_viewed": "viewed the payload of {}",
     "delivery.result_viewed": "viewed the result of {}",
     "delivery.cancel_requested": "requested cancellation of {}",
@@ -113,6 +121,9 @@ def _describe_change(action: str, before: Any, after: Any) -> str:
     if action == "gate.resumed" and isinstance(before, dict):
         until = f" until {before['until']}" if before.get("until") else ""
         return f"was paused by {before.get('placed_by')}{until}"
+    if action == "endpoint.resend" and isinstance(after, dict):
+        original, sent_as = after.get("delivery"), after.get("sent_as")
+        return f"{original} was {before}" + ("" if sent_as == original else f", copied as {sent_as}")
     if action == "destination.tested" and isinstance(after, dict):
         status, error = after.get("status"), after.get("error") or after.get("category")
         duration_text = f" after {format_span(after['duration_us'])}" if "duration_us" in after else ""

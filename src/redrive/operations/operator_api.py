@@ -36,6 +36,7 @@ from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import load_policy
+from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 from redrive.operations.results import JobResult, read_result
 
@@ -239,6 +240,7 @@ class Operations:
         Raises:
             NotFound: The delivery does not exist, or the actor may not access it.
             Forbidden: The actor lacks the operator role.
+            Conflict: The payload was erased.
         """
         if actor is not None:
             self._audit_view(delivery_id, actor, "delivery.payload_viewed")
@@ -247,6 +249,12 @@ class Operations:
             seq = timelines.resolve_seq(tx, delivery_id)
             timelines.load_delivery(tx, seq)  # raises if ledger retention has deleted the delivery
             content_type, body = tx.rows(sql("payload"), (seq,))[0]
+            if not body and (erasures := tx.rows(sql("payload_erased_at"), (seq,))):
+                raise Conflict(
+                    f"the payload was erased at {format_utc(erasures[0][0])}",
+                    param="payload",
+                    hint=f"to see who erased it, run: redrive delivery timeline {delivery_id.strip()}",
+                )
             return content_type, body
 
         return self._ledger.read_sync(query)
@@ -288,11 +296,12 @@ class Operations:
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
     def payload_size(self, delivery_id: str, *, actor: str = "library") -> int | None:
-        """Return the size of a delivery's payload in bytes, or None if it has been deleted."""
+        """Return the size of a delivery's payload in bytes, or None if it has been deleted or erased."""
 
         def query(tx: Tx) -> int | None:
-            rows = tx.rows(sql("payload_size"), (lookup.resolve_delivery(tx, actor, delivery_id),))
-            return rows[0][0] if rows else None
+            seq = lookup.resolve_delivery(tx, actor, delivery_id)
+            rows = tx.rows(sql("payload_size"), (seq,))
+            return rows[0][0] if rows and (rows[0][0] or not tx.rows(sql("payload_erased_at"), (seq,))) else None
 
         return self._ledger.read_sync(query)
 

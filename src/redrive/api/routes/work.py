@@ -8,6 +8,9 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import Annotated, Any, Final, TypeVar, cast
 
+from starlette.concurrency import run_in_threadpool
+
+from redrive.access import lookup
 from redrive.api.authorization import Caller, EventType, Owner, Towards
 from redrive.api.errors import non_idempotent_write
 from redrive.api.requests import FieldFormat, field_doc
@@ -20,7 +23,9 @@ from redrive.domain.key_json import read_key
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import JOBS, Jitter, OnUnknown, Policy
+from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
+from redrive.ledger.tx import Tx
 from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.webhooks.publish import Event, is_json_type, prepare_event
 
@@ -93,6 +98,10 @@ class NewEvent:
     tenant: Owner
     scope: str | None = None
     occurred_at: datetime | None = None
+    destination: Annotated[
+        str | None,
+        field_doc("Name or ID of the only destination or endpoint that gets the event, if it subscribes to the type."),
+    ] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +129,8 @@ async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[Publi
     409 and publishes nothing.
     """
     events = _convert_each(given.events, "events", _to_event)
+    if caller.actor.event_types is not None and any(event.destination is not None for event in events):
+        await run_in_threadpool(_check_destinations, caller, events)
     try:
         with non_idempotent_write(repeatable=not any(event.unique for event in given.events)):
             results = await caller.app.publish_many_async(events)
@@ -128,6 +139,17 @@ async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[Publi
             exc, events, "events", lambda event: prepare_event(event, caller.app.max_payload_bytes)
         ) from None
     return PageResponse([PublishedEvent(result.event_id, result.created, result.deliveries) for result in results])
+
+
+def _check_destinations(caller: Caller, events: Sequence[Event]) -> None:
+    """Raise :class:`NotFound` for a destination that subscribes to none of the caller's event types."""
+
+    def query(tx: Tx) -> None:
+        for tenant, name in dict.fromkeys((event.tenant, event.destination) for event in events):
+            if name is not None:
+                lookup.resolve_destination(tx, caller.actor, check_label(name, "destination"), tenant)
+
+    caller.app.ledger.read_sync(query)
 
 
 def _to_event(request: NewEvent) -> Event:
@@ -139,7 +161,7 @@ def _to_event(request: NewEvent) -> Event:
         # Encode the string as a JSON value, so that it is not mistaken for JSON text.
         payload = canonical_json(payload)
     identity = _idempotency_key(request.event_id, request.unique, "event_id")
-    other_fields = (request.scope, request.content_type, request.occurred_at)
+    other_fields = (request.scope, request.content_type, request.occurred_at, request.destination)
     return Event(request.event_type, payload, identity, request.tenant, *other_fields)
 
 

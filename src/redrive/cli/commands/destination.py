@@ -10,7 +10,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
-from redrive.cli.destination_setup import check_address, new_secret, warn_of_files, warn_of_token
+from redrive.cli.destination_setup import (
+    check_address,
+    load_signing,
+    new_secret,
+    warn_of_files,
+    warn_of_signatures,
+    warn_of_token,
+)
 from redrive.cli.explain import pause_text
 from redrive.cli.options import ADD_OPTIONS, OPTIONS, settings_from_options
 from redrive.cli.output import Cell, format_time, plural
@@ -51,8 +58,9 @@ def add(
 
     Example: redrive destination add orders https://example.com/hooks --generate-secret orders.secret
     """
-    app = session.backend()
     settings = settings_from_options(DestinationSettings(url), options)
+    load_signing(session, settings)
+    app = session.backend()
     check_address(session, settings)
     with new_secret(session, options.get("generate_secret")) as ref:
         if ref is not None:
@@ -61,6 +69,7 @@ def add(
     _print_destination(session, destination, f"added {destination.name} ({destination.destination_id})")
     warn_of_token(session, url)
     warn_of_files(session, destination.settings)
+    warn_of_signatures(session, destination.settings)
     _print_secret_note(session, options)
     if not settings.secrets:
         session.out.note("its requests are not signed: add --secret env:NAME or --generate-secret FILE to sign them")
@@ -84,16 +93,17 @@ def change(
 
     Example: redrive destination change orders --max-attempts 10 --total-timeout 20s
     """
-    destinations = session.backend().destinations
-    current = destinations.get(name)
+    current = session.backend().destinations.get(name)
     if not clear and not any(value not in (None, []) for value in options.values()):
         raise InvalidInput("nothing to change", hint="see: redrive destination change --help")
     settings = settings_from_options(current.settings, options, clear)
+    if settings.signatures != current.settings.signatures:
+        load_signing(session, settings)
     check_address(session, settings)
     with new_secret(session, options.get("generate_secret")) as ref:
         if ref is not None:
             settings = settings_from_options(settings, {"secrets": [ref]})
-        updated = destinations.update(
+        updated = session.backend().destinations.update(
             current.destination_id, settings, actor=session.actor, reason=reason, current=current.settings
         )
     _print_destination(session, updated, f"changed {updated.name}")
@@ -101,6 +111,8 @@ def change(
         warn_of_token(session, updated.settings.url)
     if updated.settings.tls() != current.settings.tls():
         warn_of_files(session, updated.settings)
+    if updated.settings.signatures != current.settings.signatures:
+        warn_of_signatures(session, updated.settings)
     _print_secret_note(session, options)
     return 0
 
@@ -132,7 +144,7 @@ def list_(
     for destination in destinations:
         policy = destination.settings.policy
         row: list[Cell] = [
-            destination.name,
+            destination.name + (" (customer-managed)" if destination.is_endpoint else ""),
             session.out.format_state(
                 "disabled"
                 if not destination.enabled
@@ -172,6 +184,7 @@ def show(session: CliSession, name: Name) -> int | None:
         ("id", destination.destination_id),
         ("tenant", destination.tenant + (f" / {settings.scope}" if settings.scope else "")),
         ("state", state),
+        *([("managed by", "the customer")] if destination.is_endpoint else []),
         *(
             ("paused", pause_text(pause, {destination.destination_id: destination.name}, session.now()))
             for pause in _active_pauses(session, destination)
@@ -180,6 +193,7 @@ def show(session: CliSession, name: Name) -> int | None:
         ("url", parse_url(settings.url).origin + "/..."),
         ("events", "-" if destination.removed else ", ".join(settings.event_types) or "* (all)"),
         ("signed with", _describe_secrets(destination, session.now())),
+        ("signatures", ", ".join(settings.signatures)),
         ("headers", "\n".join(f"{key}: {value}" for key, value in settings.headers) or "-"),
         ("attempts", f"{policy.max_attempts}, within {format_span(policy.max_age)}"),
         (
@@ -237,9 +251,9 @@ def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
 
     Example: redrive destination test orders
     """
-    destinations = session.backend().destinations
-    destination = destinations.get(name)
-    result = destinations.test(
+    destination = session.backend().destinations.get(name)
+    load_signing(session, destination.settings)
+    result = session.backend().destinations.test(
         destination.destination_id, tenant=destination.tenant, actor=session.actor, reason=reason
     )
     if not session.out.is_table:

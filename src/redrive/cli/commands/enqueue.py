@@ -13,7 +13,14 @@ from redrive.cli.command import command
 from redrive.cli.options import POLICY_OPTIONS, with_options
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
-from redrive.cli.values import complete_handler, looks_like_json, read_event, read_instant, read_payload
+from redrive.cli.values import (
+    complete_destination,
+    complete_handler,
+    looks_like_json,
+    read_event,
+    read_instant,
+    read_payload,
+)
 from redrive.domain.identity import UNIQUE
 from redrive.domain.identity import delivery_id as delivery_identity
 from redrive.domain.identity import event_id as event_identity
@@ -274,6 +281,15 @@ def publish(
     unique: Annotated[bool, typer.Option("--unique", help="Skip deduplication and always create a new event")] = False,
     scope: Scope = None,
     content_type: Annotated[str, typer.Option("--content-type", help="Media type of the payload")] = "application/json",
+    destination: Annotated[
+        str | None,
+        typer.Option(
+            "--destination",
+            help="Name or ID of the only destination that gets the event, if it subscribes to the event type",
+            metavar="NAME",
+            autocompletion=complete_destination,
+        ),
+    ] = None,
 ) -> int | None:
     """Publish an event to subscribed webhook destinations.
 
@@ -306,6 +322,7 @@ def publish(
             tenant=session.tenant,
             scope=scope,
             content_type=content_type,
+            destination=destination,
         )
     except RedriveError as exc:
         is_not_json = content_type == "application/json" and not looks_like_json(body)
@@ -336,7 +353,12 @@ def publish(
         )
     for delivery in publication.deliveries:
         session.out.line(f"  {delivery}")
-    if not publication.deliveries:
+    if not publication.deliveries and destination is not None:
+        session.out.note(
+            f"{destination} did not subscribe to {event_type} when it was published, so nothing is sent. "
+            f"See: redrive destination show {shlex.quote(destination)} --tenant {shlex.quote(session.tenant)}"
+        )
+    elif not publication.deliveries:
         session.out.note(
             f"no destination of tenant {session.tenant!r} subscribed to {event_type} when it was published, so "
             "nothing is sent. See: redrive destination list"

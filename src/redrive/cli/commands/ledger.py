@@ -1,4 +1,4 @@
-"""``ledger``: move a SQLite ledger to PostgreSQL."""
+"""``ledger``: move a SQLite ledger to PostgreSQL, or encrypt its secrets with a new key."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from redrive.cli.commands.verify import print_report
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 
-group = typer.Typer(help="Move a SQLite ledger to PostgreSQL.", no_args_is_help=True)
+group = typer.Typer(
+    help="Move a SQLite ledger to PostgreSQL, or encrypt its secrets with a new key.", no_args_is_help=True
+)
 Target = Annotated[str, typer.Option("--to", help="URL of a new or empty PostgreSQL ledger", metavar="URL")]
 LedgerOnly = Annotated[
     bool, typer.Option("--ledger-only", help="Proceed even if the file has other tables, which stay in SQLite")
@@ -90,5 +92,34 @@ def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
     return 0
 
 
+def rekey(session: CliSession, reason: WhyNot = None) -> int | None:
+    """Encrypt all stored secrets with the first key in secret_keys.
+
+    First give every process the new key, followed by the old one. When this command succeeds, remove the old key. It is
+    safe to run while workers are sending, and to repeat. Exits with 1 if no configured key can decrypt some secrets.
+
+    Example: redrive ledger rekey --reason "yearly rotation"
+    """
+    if reason is not None:
+        check_reason(reason)
+    app, output = session.app(handlers=session.settings.secret_keys is None), session.out
+    result = app.destinations.rekey(actor=session.actor, reason=reason)
+    session.status = 1 if result.unreadable else 0
+    if not output.is_table:
+        output.document({**result.as_dict(), "ok": not result.unreadable})
+        return session.status
+    output.line(f"encrypted {plural(result.encrypted, 'secret')} with key {result.key_id}")
+    if result.unreadable:
+        output.line(f"{plural(result.unreadable, 'secret')} cannot be decrypted with any of secret_keys", style="red")
+        output.note(
+            "add the missing key to secret_keys and run this command again; if the key is lost, rotate the affected "
+            "endpoints' secrets and set their headers again"
+        )
+    else:
+        output.note("all stored secrets use this key; once every process has it first, you can remove the others")
+    return session.status
+
+
 command(group, "copy", settings=("actor",))(copy)
 command(group, "reopen", settings=("actor",))(reopen)
+command(group, "rekey", settings=("actor",), ledger_wide=True)(rekey)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -11,6 +11,10 @@ from redrive.cli.output import format_time
 from redrive.cli.session import CliSession
 from redrive.domain.actor import Role
 from redrive.domain.values import duration_us
+from redrive.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from redrive.auth.tokens import TokenView
 
 group = typer.Typer(help="Manage access tokens for the console and the API.", no_args_is_help=True)
 
@@ -18,7 +22,7 @@ group = typer.Typer(help="Manage access tokens for the console and the API.", no
 def create(
     session: CliSession,
     role: Annotated[
-        str, typer.Option("--role", help="Role to grant: viewer, operator, approver or admin", metavar="ROLE")
+        str, typer.Option("--role", help="Role to grant: viewer, operator, approver, admin or customer", metavar="ROLE")
     ],
     name: Annotated[
         str | None,
@@ -31,6 +35,7 @@ def create(
         typer.Option(
             "--only",
             "--only-tenant",
+            "--tenant",
             help="Restrict the token to this tenant; repeatable (default: all)",
             metavar="TENANT",
         ),
@@ -50,10 +55,15 @@ def create(
     The token is shown only once, because the ledger stores only its hash.
 
     A viewer has read-only access. An operator can also pause deliveries and run replays. An approver can also approve
-    other people's replay plans. An admin can do everything.
+    other people's replay plans. An admin can do everything. A customer can only manage the webhook endpoints of the
+    one tenant in --tenant.
 
     Example: redrive token create --role viewer --name dashboard --for 30d
     """
+    if Role.read(role) is Role.CUSTOMER and len(set(only or ())) != 1:
+        raise InvalidInput(
+            "the customer role requires exactly one tenant", param="tenant", hint="pass --tenant NAME once"
+        )
     secret, view = session.app().tokens.create(
         name or session.settings.actor,
         Role.read(role),
@@ -86,7 +96,7 @@ def list_(session: CliSession) -> int | None:
             view.actor,
             view.role,
             "all" if view.tenants is None else ", ".join(view.tenants),
-            "all work" if view.event_types is None else ", ".join(view.event_types),
+            _describe_work(view),
             "revoked" if view.revoked_at is not None else "expired" if view.expires_at <= now else "good",
             format_time(view.expires_at, now),
         )
@@ -94,6 +104,12 @@ def list_(session: CliSession) -> int | None:
     ]
     session.out.table(("ID", "WHO", "ROLE", "TENANTS", "EVENTS", "STATE", "EXPIRES"), rows)
     return 0
+
+
+def _describe_work(token: TokenView) -> str:
+    if token.role == Role.CUSTOMER.label:
+        return "its endpoints"
+    return "all work" if token.event_types is None else ", ".join(token.event_types)
 
 
 def revoke(

@@ -90,6 +90,7 @@ def show(visit: UserContext) -> Response:
         may=replay_safety(view, policy, repeats),
         policy=policy,
         size=operations.payload_size(view.id),
+        erasure=next((entry for entry in entries if entry.kind == "payload_erased"), None),
         has_result=operations.has_result(view.id),
         progress=operations.progress(view.id),
         attempts=attempts,

@@ -1,0 +1,35 @@
+"""The REST route of each method of ``app.endpoints(tenant)``. The API and the client derive theirs from this table."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from redrive.access.declaration import RouteDeclaration, get, post
+
+_ENDPOINT: Final = "/endpoints/{endpoint}"
+_DELIVERY: Final = "/endpoints/deliveries/{delivery}"
+ENDPOINT_ROUTES: Final[Mapping[str, RouteDeclaration]] = {
+    "list": get("/endpoints", "list_endpoints"),
+    "create": post("/endpoints", "create_endpoint"),
+    "get": get(_ENDPOINT, "show_endpoint"),
+    "update": RouteDeclaration("PATCH", _ENDPOINT, "update_endpoint"),
+    "disable": post(f"{_ENDPOINT}/disable", "disable_endpoint"),
+    "enable": post(f"{_ENDPOINT}/enable", "enable_endpoint"),
+    "remove": post(f"{_ENDPOINT}/remove", "remove_endpoint", wrapper="EndpointRemoval.removed"),
+    "reveal_secret": post(f"{_ENDPOINT}/reveal-secret", "reveal_endpoint_secret", wrapper="EndpointSecret.secret"),
+    "rotate_secret": post(f"{_ENDPOINT}/rotate-secret", "rotate_endpoint_secret"),
+    "send_example": post(f"{_ENDPOINT}/send-example", "send_endpoint_example"),
+    "recover": post(f"{_ENDPOINT}/recover", "recover_endpoint"),
+    "deliveries": get(f"{_ENDPOINT}/deliveries", "list_endpoint_deliveries"),
+    "delivery": get(_DELIVERY, "show_endpoint_delivery"),
+    "attempts": get(f"{_DELIVERY}/attempts", "list_endpoint_attempts"),
+    "payload": get(f"{_DELIVERY}/payload", "show_endpoint_payload", wrapper="EndpointPayload.payload"),
+    "resend": post(f"{_DELIVERY}/resend", "resend_endpoint_delivery"),
+    "event_types": get("/endpoints/event-types", "list_event_types"),
+    "erase_payload": post("/endpoints/erase-payload", "erase_event_payload", wrapper="PayloadErasure.erased"),
+    "portal_link": post("/endpoints/portal-link", "create_portal_link", wrapper="PortalLink.url"),
+}
+"""Routes by method name. The wrapper of a method without a result contains ``true``."""
+NOT_IDEMPOTENT: Final = frozenset({"create", "remove", "rotate_secret", "send_example", "resend"})
+"""The methods that must not be repeated after an unknown outcome."""
