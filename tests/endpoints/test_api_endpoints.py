@@ -307,7 +307,9 @@ def test_tenants_staff_see_endpoint_actions_in_the_audit_log_and_timeline(saas, 
     saas.acme.recover(endpoint, since="1h")
     saas.acme.erase_payload(event.event_id)
     client, staff = connect(Role.OPERATOR), Actor("ada", Role.VIEWER, tenants=frozenset({"acme"}))
-    changes = {item.entry.action: item for item in saas.app.audit.list(AuditFilter(target=endpoint.id), actor=staff).items}
+    changes = {
+        item.entry.action: item for item in saas.app.audit.list(AuditFilter(target=endpoint.id), actor=staff).items
+    }
     actions = {f"endpoint.{verb}" for verb in ("described", "secret_revealed", "example", "resend", "recover")}
     assert actions <= changes.keys() & {entry.kind for entry in client.history.destination(endpoint.id)}
     assert all(changes[action].did.endswith(f"destination endpoint-{endpoint.id[-10:]}") for action in actions)
