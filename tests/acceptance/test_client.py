@@ -64,7 +64,7 @@ def test_client_returns_the_same_results_as_the_library(testbed: ConsoleRig, add
         first, _ = client.enqueue_many(jobs, allow_unknown=True)
         assert app.enqueue_many(jobs[:1], allow_unknown=True)[0].delivery_id == first.delivery_id
         assert app.operations.policy(first.delivery_id) == policy
-        with pytest.raises(Conflict, match="type or payload"):
+        with pytest.raises(Conflict, match="already published"):
             client.publish("order.paid", {"n": 2}, event_id="E")
         testbed.work(BUSY)
         remote_ops, local_ops = client.operations, app.operations

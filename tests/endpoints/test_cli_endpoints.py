@@ -86,7 +86,6 @@ def test_destination_commands_set_and_show_signature_formats(saas):
     assert "github, standard" in ok("destination", "show", "crm").out
     ok("destination", "test", "crm")
     assert {"x-hub-signature-256", "webhook-signature"} <= saas.hooks.seen[0][1].keys()
-    assert "stripe" in run("destination", "change", "crm", "--signature", "strype").err
     ok("destination", "change", "crm", "--clear", "signature")
     assert stored() == ("standard",)
 

@@ -140,6 +140,7 @@ def test_every_method_has_access_rules_a_route_a_client_method_and_a_test_case(t
         assert inspect.signature(getattr(RemoteEndpoints, name)) == inspect.signature(getattr(Endpoints, name))
 
 
+@pytest.mark.full_except("sqlite-library-admin", "sqlite-token-customer")
 @pytest.mark.parametrize("role", [Role.CUSTOMER, Role.ADMIN], ids=["customer", "admin"])
 @pytest.mark.parametrize(
     ("tenants", "interface"),
@@ -173,6 +174,7 @@ def test_calls_reach_only_the_tenants_own_endpoints(tenants, interface, role):
 
 
 @pytest.mark.promise("roles-in-use-cases")
+@pytest.mark.full_except("token")
 @pytest.mark.parametrize("interface", ["library", "token"])
 def test_staff_need_the_declared_role(tenants, interface):
     expected = {
@@ -252,6 +254,7 @@ def test_customer_cannot_use_the_console_or_read_metrics(tenants):
             assert response.status_code in (401, 403), path
 
 
+@pytest.mark.full_except("token")
 @pytest.mark.parametrize("interface", ["library", "token"])
 def test_publishing_and_the_audit_log_do_not_reach_another_tenants_endpoint(tenants, interface):
     backend, _ = tenants.backend(interface, Actor("ada", Role.ADMIN, tenants=ACME))

@@ -9,13 +9,13 @@ from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
 from redrive.cli.session import CliSession
-from redrive.errors import ConfigError, ForbiddenAddress, InvalidInput
+from redrive.errors import ForbiddenAddress, InvalidInput
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import is_sensitive
 from redrive.webhooks.secrets import is_stored_ref
 from redrive.webhooks.sender.tls import find_unusable_file
 from redrive.webhooks.settings import DestinationSettings
-from redrive.webhooks.signature_formats import PRESETS, STANDARD, check_known
+from redrive.webhooks.signature_formats import PRESETS, STANDARD
 from redrive.webhooks.signing import generate_secret
 from redrive.webhooks.url import parse_url
 
@@ -58,15 +58,6 @@ def load_signing(session: CliSession, settings: DestinationSettings) -> None:
     has_stored_secrets = any(is_stored_ref(secret.ref) for secret in settings.secrets)
     if has_stored_secrets or not {STANDARD, *PRESETS}.issuperset(settings.signatures):
         session.import_app()
-
-
-def warn_of_signatures(session: CliSession, settings: DestinationSettings) -> None:
-    """Warn about an unknown signature format. This is not an error, because only the workers may define it."""
-    if session.api_client is None:
-        try:
-            check_known(settings.signatures, session.app().signing.schemes)
-        except ConfigError as exc:
-            session.out.warn(f"{exc.message}, and deliveries wait until the workers have it; {exc.hint}")
 
 
 def warn_of_token(session: CliSession, url: str) -> None:

@@ -10,14 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
-from redrive.cli.destination_setup import (
-    check_address,
-    load_signing,
-    new_secret,
-    warn_of_files,
-    warn_of_signatures,
-    warn_of_token,
-)
+from redrive.cli.destination_setup import check_address, load_signing, new_secret, warn_of_files, warn_of_token
 from redrive.cli.explain import pause_text
 from redrive.cli.options import ADD_OPTIONS, OPTIONS, settings_from_options
 from redrive.cli.output import Cell, format_time, plural
@@ -69,7 +62,6 @@ def add(
     _print_destination(session, destination, f"added {destination.name} ({destination.destination_id})")
     warn_of_token(session, url)
     warn_of_files(session, destination.settings)
-    warn_of_signatures(session, destination.settings)
     _print_secret_note(session, options)
     if not settings.secrets:
         session.out.note("its requests are not signed: add --secret env:NAME or --generate-secret FILE to sign them")
@@ -111,8 +103,6 @@ def change(
         warn_of_token(session, updated.settings.url)
     if updated.settings.tls() != current.settings.tls():
         warn_of_files(session, updated.settings)
-    if updated.settings.signatures != current.settings.signatures:
-        warn_of_signatures(session, updated.settings)
     _print_secret_note(session, options)
     return 0
 
