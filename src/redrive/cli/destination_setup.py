@@ -12,8 +12,10 @@ from redrive.cli.session import CliSession
 from redrive.errors import ForbiddenAddress, InvalidInput
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import is_sensitive
+from redrive.webhooks.secrets import is_stored_ref
 from redrive.webhooks.sender.tls import find_unusable_file
 from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.signature_formats import PRESETS, STANDARD
 from redrive.webhooks.signing import generate_secret
 from redrive.webhooks.url import parse_url
 
@@ -49,6 +51,13 @@ def check_address(session: CliSession, settings: DestinationSettings) -> None:
         elif flag:
             hint = "to allow this URL, pass --allow-http for this destination"
         raise ForbiddenAddress(exc.message, param=exc.param, hint=hint) from None
+
+
+def load_signing(session: CliSession, settings: DestinationSettings) -> None:
+    """Import the application if the destination needs secret keys or signature formats that it may define."""
+    has_stored_secrets = any(is_stored_ref(secret.ref) for secret in settings.secrets)
+    if has_stored_secrets or not {STANDARD, *PRESETS}.issuperset(settings.signatures):
+        session.import_app()
 
 
 def warn_of_token(session: CliSession, url: str) -> None:
