@@ -1,6 +1,6 @@
 # Run `make` to list the targets.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo sweep test test-quick test-full coverage check docs lock bench bench-saas bench-fairness bench-report bench-growth bench-recovery bench-api bench-console bench-sweep bench-mechanisms bench-tuning pictures clean
+.PHONY: help setup demo portal sweep test test-quick test-full coverage check docs lock bench bench-saas bench-fairness bench-report bench-growth bench-recovery bench-api bench-console bench-portal bench-sweep bench-mechanisms bench-tuning pictures clean
 PY := .venv/bin/python
 
 help: ## List the targets
@@ -12,6 +12,10 @@ setup: ## Install redrive and the development tools into .venv (PYTHON=... selec
 demo: ## Demonstrate delivery, failure and crash recovery with a local receiver (under a minute)
 	@tools/setup --runtime
 	@$(PY) examples/demo/run.py
+
+portal: ## Serve an example application's customer portal with sample data, and print a link to it
+	@tools/setup
+	@$(PY) examples/portal/run.py
 
 sweep: ## Demonstrate a cleanup sweep with legal holds, and write its report to build/
 	@tools/setup
@@ -74,6 +78,10 @@ bench-api: ## Benchmark REST API throughput and 200 concurrent clients
 bench-console: ## Benchmark each console page with a million deliveries
 	@tools/setup --bench
 	@$(PY) benchmarks/console.py
+
+bench-portal: ## Benchmark each portal page with 10,000 tenants
+	@tools/setup --bench
+	@$(PY) benchmarks/portal.py $(ARGS)
 
 bench-sweep: ## Benchmark sweeps against a plain DELETE loop, and writers of a guarded hold table
 	@tools/setup --bench

@@ -1,4 +1,4 @@
-"""Console security: sessions, CSRF protection and response headers."""
+"""Console security: sessions and CSRF protection."""
 
 from __future__ import annotations
 
@@ -6,51 +6,29 @@ import contextlib
 import hashlib
 import time
 from collections import Counter
-from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
-from urllib.parse import parse_qsl
 
 from starlette.concurrency import run_in_threadpool
-from starlette.datastructures import MutableHeaders
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.types import Message, Send
 
+from redrive.auth.browser import MAX_FORM_BYTES as MAX_FORM_BYTES
+from redrive.auth.browser import read_form as read_form
+from redrive.auth.browser import set_cookie
+from redrive.auth.browser import with_security_headers as with_security_headers
 from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
 from redrive.auth.tokens import SESSION_TTL_US
 from redrive.domain.actor import Actor, Role, role_of
-from redrive.errors import Forbidden, InvalidInput, LedgerError, PayloadTooLarge, TooMuchWaiting, Unauthenticated
+from redrive.errors import Forbidden, LedgerError, TooMuchWaiting, Unauthenticated
 from redrive.ledger import opening
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
 
-MAX_FORM_BYTES: Final = 65_536
 TOKEN_FIELD: Final = "token"  # noqa: S105 - a name
 """Name of the sign-in form's token field."""
-_MAX_FIELDS: Final = 100
 _MAX_FAILURES_PER_MINUTE: Final = 10
-_HEADERS: Final = {
-    "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
-    "img-src 'self' data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
-    "x-content-type-options": "nosniff",
-    "referrer-policy": "same-origin",
-    "cache-control": "no-store",
-}
-
-
-def with_security_headers(send: Send) -> Send:
-    """Wrap ``send`` to add the security headers that a response does not set itself."""
-
-    async def send_with_headers(message: Message) -> None:
-        if message["type"] == "http.response.start":
-            headers = MutableHeaders(scope=message)
-            for name, value in _HEADERS.items():
-                headers.setdefault(name, value)
-        await send(message)
-
-    return send_with_headers
 
 
 class Access:
@@ -141,33 +119,8 @@ class Access:
 
     def set_cookie(self, request: Request, response: Response, name: str, value: str, lasts_s: int) -> None:
         """Set a cookie scoped to the console's path. An empty value deletes the cookie."""
-        response.set_cookie(
-            name,
-            value,
-            max_age=lasts_s if value else 0,
-            path=str(request.scope.get("root_path", "")).rstrip("/") or "/",
-            secure=request.url.scheme == "https" or (self.origin or "").startswith("https://"),
-            httponly=True,
-            samesite="lax",  # links from other sites open signed in; check_page() protects every POST
-        )
+        set_cookie(request, response, name, value, lasts_s, self.origin)
 
     def open_session(self, request: Request, response: Response, secret: str) -> None:
         """Set the session cookie for the session's maximum lifetime."""
         self.set_cookie(request, response, self.cookie, secret, SESSION_TTL_US // 1_000_000)
-
-
-async def read_form(request: Request) -> Mapping[str, str]:
-    """Parse a URL-encoded form. Raises :class:`InvalidInput` if malformed, :class:`PayloadTooLarge` if too large."""
-    if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/x-www-form-urlencoded":
-        raise InvalidInput("the form must be sent as application/x-www-form-urlencoded", param="form")
-    body = b""
-    async for chunk in request.stream():
-        body += chunk
-        if len(body) > MAX_FORM_BYTES:
-            raise PayloadTooLarge(f"the form exceeds the limit of {MAX_FORM_BYTES:,} bytes", param="form")
-    try:
-        return dict(
-            parse_qsl(body.decode("ascii"), keep_blank_values=True, errors="strict", max_num_fields=_MAX_FIELDS)
-        )
-    except ValueError:
-        raise InvalidInput(f"the form is malformed or has more than {_MAX_FIELDS} fields", param="form") from None

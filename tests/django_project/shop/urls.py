@@ -1,3 +1,6 @@
 from django.urls import include, path
 
-urlpatterns = [path("ops/jobs/", include("redrive.contrib.django.urls"))]
+urlpatterns = [
+    path("ops/jobs/", include("redrive.contrib.django.urls")),
+    path("orgs/<slug:org>/webhooks/", include("redrive.contrib.django.portal")),
+]

@@ -10,7 +10,7 @@ from typing import IO, TYPE_CHECKING, Any, Final
 
 from asgiref.sync import async_to_sync
 from django.core.handlers.asgi import ASGIRequest
-from django.http import FileResponse, HttpRequest, HttpResponse, HttpResponseBase
+from django.http import FileResponse, HttpRequest, HttpResponse, HttpResponseBase, HttpResponseRedirect
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Message, Scope
@@ -27,7 +27,9 @@ def call_asgi(application: ASGIApp, request: HttpRequest, root_path: str, *, use
         start = async_to_sync(_run_application)(application, scope, request.body, body)
         size = body.tell()
         body.seek(0)
-        if size <= MAX_IN_MEMORY:
+        if start["status"] == 303:  # middleware and the test client expect a redirect to have ``url``
+            response = HttpResponseRedirect("", status=303)
+        elif size <= MAX_IN_MEMORY:
             response = HttpResponse(body.read(), status=start["status"])
         else:
             response = FileResponse(body, status=start["status"])

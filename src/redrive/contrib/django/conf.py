@@ -21,6 +21,8 @@ class Config:
     options: Mapping[str, Any] = field(default_factory=dict)
     task_modules: Collection[str] = ()
     console_actor: str = "redrive.contrib.django.views.actor_from_permissions"
+    portal: Mapping[str, Any] = field(default_factory=dict)
+    portal_tenant: str | None = None
 
 
 def read_config() -> Config:

@@ -1,0 +1,115 @@
+"""The handlers of the portal's forms. Each change ends in a redirect, so that a reload does not repeat it."""
+
+from __future__ import annotations
+
+from starlette.responses import Response
+
+from redrive.errors import InvalidInput
+from redrive.portal import pages
+from redrive.portal.context import CustomerContext
+from redrive.portal.forms import EndpointForm, read_overlap, read_since
+
+
+def create(context: CustomerContext) -> Response:
+    """Add an endpoint."""
+    fields = EndpointForm.read(context.form)
+    endpoint = context.endpoints.create(
+        fields.url, event_types=fields.event_types(), description=fields.description, actor=context.actor
+    )
+    return context.redirect(f"/endpoints/{endpoint.id}", done="created")
+
+
+def update(context: CustomerContext) -> Response:
+    """Change an endpoint's URL, description and subscriptions."""
+    fields = EndpointForm.read(context.form)
+    was_failing = context.endpoints.get(context.endpoint_id, actor=context.actor).status == "failing"
+    context.endpoints.update(
+        context.endpoint_id,
+        url=fields.url,
+        event_types=fields.event_types(),
+        description=fields.description,
+        actor=context.actor,
+    )
+    return _to_endpoint(context, "updated-failing" if was_failing else "updated")
+
+
+def disable(context: CustomerContext) -> Response:
+    """Stop sending to an endpoint."""
+    context.endpoints.disable(context.endpoint_id, actor=context.actor)
+    return _to_endpoint(context, "disabled")
+
+
+def enable(context: CustomerContext) -> Response:
+    """Resume sending to an endpoint."""
+    context.endpoints.enable(context.endpoint_id, actor=context.actor)
+    return _to_endpoint(context, "enabled")
+
+
+def remove(context: CustomerContext) -> Response:
+    """Remove an endpoint."""
+    context.endpoints.remove(context.endpoint_id, actor=context.actor)
+    return context.redirect("/", done="removed")
+
+
+def reveal_secret(context: CustomerContext) -> Response:
+    """Show the endpoint's page with its signing secret. No GET request ever returns a secret."""
+    return pages.show_endpoint(context, context.endpoints.reveal_secret(context.endpoint_id, actor=context.actor))
+
+
+def rotate_secret(context: CustomerContext) -> Response:
+    """Replace an endpoint's signing secret."""
+    context.endpoints.rotate_secret(context.endpoint_id, overlap=read_overlap(context.form), actor=context.actor)
+    return _to_endpoint(context, "rotated")
+
+
+def save_header(context: CustomerContext) -> Response:
+    """Add a custom header, or replace its value."""
+    name, value = context.form.get("name", "").strip(), context.form.get("value", "").strip()
+    headers = _other_headers(context, name)
+    if not name or not value:
+        raise InvalidInput("enter a name and a value", param="headers")
+    context.endpoints.update(context.endpoint_id, headers={**headers, name: value}, actor=context.actor)
+    return _to_endpoint(context, "header-saved")
+
+
+def remove_header(context: CustomerContext) -> Response:
+    """Remove a custom header."""
+    headers = _other_headers(context, context.form.get("name", ""))
+    context.endpoints.update(context.endpoint_id, headers=headers, actor=context.actor)
+    return _to_endpoint(context, "header-removed")
+
+
+def send_example(context: CustomerContext) -> Response:
+    """Send an example event, and show its delivery."""
+    event_type = context.form.get("event_type", "").strip() or None
+    delivery = context.endpoints.send_example(context.endpoint_id, event_type, actor=context.actor)
+    return context.redirect(f"/deliveries/{delivery.id}", done="example")
+
+
+def recover(context: CustomerContext) -> Response:
+    """Send an endpoint's missed events again."""
+    result = context.endpoints.recover(context.endpoint_id, since=read_since(context.form), actor=context.actor)
+    return _to_endpoint(context, "recovered-part" if result.more else "recovered", result.retried + result.replayed)
+
+
+def resend(context: CustomerContext) -> Response:
+    """Send a delivery again, and show it or its copy."""
+    delivery = context.endpoints.resend(context.delivery_id, actor=context.actor)
+    return context.redirect(f"/deliveries/{delivery.id}", done="resent")
+
+
+def erase_payload(context: CustomerContext) -> Response:
+    """Delete the payload of a delivery's event."""
+    delivery = context.endpoints.delivery(context.delivery_id, actor=context.actor)
+    context.endpoints.erase_payload(delivery.event_id, actor=context.actor)
+    return context.redirect(f"/deliveries/{delivery.id}", done="erased")
+
+
+def _other_headers(context: CustomerContext, name: str) -> dict[str, str | None]:
+    """Return the ``headers`` argument that keeps every header except one."""
+    endpoint = context.endpoints.get(context.endpoint_id, actor=context.actor)
+    return {other: None for other in endpoint.header_names if other.lower() != name.lower()}
+
+
+def _to_endpoint(context: CustomerContext, done: str, count: int | None = None) -> Response:
+    return context.redirect(f"/endpoints/{context.endpoint_id}", done=done, count=count)

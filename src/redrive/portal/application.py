@@ -1,0 +1,258 @@
+"""The portal's ASGI application: routing, sign-in and error handling."""
+
+from __future__ import annotations
+
+import logging
+import math
+import secrets
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from hashlib import sha256
+from importlib.resources import files
+from typing import TYPE_CHECKING, Final, NamedTuple
+from urllib.parse import quote, urlencode
+
+from starlette.concurrency import run_in_threadpool
+from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import Route, Router
+from starlette.types import Receive, Scope, Send
+
+from redrive.auth.browser import read_form, with_security_headers
+from redrive.auth.resolver import is_same_origin
+from redrive.errors import (
+    ConfigError,
+    Conflict,
+    InvalidInput,
+    NotFound,
+    PayloadTooLarge,
+    QuotaExceeded,
+    RateLimited,
+    RedriveError,
+    Unauthenticated,
+)
+from redrive.portal import actions, messages, pages
+from redrive.portal.access import PortalAccess, ResolveTenant
+from redrive.portal.brand import DEFAULT_COLOR, Brand
+from redrive.portal.context import CustomerContext, FormError, PageContext
+
+if TYPE_CHECKING:
+    from redrive.app import Redrive
+
+_log = logging.getLogger("redrive.portal")
+_MAX_FIELDS: Final = 2_000
+"""Each event type of the catalog is a checkbox."""
+_Handler = Callable[[CustomerContext], Response]
+
+
+class View(NamedTuple):
+    """A page, and the handler of a form on it.
+
+    Attributes:
+        page: Renders a GET, and a POST whose form is rejected.
+        action: Handles a POST.
+        dialog: Name of the form that is open over the page.
+        fields: The error parameters that have an input in the form.
+    """
+
+    page: _Handler
+    action: _Handler | None = None
+    dialog: str | None = None
+    fields: tuple[str, ...] = ()
+
+
+# The placeholders have a prefix, because the host's mount path may have placeholders of its own.
+_ENDPOINT: Final = "/endpoints/{portal_endpoint}"
+_DELIVERY: Final = "/deliveries/{portal_delivery}"
+_ENDPOINT_FIELDS: Final = ("url", "description", "event_types")
+VIEWS: Final[Mapping[str, View]] = {
+    "/": View(pages.list_endpoints),
+    "/events": View(pages.show_catalog),
+    "/endpoints/new": View(pages.list_endpoints, actions.create, "new", _ENDPOINT_FIELDS),
+    _ENDPOINT: View(pages.show_endpoint),
+    f"{_ENDPOINT}/edit": View(pages.show_endpoint, actions.update, "edit", _ENDPOINT_FIELDS),
+    f"{_ENDPOINT}/disable": View(pages.show_endpoint, actions.disable, "disable"),
+    f"{_ENDPOINT}/enable": View(pages.show_endpoint, actions.enable),
+    f"{_ENDPOINT}/remove": View(pages.show_endpoint, actions.remove, "remove"),
+    f"{_ENDPOINT}/secret": View(pages.show_endpoint, actions.reveal_secret),
+    f"{_ENDPOINT}/rotate": View(pages.show_endpoint, actions.rotate_secret, "rotate", ("overlap",)),
+    f"{_ENDPOINT}/headers": View(pages.show_endpoint, actions.save_header, "header", ("headers",)),
+    f"{_ENDPOINT}/headers/remove": View(pages.show_endpoint, actions.remove_header),
+    f"{_ENDPOINT}/example": View(pages.show_endpoint, actions.send_example, "example", ("event_type",)),
+    f"{_ENDPOINT}/recover": View(pages.show_endpoint, actions.recover, "recover", ("since",)),
+    _DELIVERY: View(pages.show_delivery),
+    f"{_DELIVERY}/resend": View(pages.show_delivery, actions.resend),
+    f"{_DELIVERY}/erase": View(pages.show_delivery, actions.erase_payload, "erase"),
+}
+
+
+class Portal:
+    """The pages on which customers manage their webhooks, as an ASGI application that mounts at any path.
+
+    Args:
+        app: The application, which must have ``secret_keys``.
+        name: Your product's name.
+        logo: URL, path or ``data:`` URL of a square logo, which is shown beside the name.
+        color: Your brand colour, such as ``#0a7d55``. Text colours are adjusted to stay readable.
+        resolve_tenant: A sync or async function that takes a Starlette request, and returns the signed-in user's
+            tenant or None. To record the user's name in the audit log, return an ``Actor`` with exactly one
+            tenant; it always acts in the customer role. Without this function, only portal links sign visitors in.
+        login_url: Your login page. Visitors who are not signed in are redirected to it, with a ``next`` parameter.
+        back_url: Target of a link back to your product.
+        origin: The portal's public origin, such as ``https://app.example.com``. Required only if a proxy rewrites the
+            Host header. An ``https`` origin also marks the session cookie as ``Secure``.
+
+    Raises:
+        ConfigError: An option is invalid.
+    """
+
+    def __init__(
+        self,
+        app: Redrive,
+        *,
+        name: str,
+        logo: str | None = None,
+        color: str = DEFAULT_COLOR,
+        resolve_tenant: ResolveTenant | None = None,
+        login_url: str | None = None,
+        back_url: str | None = None,
+        origin: str | None = None,
+    ) -> None:
+        self._app = app
+        self._brand = Brand(name, color, logo, back_url, login_url)
+        self._access = PortalAccess(app, resolve_tenant, origin)
+        folder = files("redrive.portal") / "static"
+        self._assets = {
+            "portal.css": ("text/css", self._brand.palette.encode() + (folder / "portal.css").read_bytes()),
+            "portal.js": ("text/javascript", (folder / "portal.js").read_bytes()),
+        }
+        self._assets_version = sha256(b"".join(content for _, content in self._assets.values())).hexdigest()[:12]
+        routes = [
+            self._route("/assets/{portal_asset}", self._serve_asset, "GET"),
+            self._route("/login", self._follow_link, "GET"),
+            self._route("/logout", self._sign_out, "POST"),
+            *(
+                self._route(path, partial(self._serve_view, view), "GET", *(["POST"] if view.action else []))
+                for path, view in VIEWS.items()
+            ),
+            self._route("/{portal_path:path}", self._not_found, "GET", "POST", "PUT", "PATCH", "DELETE"),
+        ]
+        self._router = Router(routes, redirect_slashes=False)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "http":
+            send = with_security_headers(send, self._brand.logo_origin)
+        await self._router(scope, receive, send)
+
+    def _route(self, path: str, handle: Callable[[PageContext], Awaitable[Response]], *methods: str) -> Route:
+        """Return a route that rejects cross-site changes, and answers any fault with a neutral page."""
+
+        async def endpoint(request: Request) -> Response:
+            page = PageContext(request, self._brand, self._assets_version)
+            if request.method == "POST" and not is_same_origin(request.headers, self._access.origin):
+                return page.message(messages.CROSS_SITE)
+            try:
+                return await handle(page)
+            except HTTPException:  # from resolve_tenant, for the host application to answer
+                raise
+            except Exception as exc:
+                return _report_fault(page, f"{request.method} {path}", exc)
+
+        return Route(path, endpoint, methods=methods)
+
+    async def _serve_view(self, view: View, page: PageContext) -> Response:
+        request = page.request
+        customer = page.customer = await self._access.customer(request)
+        if customer is None:
+            return self._ask_to_sign_in(page)
+        form: Mapping[str, str] = {}
+        if request.method == "POST":
+            try:
+                form = await read_form(request, _MAX_FIELDS)
+            except (InvalidInput, ClientDisconnect) as exc:
+                return page.message(messages.FORM_TOO_LARGE if isinstance(exc, PayloadTooLarge) else messages.BAD_FORM)
+            if form.get("account") != customer.account:
+                return page.message(messages.ACCOUNT_CHANGED)
+
+        def run() -> Response:
+            context = CustomerContext(page, self._app.endpoints(customer.tenant), view.dialog, form)
+            try:
+                return _submit(view, context) if form else view.page(context)
+            except NotFound:
+                return page.message(messages.NOT_FOUND)
+            except InvalidInput as exc:
+                if exc.param != "after":
+                    raise
+                return page.message(messages.NOT_FOUND)
+
+        return await run_in_threadpool(run)
+
+    def _ask_to_sign_in(self, page: PageContext) -> Response:
+        request, login_url = page.request, self._brand.login_url
+        if login_url is None or request.method == "POST":
+            return page.message(messages.SIGNED_OUT)
+        query = request.scope["query_string"].decode("latin-1")
+        target = quote(request.scope["path"]) + (f"?{query}" if query else "")
+        return RedirectResponse(f"{login_url}{'&' if '?' in login_url else '?'}{urlencode({'next': target})}", 303)
+
+    async def _follow_link(self, page: PageContext) -> Response:
+        """Exchange a link for a session, and redirect so that the token leaves the address bar."""
+        request = page.request
+        if request.method == "HEAD":  # link checkers must not consume the link
+            return Response()
+        current = page.customer = await self._access.customer(request)
+        if "token" not in request.query_params:
+            return page.message(messages.SIGNED_OUT) if current is None else page.redirect("/")
+        try:
+            session, customer = await run_in_threadpool(self._access.use_link, request.query_params["token"])
+        except Unauthenticated:
+            return page.message(messages.LINK_EXPIRED)
+        response = page.redirect("/")
+        if current is None or current.has_link_session:
+            self._access.open_session(request, response, session)
+        elif current.tenant != customer.tenant:
+            return page.message(messages.LINK_FOR_OTHER_ACCOUNT)
+        return response
+
+    async def _sign_out(self, page: PageContext) -> Response:
+        response = page.redirect("/login")
+        await run_in_threadpool(self._access.close_session, page.request, response)
+        return response
+
+    async def _serve_asset(self, page: PageContext) -> Response:
+        asset = self._assets.get(page.request.path_params["portal_asset"])
+        if asset is None:
+            return Response(status_code=404)
+        return Response(asset[1], media_type=asset[0], headers={"cache-control": "public, max-age=31536000, immutable"})
+
+    async def _not_found(self, page: PageContext) -> Response:
+        page.customer = await self._access.customer(page.request)
+        return page.message(messages.NOT_FOUND)
+
+
+def _submit(view: View, context: CustomerContext) -> Response:
+    """Run a form's action. If the customer can correct the error, show the form again with it."""
+    assert view.action is not None
+    try:
+        return view.action(context)
+    except ConfigError:
+        raise
+    except (InvalidInput, Conflict, QuotaExceeded) as exc:
+        context.error = FormError(exc.param if exc.param in view.fields else None, messages.explain(exc))
+        response = view.page(context)
+        response.status_code = exc.http_status
+        if isinstance(exc, RateLimited) and exc.retry_after_s is not None:
+            response.headers["retry-after"] = str(math.ceil(exc.retry_after_s))
+        return response
+
+
+def _report_fault(page: PageContext, route: str, exc: Exception) -> Response:
+    """Log a server-side fault, and return a page that shows only the log entry's reference."""
+    reference = secrets.token_hex(6)
+    if isinstance(exc, RedriveError):
+        _log.error("request %s (%s): %s%s", reference, route, exc.message, f"; {exc.hint}" if exc.hint else "")
+    else:
+        _log.error("request %s (%s): unexpected %s", reference, route, type(exc).__name__, exc_info=exc)
+    is_temporary = isinstance(exc, RedriveError) and exc.http_status == 503
+    return page.message(messages.SERVER_FAULT._replace(status=503 if is_temporary else 500), reference)

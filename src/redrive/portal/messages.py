@@ -1,0 +1,90 @@
+"""Text for customers: confirmations, error pages, and the library's errors rewritten as sentences."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from redrive.errors import RateLimited, RedriveError
+from redrive.portal.formatting import count_of
+
+
+class Message(NamedTuple):
+    """A page that shows only a heading and an explanation. ``{name}`` in the text is the product's name."""
+
+    status: int
+    title: str
+    text: str
+
+
+NOT_FOUND: Final = Message(404, "Page not found", "It may have been removed, or it may belong to another account.")
+SIGNED_OUT: Final = Message(403, "You are signed out", "Open this page again from {name} to manage your webhooks.")
+LINK_EXPIRED: Final = Message(
+    403, "This link has expired", "Each link works once, for a short time. Open this page again from {name}."
+)
+LINK_FOR_OTHER_ACCOUNT: Final = Message(
+    409, "This link is for another account", "Switch to that account in {name}, then open this page again."
+)
+ACCOUNT_CHANGED: Final = Message(
+    409, "You have switched accounts", "Nothing was changed, because the form was opened in a different account."
+)
+CROSS_SITE: Final = Message(403, "The request was blocked", "Nothing was changed. Reload the page and try again.")
+BAD_FORM: Final = Message(400, "The form could not be read", "Nothing was changed. Reload the page and try again.")
+FORM_TOO_LARGE: Final = Message(413, "The form is too large", "Nothing was changed. Shorten your input and try again.")
+SERVER_FAULT: Final = Message(500, "Something went wrong", "The problem is on our side. Try again in a few minutes.")
+
+_CONFIRMATIONS: Final = {
+    "created": "The endpoint was added. Reveal its signing secret, then send an example to test it.",
+    "updated": "Your changes were saved.",
+    "updated-failing": "Your changes were saved. If they fix the endpoint, recover its missed events next.",
+    "enabled": "The endpoint is enabled. Its waiting events are being sent.",
+    "disabled": "The endpoint was disabled.",
+    "removed": "The endpoint was removed.",
+    "rotated": "The signing secret was rotated. Reveal the new secret, and update your server.",
+    "header-saved": "The header was saved.",
+    "header-removed": "The header was removed.",
+    "example": "The example was queued for sending.",
+    "resent": "The event was queued for sending again.",
+    "erased": "The payload was erased.",
+}
+_REWRITES: Final = (
+    (r"^plain http.*", "the URL must start with https://"),
+    (r"^the URL( is empty| is not of the form|'s scheme).*", "enter a full URL, such as https://example.com/webhooks"),
+    (r"^(\S+) is not a public address", r"the host \1 is not a public address"),
+    (r"^description ", "the description "),
+    (r"^event_types ", "an event type "),
+    (r"an event filter", "a pattern"),
+    (r" or a lone surrogate", ""),
+)
+_INTERNAL_TERM: Final = re.compile(
+    r"(?<![\w.-])(redrive|ledger|tenant|destination|dead.letter|lease|worker|ssrf|replay|sweep)(s|ed)?(?![\w.-])",
+    re.IGNORECASE,
+)
+"""Matches whole words only, because a customer's host name or event type may contain one."""
+
+
+def confirmation(query: Mapping[str, str]) -> str | None:
+    """Return the confirmation that a redirect names in its query. The URL never supplies the text itself."""
+    done, count = query.get("done", ""), query.get("count", "")
+    if done not in ("recovered", "recovered-part") or not re.fullmatch(r"[0-9]{1,6}", count):
+        return _CONFIRMATIONS.get(done)
+    remainder = " More remain, so recover again when these have been sent." if done == "recovered-part" else ""
+    if int(count) == 0 and not remainder:
+        return "There are no missed events to recover in that period."
+    return f"Sending {count_of(int(count), 'missed event')} again.{remainder}"
+
+
+def explain(error: RedriveError) -> str:
+    """Return an error as sentences for a customer. Its hint is for developers, and is never included."""
+    if isinstance(error, RateLimited):
+        wait_s = math.ceil(error.retry_after_s or 60)
+        wait = count_of(wait_s, "second") if wait_s < 60 else count_of(math.ceil(wait_s / 60), "minute")
+        return f"There have been too many requests. Try again in {wait}."
+    text = error.message
+    for pattern, replacement in _REWRITES:
+        text = re.sub(pattern, replacement, text)
+    if _INTERNAL_TERM.search(text):
+        return "The request could not be completed. Check your input, or contact support."
+    return " ".join(f"{clause[:1].upper()}{clause[1:].removesuffix('.')}." for clause in text.split("; "))

@@ -1,0 +1,65 @@
+// Optional conveniences. Every page and form works without this script.
+"use strict";
+
+const timeFormat = new Intl.DateTimeFormat("en", { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
+
+function enhance(root) {
+  for (const time of root.querySelectorAll("time")) {
+    time.title = time.textContent;
+    time.textContent = timeFormat.format(new Date(time.dateTime));
+  }
+  for (const button of root.querySelectorAll("[data-copy]")) button.hidden = !navigator.clipboard;
+  for (const label of root.querySelectorAll("[data-zone]")) label.textContent = timeFormat.resolvedOptions().timeZone;
+}
+
+// While a delivery is pending, reload the parts of the page that can change, at growing intervals.
+async function refresh(delay) {
+  const source = document.querySelector("[data-refresh]");
+  if (!source) return;
+  if (!document.hidden) {
+    const response = await fetch(source.dataset.refresh, { redirect: "manual" }).catch(() => null);
+    if (response && response.status < 500 && !response.ok) return;
+    if (response?.ok) update(new DOMParser().parseFromString(await response.text(), "text/html"));
+  }
+  setTimeout(refresh, delay, Math.min(delay * 1.5, 30000));
+}
+
+function update(page) {
+  enhance(page);
+  const selection = getSelection();
+  for (const region of document.querySelectorAll("[data-live]")) {
+    const replacement = page.getElementById(region.id);
+    const isSelected = !selection.isCollapsed && region.contains(selection.anchorNode);
+    if (!replacement || isSelected || replacement.isEqualNode(region)) continue;
+    const focused = region.contains(document.activeElement) ? document.activeElement : null;
+    region.replaceWith(replacement);
+    [...replacement.querySelectorAll("a, button")].find((item) => item.isEqualNode(focused))?.focus({ preventScroll: true });
+  }
+}
+
+document.addEventListener("click", async (event) => {
+  const button = event.target.closest("[data-copy]");
+  if (!button) return;
+  const label = button.querySelector("span");
+  const text = document.getElementById(button.dataset.copy).textContent;
+  label.textContent = await navigator.clipboard.writeText(text).then(() => "Copied", () => "Not copied");
+  setTimeout(() => (label.textContent = "Copy"), 2000);
+});
+
+document.addEventListener("keydown", (event) => {
+  if (event.key === "Escape") document.querySelector("[data-close]")?.click();
+});
+
+document.addEventListener("submit", (event) => {
+  const form = event.target;
+  if (form.dataset.submitted) return event.preventDefault(); // a double click
+  form.dataset.submitted = "true";
+  setTimeout(() => delete form.dataset.submitted, 3000);
+  const { since, utc_offset: offset } = form.elements;
+  if (since?.value) offset.value = new Date(since.value).getTimezoneOffset();
+});
+
+// A reload should not repeat the confirmation.
+if (new URLSearchParams(location.search).has("done")) history.replaceState(null, "", location.pathname);
+enhance(document);
+setTimeout(refresh, 1000, 1500);

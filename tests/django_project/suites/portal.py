@@ -1,0 +1,61 @@
+"""The customer portal through Django's request handler."""
+
+import re
+import socket
+from urllib.parse import urlencode
+
+from django.core.exceptions import ImproperlyConfigured
+from django.test import Client, TransactionTestCase, override_settings
+from django.urls import reverse, reverse_lazy
+
+from redrive import AddressPolicy
+from redrive.contrib.django import app
+from suites.console import log_in
+
+HOME = "/orgs/acme/webhooks/"
+PORTAL = {"name": "Shop", "back_url": reverse_lazy("redrive_portal:portal", kwargs={"org": "other"})}
+
+
+def tenant_of(request):
+    org = request.resolver_match.kwargs["org"]
+    return org if request.user.username.endswith(f"@{org}") else None
+
+
+class Portal(TransactionTestCase):
+    @override_settings(REDRIVE={"PORTAL": PORTAL, "PORTAL_TENANT": f"{__name__}.tenant_of"})
+    def test_logged_in_user_manages_the_endpoints_of_their_tenant(self):
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        port = listener.getsockname()[1]
+        app.address_policy = AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
+        app.configure_webhooks(secret_keys="any text of 32 characters or more")
+        ada, outsider = log_in("ada@acme"), log_in("bob@zenith", is_superuser=True)
+        assert reverse("redrive_portal:portal", kwargs={"org": "acme"}) == HOME
+        assert self.client.get(HOME).url == f"/accounts/login/?next={HOME}"
+        assert outsider.get(HOME).status_code == 403
+        form = ada.get(f"{HOME}endpoints/new").content.decode()
+        assert ada.get(re.search(r'stylesheet" href="([^"]*)', form)[1])["content-type"].startswith("text/css")
+        account = re.search(r'name="account" value="(\w+)"', form)[1]
+        body = urlencode({"account": account, "url": f"http://127.0.0.1:{port}/"})
+        responses = [
+            ada.post(f"{HOME}endpoints/new", body, "application/x-www-form-urlencoded", headers={"origin": origin})
+            for origin in ("null", "http://testserver")
+        ]
+        assert [response.status_code for response in responses] == [403, 303]
+        (endpoint,) = app.endpoints("acme").list()
+        self.assertContains(ada.get(responses[1].url), endpoint.url)
+        entry = app.audit.list().items[0].entry
+        assert (entry.actor, entry.role, entry.source) == ("ada@acme", "customer", "portal")
+
+    @override_settings(REDRIVE={"PORTAL": PORTAL})
+    def test_only_links_work_without_a_tenant_function(self):
+        assert log_in("root", is_superuser=True).get(HOME).status_code == 403
+        client = Client()
+        with self.modify_settings(MIDDLEWARE={"append": "django.contrib.auth.middleware.LoginRequiredMiddleware"}):
+            page = client.get(app.endpoints("acme").portal_link(HOME), follow=True)
+        assert (page.status_code, page.redirect_chain) == (200, [(HOME, 303)])
+        assert [(cookie["path"], cookie["httponly"]) for cookie in client.cookies.values()] == [(HOME[:-1], True)]
+
+    def test_invalid_options_name_the_setting(self):
+        for options in ({}, {"name": "Shop", "colour": "#000"}, {"name": "Shop", "color": "red"}):
+            with self.settings(REDRIVE={"PORTAL": options}), self.assertRaisesMessage(ImproperlyConfigured, "'PORTAL'"):
+                self.client.get(HOME)
