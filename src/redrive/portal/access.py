@@ -35,7 +35,8 @@ class Customer(NamedTuple):
 
     @property
     def tenant(self) -> str:
-        (tenant,) = self.actor.tenants or ()
+        assert self.actor.tenants is not None
+        (tenant,) = self.actor.tenants
         return tenant
 
     @property

@@ -64,7 +64,7 @@ class PageContext:
         defaults = {"confirmation": None, "dialog": None, "error": None}
         return HTMLResponse(_templates().get_template(template).render({**layout, **defaults, **variables}))
 
-    def message(self, message: messages.Message, reference: str | None = None) -> Response:
+    def message(self, message: messages.ErrorPage, reference: str | None = None) -> Response:
         """Render a page that needs no database. ``reference`` identifies a fault's log entry."""
         text = message.text.format(name=self.brand.name)
         response = self.render("message.html", title=message.title, text=text, reference=reference)

@@ -11,7 +11,7 @@ from redrive.errors import RateLimited, RedriveError
 from redrive.portal.formatting import count_of
 
 
-class Message(NamedTuple):
+class ErrorPage(NamedTuple):
     """A page that shows only a heading and an explanation. ``{name}`` in the text is the product's name."""
 
     status: int
@@ -19,21 +19,23 @@ class Message(NamedTuple):
     text: str
 
 
-NOT_FOUND: Final = Message(404, "Page not found", "It may have been removed, or it may belong to another account.")
-SIGNED_OUT: Final = Message(403, "You are signed out", "Open this page again from {name} to manage your webhooks.")
-LINK_EXPIRED: Final = Message(
+NOT_FOUND: Final = ErrorPage(404, "Page not found", "It may have been removed, or it may belong to another account.")
+SIGNED_OUT: Final = ErrorPage(403, "You are signed out", "Open this page again from {name} to manage your webhooks.")
+LINK_EXPIRED: Final = ErrorPage(
     403, "This link has expired", "Each link works once, for a short time. Open this page again from {name}."
 )
-LINK_FOR_OTHER_ACCOUNT: Final = Message(
+LINK_FOR_OTHER_ACCOUNT: Final = ErrorPage(
     409, "This link is for another account", "Switch to that account in {name}, then open this page again."
 )
-ACCOUNT_CHANGED: Final = Message(
+ACCOUNT_CHANGED: Final = ErrorPage(
     409, "You have switched accounts", "Nothing was changed, because the form was opened in a different account."
 )
-CROSS_SITE: Final = Message(403, "The request was blocked", "Nothing was changed. Reload the page and try again.")
-BAD_FORM: Final = Message(400, "The form could not be read", "Nothing was changed. Reload the page and try again.")
-FORM_TOO_LARGE: Final = Message(413, "The form is too large", "Nothing was changed. Shorten your input and try again.")
-SERVER_FAULT: Final = Message(500, "Something went wrong", "The problem is on our side. Try again in a few minutes.")
+CROSS_SITE: Final = ErrorPage(403, "The request was blocked", "Nothing was changed. Reload the page and try again.")
+BAD_FORM: Final = ErrorPage(400, "The form could not be read", "Nothing was changed. Reload the page and try again.")
+FORM_TOO_LARGE: Final = ErrorPage(
+    413, "The form is too large", "Nothing was changed. Shorten your input and try again."
+)
+SERVER_FAULT: Final = ErrorPage(500, "Something went wrong", "The problem is on our side. Try again in a few minutes.")
 
 _CONFIRMATIONS: Final = {
     "created": "The endpoint was added. Reveal its signing secret, then send an example to test it.",
@@ -70,7 +72,7 @@ def confirmation(query: Mapping[str, str]) -> str | None:
     done, count = query.get("done", ""), query.get("count", "")
     if done not in ("recovered", "recovered-part") or not re.fullmatch(r"[0-9]{1,6}", count):
         return _CONFIRMATIONS.get(done)
-    remainder = " More remain, so recover again when these have been sent." if done == "recovered-part" else ""
+    remainder = " More remain. Recover again to send them too." if done == "recovered-part" else ""
     if int(count) == 0 and not remainder:
         return "There are no missed events to recover in that period."
     return f"Sending {count_of(int(count), 'missed event')} again.{remainder}"
