@@ -28,6 +28,8 @@ from redrive.ledger.tx import Row, Tx
 
 PREFIX: Final = "redrive_"
 """Prefix that makes a leaked secret recognizable."""
+_PORTAL_PREFIX: Final = "portal_"
+"""Prefix of portal links and sessions, which customers see under the product's own name."""
 TOKEN_TTL_US: Final = 90 * 24 * HOUR
 SESSION_TTL_US: Final = 12 * HOUR
 LINK_TTL_US: Final = HOUR
@@ -251,8 +253,9 @@ def _insert_token(
     parent: int | None = None,
 ) -> tuple[str, str]:
     """Store a new token, link or session and return (secret, ID)."""
-    secret, token_id = PREFIX + secrets.token_urlsafe(32), to_text("tok", secrets.token_bytes(16))
     name, role, *restrictions = grant
+    prefix = _PORTAL_PREFIX if role is Role.CUSTOMER and kind != "token" else PREFIX
+    secret, token_id = prefix + secrets.token_urlsafe(32), to_text("tok", secrets.token_bytes(16))
     tenants, event_types = (None if restriction is None else json.dumps(restriction) for restriction in restrictions)
     columns = (token_id, kind, _digest(secret), str(name), role.label, tenants, now, str(actor), expires_at, parent)
     tx.run(sql("token_insert"), (*columns, event_types))
