@@ -49,6 +49,8 @@ from redrive.ledger.tx import Tx
 
 LIVE_DRIVES: Final = 200_000
 """Maximum number of unfinished deliveries for which a search uses their index. Above it, the scan is newest first."""
+_SMALL_DESTINATION: Final = 5_000
+"""Number of deliveries up to which it is cheap to scan all of a destination's, whatever other tenants have queued."""
 LEASE_US: Final = 3_600_000_000
 """Maximum duration of a lease."""
 Start = Literal["seq", "tenant", "destination", "event", "dead", "leased", "live"]
@@ -231,17 +233,26 @@ def _plan_search(
 
 def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start:
     """Choose the table or index from which the delivery search scans the fewest rows."""
+    only_unfinished = dispositions <= {Disposition.WAITING, Disposition.LEASED}
+    has_state_index = only_unfinished or dispositions == {Disposition.DEAD}
+    if has_state_index and filters.destination is not None and _is_small(tx, filters.destination):
+        return "destination"
     if dispositions == {Disposition.DEAD}:
         # Each dead delivery has exactly one dead letter that has not been replayed, and that table is small.
         return "dead"
     if dispositions == {Disposition.LEASED}:
         return "leased"
-    only_unfinished = dispositions <= {Disposition.WAITING, Disposition.LEASED}
     if only_unfinished and tx.rows(sql("count_live"), (LIVE_DRIVES + 1,))[0][0] <= LIVE_DRIVES:
         return "live"
     if filters.destination is not None:
         return "destination"
     return "tenant" if filters.tenant is not None else "seq"
+
+
+def _is_small(tx: Tx, destination: str) -> bool:
+    """Return whether a destination has at most ``_SMALL_DESTINATION`` deliveries."""
+    all_deliveries = _SearchPlan("destination", [], [], [], None, destination, None, None)
+    return _scan_boundary(tx, all_deliveries, _SMALL_DESTINATION) is None
 
 
 def _unary_plus(column: sa.Column[Any]) -> sa.ColumnElement[Any]:
@@ -319,6 +330,8 @@ def _postgres_statement(tx: Tx, plan: _SearchPlan) -> Select:
             states = lateral_lookup(state, "s", state.c.seq == dead.seq, *plan.states)
             root, order = sa.join(dead_letter, states, sa.true()), [dead.seq]
             where = [dead.state != DeadLetterState.REDRIVEN.value, *_within(dead.seq, plan)]
+            if plan.destination is not None:  # skips the lookups for other destinations' dead letters
+                where.append(unindexed(tx, dead.destination) == plan.destination)
         else:
             states = _unfinished_subquery(tx, plan)
             root, order = states, [states.c.place]
