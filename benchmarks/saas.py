@@ -38,6 +38,7 @@ SOURCE = Path(redrive.__file__).resolve().parents[2]
 WORKLOADS: dict[str, Callable[[Rig], Figures]] = {
     "burst": saas_webhooks.burst,
     "burst_one_destination": partial(saas_webhooks.burst, one_destination=True),
+    "burst_stored_secrets": partial(saas_webhooks.burst, stored_secrets=True),
     "burst_graphile": saas_webhooks.graphile_burst,
     "burst_sync": partial(saas_webhooks.burst, sync_handler=True),
     "hanging": partial(saas_webhooks.burst, hanging=True),

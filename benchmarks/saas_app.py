@@ -11,7 +11,8 @@ from worker_command import start_times
 
 from redrive import Context
 
-app = application(os.environ["BENCH_URL"], int(os.environ.get("BENCH_PORT", "0")))
+port, stored_secrets = int(os.environ.get("BENCH_PORT", "0")), bool(os.environ.get("BENCH_STORED_SECRETS"))
+app = application(os.environ["BENCH_URL"], port, stored_secrets=stored_secrets)
 started = start_times(Path.cwd())
 
 

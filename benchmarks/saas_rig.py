@@ -41,12 +41,15 @@ class RunFailed(RuntimeError):
     """A run produced no figures."""
 
 
-def application(url: str, port: int = 0) -> Redrive:
+def application(url: str, port: int = 0, *, stored_secrets: bool = False) -> Redrive:
     """Return an application with default settings, except that it may send webhooks to ``port`` on loopback."""
     from redrive import Redrive
     from redrive.webhooks.guard import AddressPolicy
 
-    return Redrive(url, address_policy=AddressPolicy.build(["127.0.0.0/8"], [port], True) if port else None)
+    app = Redrive(url, address_policy=AddressPolicy.build(["127.0.0.0/8"], [port], True) if port else None)
+    if stored_secrets:
+        app.configure_webhooks(secret_keys=[f"env:{SECRET_NAME}"])
+    return app
 
 
 def tenant_name(number: int) -> str:

@@ -66,6 +66,8 @@ ROWS = (
     Row("destinations", _BURST, "burst", "rate", 0.25, 0.7, ("burst_one_destination",), "One destination"),
     Row("graphile", _BURST, "burst", "rate", 0.7, 2, ("burst_graphile",), "graphile-worker"),
     Row("memory", "Peak worker memory in that run", "burst", "memory_mb", 200, 120),
+    Row("stored_secrets", "One event to each of 10,000 endpoints with stored secrets", "burst_stored_secrets", "rate",
+        0.9, None, ("burst",), "Secrets in environment variables"),
     Row("hanging", _HANGING, "hanging", "median_wait_s", 2, 1.2, ("burst",), "None hanging"),
     Row("hanging_sync", "The same, with a sync job handler registered", "hanging_sync", "median_wait_s", 2, 1.2,
         ("burst_sync",), "None hanging"),

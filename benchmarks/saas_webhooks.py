@@ -63,14 +63,27 @@ def _destinations(rig: Rig, tenants: int) -> str:
     return rig.template(f"destinations_{tenants}", add, rig.ledger())
 
 
-def _events(rig: Rig, tenants: int) -> str:
+def _endpoints(rig: Rig, tenants: int) -> str:
+    """Return a template in which each tenant has one endpoint, with its own stored secret."""
+
+    def create(url: str) -> None:
+        os.environ[SECRET_NAME] = SECRET
+        with application(url, rig.receiver.port, stored_secrets=True) as app:
+            for number in range(tenants):
+                app.endpoints(tenant_name(number)).create(rig.receiver.url(number))
+
+    return rig.template(f"endpoints_{tenants}", create, rig.ledger())
+
+
+def _events(rig: Rig, tenants: int, *, stored_secrets: bool = False) -> str:
     """Return a template with ``rig.tenants`` pending webhooks, spread over ``tenants`` tenants."""
 
     def publish(url: str) -> None:
         with application(url, rig.receiver.port) as app:
             _publish(app, rig.tenants, tenants)
 
-    return rig.template(f"events_{tenants}", publish, _destinations(rig, tenants))
+    parent = _endpoints(rig, tenants) if stored_secrets else _destinations(rig, tenants)
+    return rig.template(f"events_{parent}", publish, parent)
 
 
 def _measure_burst(rig: Rig, workers: Workers, expected: int) -> Figures:
@@ -95,12 +108,23 @@ def _measure_burst(rig: Rig, workers: Workers, expected: int) -> Figures:
     return figures
 
 
-def burst(rig: Rig, *, one_destination: bool = False, hanging: bool = False, sync_handler: bool = False) -> Figures:
+def burst(
+    rig: Rig,
+    *,
+    one_destination: bool = False,
+    hanging: bool = False,
+    sync_handler: bool = False,
+    stored_secrets: bool = False,
+) -> Figures:
     """Start a new worker on one pending event per tenant, or on as many events for one destination."""
-    with rig.database(_events(rig, 1 if one_destination else rig.tenants)) as url:
+    with rig.database(_events(rig, 1 if one_destination else rig.tenants, stored_secrets=stored_secrets)) as url:
         rig.receiver.reset(HANG_EVERY if hanging else 0)
         healthy = sum(not rig.receiver.hangs(endpoint) for endpoint in range(rig.tenants))
-        variables = {"BENCH_PORT": str(rig.receiver.port), "BENCH_SYNC_HANDLER": "1" if sync_handler else ""}
+        variables = {
+            "BENCH_PORT": str(rig.receiver.port),
+            "BENCH_SYNC_HANDLER": "1" if sync_handler else "",
+            "BENCH_STORED_SECRETS": "1" if stored_secrets else "",
+        }
         with rig.workers(REDRIVE_WORKER, url, **variables) as workers:
             return _measure_burst(rig, workers, healthy)
 

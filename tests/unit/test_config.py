@@ -58,9 +58,10 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "exclude_handler": [(f"{c},x.*", (c, "x.*")) for c in "abcde"],
     "log_format": [(form, form) for form in ("json", "text", "json", "text", "json")],
     "actor": [(f"{c}@host", f"{c}@host") for c in "abcde"],
+    "secret_keys": [(f"env:{c},file:/key", (f"env:{c}", "file:/key")) for c in "ABCDE"],
 }
 
-TABLES = {"limits", "breaker", "schedules", "recovery", "cleanup", "queues"}
+TABLES = {"limits", "breaker", "schedules", "recovery", "cleanup", "queues", "signature_formats", "endpoint_template"}
 """Settings that only a file can say."""
 
 

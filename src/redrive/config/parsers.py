@@ -13,6 +13,7 @@ from redrive.config.limits import format_table
 from redrive.domain.instants import read_instant
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.values import check_label, check_slug, duration_us
+from redrive.errors import InvalidInput
 from redrive.ledger.opening import check_url
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.queues.url import check_mechanism, redacted
@@ -181,7 +182,11 @@ def _parse_networks(raw: Any, name: str) -> tuple[str, ...]:
 
 
 def _parse_references(raw: Any, name: str) -> tuple[str, ...]:
-    return tuple(str(parse_ref(text, name)) for text in _strings(raw, name))
+    references = _strings(raw, name)
+    if not all(text.startswith(("env:", "file:")) for text in references):
+        hint = "put each key in an environment variable or a file, and list env:NAME or file:/absolute/path"
+        raise InvalidInput(f"{name} must list references, not the keys themselves", param=name, hint=hint)
+    return tuple(str(parse_ref(text, name)) for text in references)
 
 
 def _parse_ports(raw: Any, name: str) -> tuple[int, ...]:

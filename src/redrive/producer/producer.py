@@ -407,6 +407,7 @@ class Producer:
                 open transaction (the outbox pattern).
             destination: Name or ID of the only destination or endpoint that gets the event, if it subscribes to the
                 event type. To send an event to several destinations one by one, use a different ``event_id`` for each.
+                The ID of a removed destination is accepted, and gets no delivery.
 
         Returns:
             The event ID, the delivery IDs, and whether this call created the event.

@@ -49,8 +49,9 @@ class WebhookRegistry(HandlerRegistry):
     def signer(self, name: str) -> Callable[[F], F]:
         """Register a sync or async function that returns the headers to add to a webhook, such as an OAuth 2 token.
 
-        The function receives an :class:`~redrive.OutgoingWebhook`. If it raises an exception, nothing is sent and the
-        delivery waits.
+        The function receives an :class:`~redrive.OutgoingWebhook` before every attempt, so cache any token. If it
+        raises an exception or exceeds the destination's total timeout, nothing is sent, and the delivery waits without
+        using an attempt. A sync function runs in a new thread, in up to four concurrent calls per tenant.
 
         Args:
             name: The name to list in the ``signatures`` of a destination, an endpoint or the endpoint template.
@@ -65,7 +66,7 @@ class WebhookRegistry(HandlerRegistry):
 
         check_scheme_name(name)
         if name in self._schemes:
-            raise ConfigError(f"there is already a signature format {name!r}", param="name")
+            raise ConfigError(f"there is already a signature format {name!r}", param="name", hint="choose another name")
 
         def register(function: F) -> F:
             self._schemes = {**self._schemes, name: function}

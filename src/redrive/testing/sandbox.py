@@ -76,7 +76,8 @@ class Sandbox:
 
     Nothing runs until you call :meth:`drain`. Handlers then run as they do in a worker: payloads pass through JSON,
     attempts are counted and failures are retried. Schedules are paused; trigger one with ``app.schedules.run(name)``.
-    The application's message brokers are not contacted. Waiting for a job's result also drains the sandbox.
+    The application's message brokers are not contacted, and a temporary key replaces its ``secret_keys``. Waiting for
+    a job's result also drains the sandbox.
 
     Args:
         app: The application. It can be in only one sandbox at a time.
@@ -112,6 +113,8 @@ class Sandbox:
                 for name, queue_settings in app.queues.items()
             }
         )
+        if app._secret_keys:
+            app.configure_webhooks(secret_keys=secrets.token_hex(32))
         app._clock = self.clock
         app._random = lambda: 0.5
         app._drain_sandbox = self._drain_for_result
@@ -299,6 +302,7 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
     "_random",
     "_address_policy",
     "_drain_sandbox",
+    "_secret_keys",
 )
 """Application attributes that a sandbox replaces and restores."""
 

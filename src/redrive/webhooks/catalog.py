@@ -123,7 +123,7 @@ class DestinationCache:
         limit: int = MAX_CACHED,
         signing: SigningConfig | None = None,
     ) -> None:
-        self._signing = signing or SigningConfig()
+        self.signing = signing or SigningConfig()
         self._ledger = ledger
         self._address_policy = guard
         self._clock = clock
@@ -210,8 +210,7 @@ class DestinationCache:
                 entry.record.parse(),
                 self._address_policy,
                 self._secrets,
-                schemes=self._signing.schemes,
-                stored=entry.record.stored_secrets(self._signing.keys) if entry.record.ciphertexts else None,
+                stored=entry.record.stored_secrets(self.signing.keys) if entry.record.ciphertexts else None,
             )
         return entry.compiled
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
-from dataclasses import replace
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Final
 
@@ -16,19 +15,11 @@ from redrive.ledger.tables.secret_expiry import rotation_hint
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import resolve_headers
 from redrive.webhooks.model import Destination
-from redrive.webhooks.observation import Response
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, parse_ref
 from redrive.webhooks.sender.request import Guard, HttpEndpoint, RequestTemplate
 from redrive.webhooks.settings import DestinationSettings
-from redrive.webhooks.signature_formats import (
-    PRESETS,
-    STANDARD,
-    OutgoingWebhook,
-    Scheme,
-    check_known,
-    signature_headers,
-)
+from redrive.webhooks.signature_formats import STANDARD
 from redrive.webhooks.signing import Signer
 from redrive.webhooks.stored_secrets import StoredSecrets
 from redrive.webhooks.url import parse_url
@@ -68,7 +59,6 @@ class CompiledDestination:
         secrets: SecretCache,
         clock: Callable[[], float] = time.monotonic,
         *,
-        schemes: Mapping[str, Scheme] = PRESETS,
         stored: StoredSecrets | None = None,
     ) -> None:
         settings = destination.settings
@@ -81,7 +71,6 @@ class CompiledDestination:
         """
         self.uses_standard = STANDARD in settings.signatures
         self.uses_other_schemes = settings.signatures != (STANDARD,)
-        self._schemes = schemes
         self._stored = stored
         self._secrets = secrets
         self._clock = clock
@@ -136,22 +125,9 @@ class CompiledDestination:
             self._resolve(ref).reveal().decode("utf-8", "surrogateescape") for ref in self._current_refs(now_us)
         )
 
-    async def signature_headers(self, webhook: OutgoingWebhook) -> list[tuple[bytes, bytes]]:
-        """Return the headers of the schemes other than Standard Webhooks, or raise ``SecretUnavailable``."""
-        names = [name for name in self.settings.signatures if name != STANDARD]
-        try:
-            check_known(names, self._schemes)
-            schemes = [self._schemes[name] for name in names]
-            return await signature_headers(
-                schemes, webhook, self.settings.timeouts.total, with_standard=self.uses_standard
-            )
-        except Exception as exc:
-            problem = exc.message if isinstance(exc, InvalidInput) else f"it raised {type(exc).__name__}"
-            raise SecretUnavailable(f"cannot sign with {', '.join(names)}: {problem}", param="signatures") from None
-
-    def without_secrets(self, response: Response) -> Response:
-        """Mask the destination's stored secrets in a response's body, because error pages often echo the request."""
-        return response if self._stored is None else replace(response, body=self._stored.mask(response.body))
+    def stored_values(self) -> list[bytes]:
+        """Return the stored secrets that have been decrypted for its requests."""
+        return [] if self._stored is None else self._stored.resolved_values()
 
     def _resolve(self, ref: SecretRef) -> Secret:
         if ref.kind == "stored" and self._stored is not None:

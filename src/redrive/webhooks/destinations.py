@@ -120,7 +120,7 @@ class Destinations:
             raise incomplete_url()
         permit_settings(actor, DestinationSettings(settings.url), settings)
         settings.target(self._guard)
-        refuse_malformed_secrets(settings)
+        refuse_malformed_secrets(settings, None, self._signing.schemes)
         destination_id = new_destination_id()
 
         def write(tx: Tx, now: int) -> Destination:
@@ -228,7 +228,8 @@ class Destinations:
                 permit_settings(actor, load(tx, row).settings, settings)
             settings.target(self._guard)
             previous = _readable_settings(tx, row)
-            refuse_malformed_secrets(settings, previous)  # after the privilege check, because it reads the secrets
+            # After the privilege check, because it reads the secrets.
+            refuse_malformed_secrets(settings, previous, self._signing.schemes)
             updated_row = update_destination(tx, now, row, previous, settings, actor=actor, reason=reason)
             return load(tx, updated_row)
 

@@ -17,6 +17,7 @@ from redrive.domain.identity import attempt_id, to_text
 from redrive.domain.outcome import (
     OWN_FAULT,
     Category,
+    Flag,
     Outcome,
     OutcomeKind,
     mark_no_effect,
@@ -27,7 +28,10 @@ from redrive.errors import InvalidInput
 from redrive.process.failpoint import hit
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.compiled import STANDARD_HEADERS
+from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.observation import Fault, Response, TransportFailure
+from redrive.webhooks.outcomes import excerpt
+from redrive.webhooks.scheme_signer import SchemeHeaders, SchemeSigner
 from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.sender import PreparedRequest, Sender
 from redrive.webhooks.signature_formats import OutgoingWebhook
@@ -41,6 +45,9 @@ _UNSUBSCRIBED: Final = Outcome(OutcomeKind.PERMANENT, Category.POLICY)
 _UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 _UNREADABLE: Final = Outcome(OutcomeKind.DEFERRED, Category.UNDECODABLE)
 _PAYLOAD_INVALID: Final = Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
+_AWAITING_SIGNATURE: Final = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
+"""A key or signing function is unavailable. This never counts as an attempt, however long it lasts."""
+_NO_SCHEME_HEADERS: Final = SchemeHeaders()
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +121,7 @@ class WebhookHandler:
         self._clock = clock
         self._catalog = catalog
         self._sender = sender
+        self._scheme_signer = SchemeSigner(catalog.signing.schemes)
         self._confirms = confirms
         self._on_gone = on_gone
         self._on_probe_result = on_tried or _ignore_probe
@@ -160,16 +168,19 @@ class WebhookHandler:
                 if verdict is not None:
                     return verdict
                 was_confirm_called = True
+            added = _NO_SCHEME_HEADERS
+            if destination.uses_other_schemes:
+                added = await self.scheme_headers(lease, destination, body)
             request_span = None if tracing.active is None else tracing.active.call(*destination.address)
-            request = (
-                await self.signed_request(lease, destination, body, guard, request_span)
-                if destination.uses_other_schemes
-                else self.request(lease, destination, body, guard, request_span)
-            )
+            request = self.request(lease, destination, body, guard, request_span, added.headers)
         except SecretUnavailable as exc:
             _log.error("destination %s: %s", lease.destination, exc)
+            if destination.destination.is_endpoint or destination.uses_other_schemes:
+                if was_confirm_called:  # the attempt has started, so it is recorded instead of deferred
+                    return mark_no_effect(replace(_AWAITING_SIGNATURE, kind=OutcomeKind.RETRYABLE))
+                return _AWAITING_SIGNATURE
             return mark_no_effect(OWN_FAULT) if was_confirm_called else OWN_FAULT
-        outcome = await self._send(lease, destination, request, guard, is_probe=is_probe)
+        outcome = await self._send(lease, destination, request, guard, added.credentials, is_probe=is_probe)
         if request_span is not None:
             request_span.end(outcome)
         # None means the lease has probably expired. Still try to record the confirm function's result.
@@ -195,6 +206,7 @@ class WebhookHandler:
         destination: CompiledDestination,
         request: PreparedRequest,
         guard: LeaseGuard,
+        credentials: Sequence[bytes],
         *,
         is_probe: bool,
     ) -> Outcome | None:
@@ -210,9 +222,14 @@ class WebhookHandler:
         except (_LeaseGone, Withdrawn):
             return None
         hit("send.after")
-        if destination.settings.excerpt and isinstance(observation, Response) and observation.body:
-            observation = destination.without_secrets(observation)
-        outcome = destination.table.classify(observation, self._clock(), destination.settings.excerpt)
+        outcome = destination.table.classify(observation, self._clock(), 0)
+        if (
+            destination.settings.excerpt
+            and isinstance(observation, Response)
+            and outcome.kind is not OutcomeKind.DELIVERED
+        ):
+            body = mask_echoes(observation.body, [*destination.stored_values(), *credentials])
+            outcome = replace(outcome, excerpt=excerpt(body, destination.settings.excerpt))
         if isinstance(observation, TransportFailure):
             if observation.fault is Fault.OURS:
                 _log.error(
@@ -239,16 +256,9 @@ class WebhookHandler:
                 _log.exception("destination %s returned 410 Gone and could not be disabled", lease.destination)
         return outcome
 
-    async def signed_request(
-        self,
-        lease: Lease,
-        destination: CompiledDestination,
-        body: bytes,
-        guard: LeaseGuard,
-        span: tracing.RequestSpan | None = None,
-    ) -> PreparedRequest:
-        """Build the request with the headers of all its signature schemes. Raises :class:`SecretUnavailable`."""
-        now_us = self._clock()
+    async def scheme_headers(self, lease: Lease, destination: CompiledDestination, body: bytes) -> SchemeHeaders:
+        """Return the headers of the schemes other than Standard Webhooks. Raises :class:`SecretUnavailable`."""
+        settings, now_us = destination.settings, self._clock()
         webhook = OutgoingWebhook(
             to_text("dlv", lease.delivery_id),
             now_us // 1_000_000,
@@ -257,11 +267,11 @@ class WebhookHandler:
             lease.tenant,
             lease.destination,
             lease.attempt,
-            destination.settings.url,
+            settings.url,
             body,
             destination.secret_texts(now_us),
         )
-        return self.request(lease, destination, body, guard, span, await destination.signature_headers(webhook))
+        return await self._scheme_signer.sign(settings.signatures, webhook, settings.timeouts.total)
 
     def request(
         self,

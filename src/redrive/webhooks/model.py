@@ -89,7 +89,7 @@ class DestinationRecord(NamedTuple):
 
     def stored_secrets(self, keys: SecretKeys) -> StoredSecrets:
         """Return the destination's stored secrets."""
-        pairs = (item.split(":") for item in self.ciphertexts.split())
+        pairs = (item.split(":", 1) for item in self.ciphertexts.split())
         rows = [(int(number), ciphertext) for number, ciphertext in pairs]
         return StoredSecrets(keys, self.row.tenant, self.row.destination_id, rows)
 

@@ -7,7 +7,7 @@ import json
 import secrets
 import time
 from collections.abc import Awaitable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.domain.delivery import Lease
@@ -20,9 +20,10 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
+from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import WebhookHandler
-from redrive.webhooks.observation import Observation, TransportFailure
+from redrive.webhooks.observation import Observation, Response, TransportFailure
 from redrive.webhooks.sender import Sender
 from redrive.webhooks.signing_config import SigningConfig
 
@@ -137,12 +138,17 @@ async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledD
     sender = Sender()
     try:
         handler = WebhookHandler(catalog, sender, {}, ignore_gone)
-        request = await handler.signed_request(lease, compiled, lease.payload, _NoLease())
+        added = await handler.scheme_headers(lease, compiled, lease.payload)
+        request = handler.request(lease, compiled, lease.payload, _NoLease(), None, added.headers)
         started_at = time.monotonic()
         observation = await sender.send(request)
         duration_us = int((time.monotonic() - started_at) * 1e6)
     finally:
         await sender.close()
+    if isinstance(observation, Response):
+        credentials = [*compiled.stored_values(), *added.credentials]
+        headers = tuple((name, mask_echoes(value, credentials)) for name, value in observation.headers)
+        observation = replace(observation, headers=headers, body=mask_echoes(observation.body, credentials))
     return ProbeResult(observation, compiled.table.classify(observation, time.time_ns() // 1000, 0), duration_us)
 
 

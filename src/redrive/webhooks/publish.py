@@ -10,7 +10,6 @@ from datetime import datetime
 from functools import lru_cache
 from typing import Any, Final
 
-from redrive.access import lookup
 from redrive.domain import identity, keyless
 from redrive.domain.delivery import EventToInsert, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
@@ -18,8 +17,9 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json, check_json_bytes
 from redrive.domain.values import check_event_type, check_label, utc_us
-from redrive.errors import InvalidInput, PayloadTooLarge
+from redrive.errors import InvalidInput, NotFound, PayloadTooLarge
 from redrive.ledger.base import FanOutOf
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 from redrive.webhooks.catalog import FanOut
 
@@ -85,12 +85,22 @@ def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
 
 def resolve_destinations(tx: Tx, events: Sequence[EventToInsert]) -> list[EventToInsert]:
     """Replace each event's destination with its ID. Raises :class:`NotFound` unless the event's tenant owns it."""
-    ids = {
-        (tenant, name): lookup.resolve_destination(tx, "library", name, str(tenant)).destination_id
-        for tenant, name in {(event.tenant, event.destination) for event in events}
-        if name is not None
-    }
-    return [event._replace(destination=ids.get((event.tenant, event.destination or ""))) for event in events]
+    targets = {(event.tenant, event.destination) for event in events}
+    ids = {(tenant, name): None if name is None else _destination_id(tx, tenant, name) for tenant, name in targets}
+    return [event._replace(destination=ids[event.tenant, event.destination]) for event in events]
+
+
+def _destination_id(tx: Tx, tenant: str, name: str) -> str:
+    row = destinations.find(tx, name) if name.startswith("dst_") else None
+    if row is None or row.tenant != tenant:
+        row = destinations.find_by_name(tx, tenant, name)
+    if row is None:
+        raise NotFound(
+            f"tenant {tenant!r} has no destination {name!r}",
+            param="destination",
+            hint="nothing was published; pass the name or ID of one of that tenant's destinations or endpoints",
+        )
+    return row.destination_id
 
 
 def _identify(event: Event) -> tuple[bytes, Key]:

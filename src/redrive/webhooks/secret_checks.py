@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
+from redrive.domain.options import errors_at
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, warning
@@ -16,15 +17,17 @@ from redrive.ledger.tx import Tx
 from redrive.webhooks.headers import is_header_value
 from redrive.webhooks.secrets import Secret, SecretUnavailable, is_stored_ref, looks_like_ref, parse_ref, read_value
 from redrive.webhooks.settings import DestinationSettings
-from redrive.webhooks.signature_formats import PRESETS, STANDARD
+from redrive.webhooks.signature_formats import PRESETS, STANDARD, Scheme, SignatureFormat, check_known
 from redrive.webhooks.signing import Signer
 
 _MAX_LISTED: Final = 5
 """Maximum number of destinations that a finding names."""
 
 
-def refuse_malformed_secrets(settings: DestinationSettings, previous: DestinationSettings | None = None) -> None:
-    """Raise :class:`InvalidInput` if a secret can be read on this host and its value cannot be used.
+def refuse_malformed_secrets(
+    settings: DestinationSettings, previous: DestinationSettings | None = None, schemes: Mapping[str, Scheme] = PRESETS
+) -> None:
+    """Raise :class:`InvalidInput` for an unknown signature scheme, or a secret that this host can read but not use.
 
     A reference that cannot be read is accepted, because it may resolve only on the workers. So are the references in
     ``previous``, so that a malformed secret does not prevent its own rotation or an unrelated change.
@@ -32,8 +35,14 @@ def refuse_malformed_secrets(settings: DestinationSettings, previous: Destinatio
     This reads the host's environment and files, so authorize the caller first.
     """
     unchanged = set() if previous is None else set(_references(previous))
-    if not settings.secrets and not PRESETS.keys().isdisjoint(settings.signatures):
-        raise InvalidInput("a signature format requires a signing secret", param="secrets")
+    if previous is not None and settings.signatures != previous.signatures:
+        unchanged = {reference for reference in unchanged if reference[0] != "secrets"}
+    if previous is None or settings.signatures != previous.signatures:
+        with errors_at():
+            check_known(settings.signatures, schemes)
+    formats = [scheme for name in settings.signatures if isinstance(scheme := schemes.get(name), SignatureFormat)]
+    if formats and not settings.secrets:
+        raise InvalidInput("a signature format requires a signing secret", param="secrets", hint="add one to secrets")
     for param, ref in _references(settings):
         if is_stored_ref(ref):
             raise InvalidInput(
@@ -45,6 +54,8 @@ def refuse_malformed_secrets(settings: DestinationSettings, previous: Destinatio
             try:
                 if STANDARD in settings.signatures:
                     Signer([secret], text_keys=settings.allows_text_keys)
+                for signature_format in formats:
+                    signature_format.key(secret.reveal().decode("utf-8", "surrogateescape"))
             except InvalidInput as exc:
                 hint = exc.hint or "--generate-secret FILE creates a valid secret"
                 raise InvalidInput(f"the secret {ref} cannot be used: {exc.message}", param=param, hint=hint) from None

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive.domain.options import errors_at
 from redrive.errors import ConfigError
-from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, looks_like_ref, parse_ref
+from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, parse_ref
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -35,7 +35,7 @@ class SecretKeys:
     """
 
     def __init__(self, keys: str | Sequence[str] = ()) -> None:
-        self._sources = tuple(map(_parse_source, [keys] if isinstance(keys, str) else keys))
+        self._sources = tuple(map(_parse_source, keys if isinstance(keys, list | tuple) else [keys]))
         self._references = SecretCache()
         self._derived: dict[bytes, _Key] = {}
 
@@ -51,6 +51,14 @@ class SecretKeys:
         """Return the IDs of the keys that this process can read."""
         return {key.id for key in self._readable()}
 
+    def explain_missing_key(self) -> str:
+        """Return the likely reason that a ciphertext's key is not among :meth:`readable_ids`."""
+        try:
+            key_ids = [self._load(source).id for source in self._sources]
+        except SecretUnavailable as exc:
+            return exc.message
+        return f"secret_keys has only {', '.join(key_ids)}" if key_ids else "this process has no secret_keys"
+
     def encrypt(self, value: bytes, context: bytes) -> str:
         """Return a ciphertext that can be decrypted only with the same ``context``."""
         key, nonce = self._current(), os.urandom(_NONCE_BYTES)
@@ -62,7 +70,7 @@ class SecretKeys:
         key = next((key for key in self._readable() if key.id == key_id), None)
         if key is None:
             raise SecretUnavailable(
-                f"a stored secret needs the key {key_id}, which is not among this process's readable secret_keys",
+                f"a stored secret needs the key {key_id}, but {self.explain_missing_key()}",
                 param="secret_keys",
                 hint="give every process the same secret_keys, and keep an old key until redrive ledger rekey has run",
             )
@@ -104,7 +112,7 @@ class SecretKeys:
 
 
 def _parse_source(entry: object) -> SecretRef | Secret:
-    if isinstance(entry, str) and looks_like_ref(entry):
+    if isinstance(entry, str) and entry.startswith(("env:", "file:")):
         with errors_at(param="secret_keys", kind=ConfigError):
             return parse_ref(entry)
     if not isinstance(entry, str) or len(entry.strip()) < MIN_KEY_LENGTH:

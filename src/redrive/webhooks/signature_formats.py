@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import hmac
-import inspect
 from base64 import b64encode, urlsafe_b64encode
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from string import Formatter
 from types import MappingProxyType
@@ -108,7 +106,7 @@ class SignatureFormat:
         for name, read in SIGNATURE_FORMAT_OPTIONS.items():
             object.__setattr__(self, name, read(getattr(self, name), name))
         if not self.header:
-            raise InvalidInput("a signature format requires the name of its header", param="header")
+            raise InvalidInput("header is required", param="header", hint="set the name of the signature's header")
         _check_template(self.content, "content", "body")
         _check_template(self.value, "value", "signature")
         _check_template(self.prefix, "prefix")
@@ -202,10 +200,13 @@ Scheme = SignatureFormat | SignFunction
 
 def parse_formats(table: Mapping[str, Any]) -> dict[str, SignatureFormat]:
     """Parse the ``signature_formats`` table, whose values may already be formats. Raises :class:`ConfigError`."""
+    if not isinstance(table, Mapping):
+        hint = 'for example {"legacy": {"header": "X-Signature"}}'
+        raise ConfigError("signature_formats must map names to formats", param="signature_formats", hint=hint)
     formats = {}
     for name, options in table.items():
-        check_scheme_name(name)
         with errors_at(f"signature_formats.{name}", param="signature_formats", kind=ConfigError):
+            check_scheme_name(name)
             is_parsed = isinstance(options, SignatureFormat)
             formats[name] = options if is_parsed else SignatureFormat(**read_table(options, SIGNATURE_FORMAT_OPTIONS))
     return formats
@@ -214,7 +215,9 @@ def parse_formats(table: Mapping[str, Any]) -> dict[str, SignatureFormat]:
 def check_scheme_name(name: str) -> None:
     """Raise :class:`InvalidInput` unless an application can give this name to a format or function."""
     if check_slug(name, "name") in (STANDARD, *PRESETS):
-        raise ConfigError(f"{name!r} is the name of a built-in signature format", param="name")
+        raise ConfigError(
+            f"{name!r} is the name of a built-in signature format", param="name", hint="choose another name"
+        )
 
 
 def read_signatures(raw: object, param: str = "signatures") -> tuple[str, ...]:
@@ -226,36 +229,15 @@ def read_signatures(raw: object, param: str = "signatures") -> tuple[str, ...]:
 
 
 def check_known(names: Collection[str], schemes: Mapping[str, Scheme]) -> None:
-    """Raise :class:`ConfigError` if a name is neither ``standard`` nor in ``schemes``."""
+    """Raise :class:`ConfigError` if a name is neither ``standard`` nor in ``schemes``, or clashes with ``standard``."""
     for name in names:
-        if name != STANDARD and name not in schemes:
+        scheme = schemes.get(name)
+        if isinstance(scheme, SignatureFormat) and STANDARD in names:
+            hint = f"remove {STANDARD} from signatures, or rename the header"
+            if any(header.lower().startswith("webhook-") for header in (scheme.header, *scheme.headers)):
+                message = f"signature format {name!r} sets a webhook-* header, which Standard Webhooks reserves"
+                raise ConfigError(message, param="signatures", hint=hint)
+        if scheme is None and name != STANDARD:
             fallback = f"add it to signature_formats, or register a function with @app.signer({name!r})"
             hint = did_you_mean(name, [STANDARD, *schemes], fallback)
             raise ConfigError(f"this application has no signature format {name!r}", param="signatures", hint=hint)
-
-
-async def signature_headers(
-    schemes: Sequence[Scheme], webhook: OutgoingWebhook, timeout_s: float, *, with_standard: bool
-) -> list[tuple[bytes, bytes]]:
-    """Return the headers that ``schemes`` add to a request. A later scheme's header replaces an earlier one."""
-    headers: dict[str, tuple[bytes, bytes]] = {}
-    for scheme in schemes:
-        if isinstance(scheme, SignatureFormat):
-            added: Mapping[str, str] = scheme.sign(webhook)
-        else:
-            async with asyncio.timeout(timeout_s):
-                added = await _call(scheme, webhook)
-        for name, value in added.items():
-            check_signature_header(name, value, with_standard=with_standard)
-            headers[name.lower()] = (name.encode(), value.encode())
-    return list(headers.values())
-
-
-async def _call(function: SignFunction, webhook: OutgoingWebhook) -> Mapping[str, str]:
-    """Call a signing function. A synchronous one runs in a thread, because it may request a token."""
-    is_async = inspect.iscoroutinefunction(function)
-    result = function(webhook) if is_async else await asyncio.to_thread(function, webhook)
-    headers = await result if inspect.isawaitable(result) else result
-    if not isinstance(headers, Mapping) or not headers:
-        raise InvalidInput("a signing function must return at least one header, as a dict")
-    return headers

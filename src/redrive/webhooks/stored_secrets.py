@@ -7,7 +7,6 @@ with the value, so a row that is copied to another destination cannot be decrypt
 from __future__ import annotations
 
 import json
-from base64 import b64decode
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -26,8 +25,6 @@ from redrive.webhooks.secret_keys import KEY_ID_LENGTH, SecretKeys
 from redrive.webhooks.secrets import Secret, SecretUnavailable, stored_ref
 
 _BATCH_SIZE: Final = 500
-_MIN_MASKED_BYTES: Final = 5
-"""Shorter values, such as a version number, would match ordinary text."""
 
 
 class StoredSecrets:
@@ -62,13 +59,9 @@ class StoredSecrets:
             return self.resolve(ref) is not None
         return False
 
-    def mask(self, body: bytes) -> bytes:
-        """Replace the values that have been resolved, and the credentials inside them, with ``***``."""
-        parts = {part for secret in self._values.values() for part in _credential_parts(secret.reveal())}
-        for part in sorted(parts, key=len, reverse=True):
-            if len(part) >= _MIN_MASKED_BYTES:
-                body = body.replace(part, b"***")
-        return body
+    def resolved_values(self) -> list[bytes]:
+        """Return the values that :meth:`resolve` has decrypted."""
+        return [secret.reveal() for secret in self._values.values()]
 
     def add(self, tx: Tx, value: str) -> str:
         """Encrypt and store a value, and return its reference."""
@@ -80,17 +73,10 @@ class StoredSecrets:
 
     def keep_only(self, tx: Tx, refs: Iterable[str]) -> None:
         """Delete every secret except those in ``refs``."""
-        for ref in self._ciphertexts.keys() - set(refs):
-            tx.run(sql("stored_secret_delete"), (self._destination_id, self._ciphertexts.pop(ref)[0]))
-
-
-def _credential_parts(value: bytes) -> list[bytes]:
-    """Return a value, its token if it has a scheme such as ``Bearer``, and the user and password of ``Basic``."""
-    scheme, _, token = value.rpartition(b" ")
-    with suppress(ValueError):
-        if scheme.lower() == b"basic":
-            return [value, token, *b64decode(token).split(b":", 1)]
-    return [value, token]
+        unused = [self._ciphertexts.pop(ref)[0] for ref in self._ciphertexts.keys() - set(refs)]
+        for number in sorted(unused):  # the order in which rekey locks the rows
+            self._values.pop(stored_ref(number), None)
+            tx.run(sql("stored_secret_delete"), (self._destination_id, number))
 
 
 def _context(tenant: str, destination_id: str, number: int) -> bytes:
@@ -149,7 +135,8 @@ def check_keys(ledger: Ledger, keys: SecretKeys) -> list[CheckResult]:
     name = "secret keys"
     if missing := sorted(counts.keys() - keys.readable_ids()):
         problem = f"{sum(map(counts.__getitem__, missing)):,} stored secrets need a missing key: {', '.join(missing)}"
-        return [failed(name, problem, "add the key to secret_keys; deliveries that need it wait until then")]
+        advice = "add the key to secret_keys; deliveries that need it wait until then"
+        return [failed(name, f"{problem}; {keys.explain_missing_key()}", advice)]
     try:
         current_id = keys.current_id
     except RedriveError as exc:

@@ -141,3 +141,15 @@ LANGUAGE sql AS $$
                                  as_outcome, as_category, as_status, as_retry_after, as_flags, as_location,
                                  as_ambiguous, as_cause, as_policy) f
 $$;
+
+-- A call of the previous publish_2 that waits for the migration's lock continues with its old body, which calls this.
+CREATE OR REPLACE FUNCTION {schema}.known_events_1(ids bytea)
+RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea) LANGUAGE plpgsql
+SET enable_seqscan = off SET plan_cache_mode = force_custom_plan SET jit = off AS $$
+BEGIN
+  RETURN QUERY
+  SELECT k.o, x.event_seq, x.accepted_at, x.event_type, x.payload_hash
+  FROM generate_series(1, length(ids) / 16) k (o)
+  JOIN {schema}.event x ON x.event_id = substr(ids, 16 * k.o - 15, 16);
+END
+$$;

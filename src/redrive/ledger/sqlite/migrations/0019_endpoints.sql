@@ -44,7 +44,7 @@ ALTER TABLE event ADD COLUMN destination TEXT;    -- its only destination; null:
 
 -- SQLite cannot alter a CHECK constraint, so the table is rebuilt to allow the customer role. It is copied aside instead
 -- of renamed, because a rename fails if one of the application's own views is broken.
-CREATE TABLE operator_token_copy AS SELECT * FROM operator_token;
+CREATE TEMP TABLE operator_token_copy AS SELECT * FROM operator_token;
 DROP TABLE operator_token;
 CREATE TABLE operator_token (
   operator_token INTEGER NOT NULL PRIMARY KEY,
@@ -62,5 +62,5 @@ CREATE TABLE operator_token (
   ended_by    TEXT,
   event_types TEXT                            -- JSON; null: all
 ) STRICT;
-INSERT INTO operator_token SELECT * FROM operator_token_copy;
-DROP TABLE operator_token_copy;
+INSERT INTO operator_token SELECT * FROM temp.operator_token_copy;
+DROP TABLE temp.operator_token_copy;

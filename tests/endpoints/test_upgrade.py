@@ -1,0 +1,102 @@
+"""Earlier ledgers gain endpoints without losing data, and earlier workers leave endpoints' deliveries alone."""
+
+import json
+import sqlite3
+import subprocess
+from contextlib import closing
+
+import pytest
+from standardwebhooks import Webhook
+from tests.acceptance.cli_rig import LOCAL, command, environment, receiver
+from tests.acceptance.test_ledger_copy import execute
+from tests.compatibility import record
+from tests.endpoints.rig import KEY, Saas
+
+from redrive import DestinationSettings, Redrive
+from redrive.auth.tokens import Tokens
+from redrive.domain.actor import Role
+
+pytestmark = pytest.mark.promise("deploy-earlier-ledger")
+APPLICATION_SCHEMA = """
+CREATE TABLE operator_token_copy (note TEXT);
+INSERT INTO operator_token_copy VALUES ('mine');
+CREATE VIEW token_names AS SELECT actor FROM operator_token;
+CREATE TABLE deleted (id INTEGER);
+CREATE VIEW broken AS SELECT id FROM deleted;
+DROP TABLE deleted;
+"""
+APPLICATION_OBJECTS = "SELECT * FROM sqlite_schema WHERE name IN ('operator_token_copy', 'token_names', 'broken')"
+
+
+def test_rebuilding_the_sqlite_token_table_keeps_its_rows_and_the_applications_objects(tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
+        connection.executescript((record.ROOT / "tests/compatibility/0.5.0/sqlite.sql").read_text(encoding="utf-8"))
+        connection.executescript(APPLICATION_SCHEMA)
+    execute(
+        url,
+        "INSERT INTO operator_token VALUES "
+        """(900, 'tok_900', 'session', x'00ff', '123', 'viewer', '["acme"]', 1, 'root', 2, 7, 3, 'root', '["a.*"]')""",
+    )
+    queries = [APPLICATION_OBJECTS, *(f"SELECT * FROM {name}" for name in ("operator_token", "operator_token_copy"))]
+    queries += ["SELECT * FROM token_names", "SELECT name FROM sqlite_schema WHERE tbl_name = 'operator_token'"]
+    before = [execute(url, query) for query in queries]
+    with Redrive(url) as app:
+        app.init()
+    assert [execute(url, query) for query in queries] == before
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
+@pytest.mark.parametrize("release", record.commits(since="0.2.0"))
+def test_ledger_of_each_release_gains_endpoints_and_keeps_its_tokens(release, dialect, database, tmp_path, monkeypatch):
+    monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
+    url = database if dialect == "postgres" else f"sqlite:///{tmp_path}/shop.db"
+    released = released_command(release, url, tmp_path)
+    released("init")
+    has_tokens = release != "0.2.0"
+    if has_tokens:
+        token = json.loads(released("token", "create", "ci", "--role", "operator", "-o", "json"))["token"]
+    with receiver() as hooks, (saas := Saas(url, hooks)).app:
+        tokens = Tokens(saas.app.ledger)
+        if has_tokens:
+            assert tokens.authenticate(token).role is Role.OPERATOR
+        assert tokens.authenticate(tokens.create("acme", Role.CUSTOMER, tenants=["acme"])[0]).role is Role.CUSTOMER
+        saas.clock.advance(30)
+        endpoint = saas.acme.create(hooks.url("/"))
+        assert saas.publish(destination=endpoint.id).created
+        saas.work()
+        ((_, headers, body),) = hooks.seen
+        Webhook(endpoint.secret).verify(body, headers)
+
+
+@pytest.mark.full
+def test_previous_worker_defers_every_delivery_that_it_cannot_sign(saas, tmp_path):
+    released = released_command("0.6.0.dev0+1167db8", saas.url, tmp_path)
+    (tmp_path / "redrive.toml").write_text(LOCAL.format(port=saas.hooks.port))
+    saas.app.signer("token")(lambda webhook: {"X-Token": "1"})
+    endpoint = saas.acme.create(saas.hooks.url("/endpoint"), headers={"X-Plan": "gold"})
+    for name, signatures in (("plain", ("standard",)), ("function", ("token",))):
+        settings = DestinationSettings(saas.hooks.url(f"/{name}"), allow_http=True, signatures=signatures)
+        saas.app.destinations.add(name, settings, tenant="acme")
+    deliveries = saas.publish().deliveries
+    for _ in range(2):  # the second is a duplicate
+        released("publish", "order.paid", "{}", "--event-id", "old", "--tenant", "acme")
+    released("worker", "--burst")
+    assert [path for path, _, _ in saas.hooks.seen] == ["/plain"] * 2
+    states = sorted((view.disposition, view.attempt) for view in map(saas.app.operations.show, deliveries))
+    assert states == [("delivered", 1), ("waiting", 0), ("waiting", 0)]
+    saas.work(after="1m")
+    assert sorted(path for path, _, _ in saas.hooks.seen[2:]) == ["/endpoint", "/endpoint", "/function", "/function"]
+    for path, headers, body in saas.hooks.seen:
+        if path == "/endpoint":
+            Webhook(endpoint.secret).verify(body, headers)
+            assert headers["x-plan"] == "gold"
+
+
+def released_command(release, url, folder):
+    """Return a function that runs a release's command line, and returns its output."""
+    record.extract(record.commits()[release], folder / "source")
+
+    variables = environment(PYTHONPATH=str(folder / "source/src"), REDRIVE_LEDGER=url)
+    return lambda *arguments: subprocess.check_output(command(*arguments), cwd=folder, env=variables, timeout=120)
