@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 from standardwebhooks import Webhook
-from tests.acceptance.cli_rig import LOCAL, command, environment, receiver
+from tests.acceptance.cli_rig import LOCAL, command, environment, receiver, until
 from tests.acceptance.test_ledger_copy import execute
 from tests.compatibility import record
 from tests.endpoints.rig import KEY, Saas
@@ -52,11 +52,11 @@ def test_rebuilding_the_sqlite_token_table_keeps_its_rows_and_the_applications_o
 def test_ledger_of_each_release_gains_endpoints_and_keeps_its_tokens(release, dialect, database, tmp_path, monkeypatch):
     monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
     url = database if dialect == "postgres" else f"sqlite:///{tmp_path}/shop.db"
-    released = released_command(release, url, tmp_path)
-    released("init")
-    has_tokens = release != "0.2.0"
+    released = Release(release, url, tmp_path)
+    released.run("init")
+    has_tokens = release not in ("0.2.0", "0.3.0", "0.3.0+26d8899")
     if has_tokens:
-        token = json.loads(released("token", "create", "ci", "--role", "operator", "-o", "json"))["token"]
+        token = json.loads(released.run("token", "create", "--role", "operator", "-o", "json"))["token"]
     with receiver() as hooks, (saas := Saas(url, hooks)).app:
         tokens = Tokens(saas.app.ledger)
         if has_tokens:
@@ -71,32 +71,47 @@ def test_ledger_of_each_release_gains_endpoints_and_keeps_its_tokens(release, di
 
 
 @pytest.mark.full
-def test_previous_worker_defers_every_delivery_that_it_cannot_sign(saas, tmp_path):
-    released = released_command("0.6.0.dev0+1167db8", saas.url, tmp_path)
-    (tmp_path / "redrive.toml").write_text(LOCAL.format(port=saas.hooks.port))
-    saas.app.signer("token")(lambda webhook: {"X-Token": "1"})
-    endpoint = saas.acme.create(saas.hooks.url("/endpoint"), headers={"X-Plan": "gold"})
-    for name, signatures in (("plain", ("standard",)), ("function", ("token",))):
+def test_running_worker_of_the_previous_release_defers_every_delivery_that_it_cannot_sign(saas, tmp_path):
+    def add(name, signatures):
         settings = DestinationSettings(saas.hooks.url(f"/{name}"), allow_http=True, signatures=signatures)
         saas.app.destinations.add(name, settings, tenant="acme")
-    deliveries = saas.publish().deliveries
-    for _ in range(2):  # the second is a duplicate
-        released("publish", "order.paid", "{}", "--event-id", "old", "--tenant", "acme")
-    released("worker", "--burst")
-    assert [path for path, _, _ in saas.hooks.seen] == ["/plain"] * 2
-    states = sorted((view.disposition, view.attempt) for view in map(saas.app.operations.show, deliveries))
-    assert states == [("delivered", 1), ("waiting", 0), ("waiting", 0)]
-    saas.work(after="1m")
-    assert sorted(path for path, _, _ in saas.hooks.seen[2:]) == ["/endpoint", "/endpoint", "/function", "/function"]
+
+    released = Release("0.6.0.dev0+1167db8", saas.url, tmp_path)
+    (tmp_path / "redrive.toml").write_text(LOCAL.format(port=saas.hooks.port))
+    add("plain", ("standard",))
+    saas.publish()
+    with released.start("worker") as worker:
+        try:
+            until(lambda: saas.hooks.seen)
+            saas.app.signer("token")(lambda webhook: {"X-Token": "1"})
+            add("function", ("token",))
+            endpoint = saas.acme.create(saas.hooks.url("/endpoint"), headers={"X-Plan": "gold"})
+            saas.publish()
+            for _ in range(2):  # the second is a duplicate
+                released.run("publish", "order.paid", "{}", "--event-id", "old", "--tenant", "acme")
+            until(lambda: sum(view.deferrals > 0 for view in saas.app.operations.search().items) == 4)
+            until(lambda: len(saas.hooks.seen) >= 3)
+        finally:
+            worker.terminate()
+    assert [path for path, _, _ in saas.hooks.seen] == ["/plain"] * 3
+    saas.work(after="2m")
+    assert sorted(path for path, _, _ in saas.hooks.seen[3:]) == ["/endpoint", "/endpoint", "/function", "/function"]
     for path, headers, body in saas.hooks.seen:
+        assert headers["redrive-attempt"] == "0.1"
         if path == "/endpoint":
             Webhook(endpoint.secret).verify(body, headers)
             assert headers["x-plan"] == "gold"
 
 
-def released_command(release, url, folder):
-    """Return a function that runs a release's command line, and returns its output."""
-    record.extract(record.commits()[release], folder / "source")
+class Release:
+    """The command line of an earlier release, run from its own source."""
 
-    variables = environment(PYTHONPATH=str(folder / "source/src"), REDRIVE_LEDGER=url)
-    return lambda *arguments: subprocess.check_output(command(*arguments), cwd=folder, env=variables, timeout=120)
+    def __init__(self, version, url, folder):
+        record.extract(record.commits()[version], folder / "source")
+        self._options = {"cwd": folder, "env": environment(PYTHONPATH=str(folder / "source/src"), REDRIVE_LEDGER=url)}
+
+    def run(self, *arguments):
+        return subprocess.check_output(command(*arguments), timeout=120, **self._options)
+
+    def start(self, *arguments):
+        return subprocess.Popen(command(*arguments), **self._options)

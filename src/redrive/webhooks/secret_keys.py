@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 from base64 import b64decode, b64encode
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive.domain.options import errors_at
@@ -49,7 +48,7 @@ class SecretKeys:
 
     def readable_ids(self) -> set[str]:
         """Return the IDs of the keys that this process can read."""
-        return {key.id for key in self._readable()}
+        return set(self._readable())
 
     def explain_missing_key(self) -> str:
         """Return the likely reason that a ciphertext's key is not among :meth:`readable_ids`."""
@@ -67,7 +66,7 @@ class SecretKeys:
     def decrypt(self, ciphertext: str, context: bytes) -> Secret:
         """Return the value in a result of :meth:`encrypt`, or raise :class:`SecretUnavailable`."""
         key_id, _, encoded = ciphertext.partition(".")
-        key = next((key for key in self._readable() if key.id == key_id), None)
+        key = self._readable().get(key_id)
         if key is None:
             raise SecretUnavailable(
                 f"a stored secret needs the key {key_id}, but {self.explain_missing_key()}",
@@ -93,10 +92,15 @@ class SecretKeys:
             )
         return self._load(self._sources[0])
 
-    def _readable(self) -> Iterator[_Key]:
+    def _readable(self) -> dict[str, _Key]:
+        keys = {}
         for source in self._sources:
-            with suppress(SecretUnavailable):
-                yield self._load(source)
+            try:
+                key = self._load(source)
+            except SecretUnavailable:
+                continue
+            keys[key.id] = key
+        return keys
 
     def _load(self, source: SecretRef | Secret) -> _Key:
         text = (source if isinstance(source, Secret) else self._references.resolve(source)).reveal()

@@ -1,6 +1,6 @@
 """Destination settings, validated on creation and stored as JSON.
 
-Secrets and sensitive headers are stored only as references (``env:NAME``, ``file:PATH``, ``stored:NAME``).
+Secrets and sensitive headers are stored only as references (``env:NAME``, ``file:PATH``, ``stored:secret-NUMBER``).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from redrive.errors import InvalidInput
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import check_headers, is_reserved
 from redrive.webhooks.outcomes import DUPLICATE_HEADER, OutcomeTable
-from redrive.webhooks.secrets import is_stored_ref, parse_ref
+from redrive.webhooks.secrets import parse_ref
 from redrive.webhooks.sender.request import Proxy, Timeouts, Tls
 from redrive.webhooks.signature_formats import STANDARD, read_signatures
 from redrive.webhooks.signing import MAX_SECRETS
@@ -158,7 +158,7 @@ class DestinationSettings:
     @property
     def allows_text_keys(self) -> bool:
         """Whether a signing secret can be any text. Otherwise, one without a known prefix is probably a mistake."""
-        return self.signatures != _STANDARD_ONLY or all(is_stored_ref(secret.ref) for secret in self.secrets)
+        return self.signatures != _STANDARD_ONLY or bool(self.secrets and self.secrets[0].ref.startswith("stored:"))
 
     def expiring_secrets(self, now: int, until: int) -> tuple[SigningSecret, ...]:
         """Return the secrets that have not expired by ``now``, set to expire no later than ``until``."""

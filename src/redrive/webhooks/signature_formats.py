@@ -198,7 +198,7 @@ PRESETS: Final[Mapping[str, SignatureFormat]] = MappingProxyType(
 Scheme = SignatureFormat | SignFunction
 
 
-def parse_formats(table: Mapping[str, Any]) -> dict[str, SignatureFormat]:
+def parse_formats(table: object) -> dict[str, SignatureFormat]:
     """Parse the ``signature_formats`` table, whose values may already be formats. Raises :class:`ConfigError`."""
     if not isinstance(table, Mapping):
         hint = 'for example {"legacy": {"header": "X-Signature"}}'
