@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import os
 from base64 import b64decode, b64encode
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive.domain.options import errors_at
 from redrive.errors import ConfigError
-from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, looks_like_ref, parse_ref
+from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, parse_ref
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -35,7 +34,7 @@ class SecretKeys:
     """
 
     def __init__(self, keys: str | Sequence[str] = ()) -> None:
-        self._sources = tuple(map(_parse_source, [keys] if isinstance(keys, str) else keys))
+        self._sources = tuple(map(_parse_source, keys if isinstance(keys, list | tuple) else [keys]))
         self._references = SecretCache()
         self._derived: dict[bytes, _Key] = {}
 
@@ -49,7 +48,15 @@ class SecretKeys:
 
     def readable_ids(self) -> set[str]:
         """Return the IDs of the keys that this process can read."""
-        return {key.id for key in self._readable()}
+        return set(self._readable())
+
+    def explain_missing_key(self) -> str:
+        """Return the likely reason that a ciphertext's key is not among :meth:`readable_ids`."""
+        try:
+            key_ids = [self._load(source).id for source in self._sources]
+        except SecretUnavailable as exc:
+            return exc.message
+        return f"secret_keys has only {', '.join(key_ids)}" if key_ids else "this process has no secret_keys"
 
     def encrypt(self, value: bytes, context: bytes) -> str:
         """Return a ciphertext that can be decrypted only with the same ``context``."""
@@ -59,10 +66,10 @@ class SecretKeys:
     def decrypt(self, ciphertext: str, context: bytes) -> Secret:
         """Return the value in a result of :meth:`encrypt`, or raise :class:`SecretUnavailable`."""
         key_id, _, encoded = ciphertext.partition(".")
-        key = next((key for key in self._readable() if key.id == key_id), None)
+        key = self._readable().get(key_id)
         if key is None:
             raise SecretUnavailable(
-                f"a stored secret needs the key {key_id}, which is not among this process's readable secret_keys",
+                f"a stored secret needs the key {key_id}, but {self.explain_missing_key()}",
                 param="secret_keys",
                 hint="give every process the same secret_keys, and keep an old key until redrive ledger rekey has run",
             )
@@ -85,10 +92,15 @@ class SecretKeys:
             )
         return self._load(self._sources[0])
 
-    def _readable(self) -> Iterator[_Key]:
+    def _readable(self) -> dict[str, _Key]:
+        keys = {}
         for source in self._sources:
-            with suppress(SecretUnavailable):
-                yield self._load(source)
+            try:
+                key = self._load(source)
+            except SecretUnavailable:
+                continue
+            keys[key.id] = key
+        return keys
 
     def _load(self, source: SecretRef | Secret) -> _Key:
         text = (source if isinstance(source, Secret) else self._references.resolve(source)).reveal()
@@ -104,7 +116,7 @@ class SecretKeys:
 
 
 def _parse_source(entry: object) -> SecretRef | Secret:
-    if isinstance(entry, str) and looks_like_ref(entry):
+    if isinstance(entry, str) and entry.startswith(("env:", "file:")):
         with errors_at(param="secret_keys", kind=ConfigError):
             return parse_ref(entry)
     if not isinstance(entry, str) or len(entry.strip()) < MIN_KEY_LENGTH:

@@ -1,0 +1,117 @@
+"""Earlier ledgers gain endpoints without losing data, and earlier workers leave endpoints' deliveries alone."""
+
+import json
+import sqlite3
+import subprocess
+from contextlib import closing
+
+import pytest
+from standardwebhooks import Webhook
+from tests.acceptance.cli_rig import LOCAL, command, environment, receiver, until
+from tests.acceptance.test_ledger_copy import execute
+from tests.compatibility import record
+from tests.endpoints.rig import KEY, Saas
+
+from redrive import DestinationSettings, Redrive
+from redrive.auth.tokens import Tokens
+from redrive.domain.actor import Role
+
+pytestmark = pytest.mark.promise("deploy-earlier-ledger")
+APPLICATION_SCHEMA = """
+CREATE TABLE operator_token_copy (note TEXT);
+INSERT INTO operator_token_copy VALUES ('mine');
+CREATE VIEW token_names AS SELECT actor FROM operator_token;
+CREATE TABLE deleted (id INTEGER);
+CREATE VIEW broken AS SELECT id FROM deleted;
+DROP TABLE deleted;
+"""
+APPLICATION_OBJECTS = "SELECT * FROM sqlite_schema WHERE name IN ('operator_token_copy', 'token_names', 'broken')"
+
+
+def test_rebuilding_the_sqlite_token_table_keeps_its_rows_and_the_applications_objects(tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
+        connection.executescript((record.ROOT / "tests/compatibility/0.5.0/sqlite.sql").read_text(encoding="utf-8"))
+        connection.executescript(APPLICATION_SCHEMA)
+    execute(
+        url,
+        "INSERT INTO operator_token VALUES "
+        """(900, 'tok_900', 'session', x'00ff', '123', 'viewer', '["acme"]', 1, 'root', 2, 7, 3, 'root', '["a.*"]')""",
+    )
+    queries = [APPLICATION_OBJECTS, *(f"SELECT * FROM {name}" for name in ("operator_token", "operator_token_copy"))]
+    queries += ["SELECT * FROM token_names", "SELECT name FROM sqlite_schema WHERE tbl_name = 'operator_token'"]
+    before = [execute(url, query) for query in queries]
+    with Redrive(url) as app:
+        app.init()
+    assert [execute(url, query) for query in queries] == before
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
+@pytest.mark.parametrize("release", record.commits(since="0.2.0"))
+def test_ledger_of_each_release_gains_endpoints_and_keeps_its_tokens(release, dialect, database, tmp_path, monkeypatch):
+    monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
+    url = database if dialect == "postgres" else f"sqlite:///{tmp_path}/shop.db"
+    released = Release(release, url, tmp_path)
+    released.run("init")
+    has_tokens = release not in ("0.2.0", "0.3.0", "0.3.0+26d8899")
+    if has_tokens:
+        token = json.loads(released.run("token", "create", "--role", "operator", "-o", "json"))["token"]
+    with receiver() as hooks, (saas := Saas(url, hooks)).app:
+        tokens = Tokens(saas.app.ledger)
+        if has_tokens:
+            assert tokens.authenticate(token).role is Role.OPERATOR
+        assert tokens.authenticate(tokens.create("acme", Role.CUSTOMER, tenants=["acme"])[0]).role is Role.CUSTOMER
+        saas.clock.advance(30)
+        endpoint = saas.acme.create(hooks.url("/"))
+        assert saas.publish(destination=endpoint.id).created
+        saas.work()
+        ((_, headers, body),) = hooks.seen
+        Webhook(endpoint.secret).verify(body, headers)
+
+
+@pytest.mark.full
+def test_running_worker_of_the_previous_release_defers_every_delivery_that_it_cannot_sign(saas, tmp_path):
+    def add(name, signatures):
+        settings = DestinationSettings(saas.hooks.url(f"/{name}"), allow_http=True, signatures=signatures)
+        saas.app.destinations.add(name, settings, tenant="acme")
+
+    released = Release("0.6.0.dev0+1167db8", saas.url, tmp_path)
+    (tmp_path / "redrive.toml").write_text(LOCAL.format(port=saas.hooks.port))
+    add("plain", ("standard",))
+    saas.publish()
+    with released.start("worker") as worker:
+        try:
+            until(lambda: saas.hooks.seen)
+            saas.app.signer("token")(lambda webhook: {"X-Token": "1"})
+            add("function", ("token",))
+            endpoint = saas.acme.create(saas.hooks.url("/endpoint"), headers={"X-Plan": "gold"})
+            saas.publish()
+            for _ in range(2):  # the second is a duplicate
+                released.run("publish", "order.paid", "{}", "--event-id", "old", "--tenant", "acme")
+            until(lambda: sum(view.deferrals > 0 for view in saas.app.operations.search().items) == 4)
+            until(lambda: len(saas.hooks.seen) >= 3)
+        finally:
+            worker.terminate()
+    assert [path for path, _, _ in saas.hooks.seen] == ["/plain"] * 3
+    saas.work(after="2m")
+    assert sorted(path for path, _, _ in saas.hooks.seen[3:]) == ["/endpoint", "/endpoint", "/function", "/function"]
+    for path, headers, body in saas.hooks.seen:
+        assert headers["redrive-attempt"] == "0.1"
+        if path == "/endpoint":
+            Webhook(endpoint.secret).verify(body, headers)
+            assert headers["x-plan"] == "gold"
+
+
+class Release:
+    """The command line of an earlier release, run from its own source."""
+
+    def __init__(self, version, url, folder):
+        record.extract(record.commits()[version], folder / "source")
+        self._options = {"cwd": folder, "env": environment(PYTHONPATH=str(folder / "source/src"), REDRIVE_LEDGER=url)}
+
+    def run(self, *arguments):
+        return subprocess.check_output(command(*arguments), timeout=120, **self._options)
+
+    def start(self, *arguments):
+        return subprocess.Popen(command(*arguments), **self._options)
