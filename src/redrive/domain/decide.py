@@ -26,6 +26,9 @@ MIN_DEFERRAL: Final = SECOND
 OWN_FAULT_DOUBLINGS: Final = 5
 """How many times the delay doubles during a local fault (to 32 s), so that a backlog is not retried every second."""
 
+UNCOUNTED_FAULT_DOUBLINGS: Final = 8
+"""The same (to 256 s) for a local fault that never counts as an attempt, and so may last for days."""
+
 # Raw values, because operations on flags are slow and an outage calls these rules for every delivery.
 _TOLD_TO_WAIT: Final = Flag.TOLD_TO_WAIT.value
 _RULED_OUT: Final = Flag.RULED_OUT.value
@@ -73,7 +76,8 @@ def decide(
     ``now`` is Unix time in microseconds, and ``u`` is a uniform random number in [0, 1).
 
     - No retry is scheduled in the past, beyond the attempt or age limit, or after a permanent failure.
-    - An attempt that never started does not count, except for every 20th consecutive local fault.
+    - An attempt that never started does not count, except for every 20th consecutive local fault. A local
+      fault with the flag ``TOLD_TO_WAIT`` never counts.
     - A throttled attempt is recorded but does not count, unless the policy has ``count_throttled``.
     - A snoozed attempt never counts, and waits for the requested time without backoff or jitter.
     - A failure with the flag ``FINAL`` is treated as the last attempt.
@@ -101,7 +105,8 @@ def _counts_as_attempt(delivery: DeliverySnapshot, outcome: Outcome) -> bool:
     """Return whether an attempt that never started uses the retry budget anyway."""
     # Only local faults ever count. A pause, or waiting for a newer worker, may legitimately take a long time.
     own_fault = outcome.kind is OutcomeKind.DEFERRED and outcome.category is Category.OWN_FAULT
-    return own_fault and delivery.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT
+    may_count = not outcome.flags._value_ & _TOLD_TO_WAIT
+    return own_fault and may_count and delivery.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT
 
 
 def _decide_deferral(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us: int) -> Decision:
@@ -109,7 +114,8 @@ def _decide_deferral(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us:
     disabled = outcome.category is Category.DESTINATION_DISABLED
     doublings = 0
     if outcome.category is Category.OWN_FAULT:
-        doublings = min(max(delivery.own_faults, 0), OWN_FAULT_DOUBLINGS)
+        limit = UNCOUNTED_FAULT_DOUBLINGS if outcome.flags._value_ & _TOLD_TO_WAIT else OWN_FAULT_DOUBLINGS
+        doublings = min(max(delivery.own_faults, 0), limit)
     return Decision(
         Disposition.WAITING,
         EntryKind.DEFERRAL,

@@ -73,6 +73,7 @@ class Destination:
             "created_at": format_iso(self.created_at),
             "receiver_duplicates": self.receiver_duplicates,
             "etag": self.etag,
+            **({"is_endpoint": True} if self.is_endpoint else {}),
             **self.settings.redacted(),
         }
 

@@ -171,6 +171,9 @@ def check(session: CliSession) -> int | None:
     if all(finding.state != "failed" for finding in findings):
         if session.selected_tenant is None:
             findings += check_storage(app.ledger, retention)
+        if not app.signing.keys and check_keys(app.ledger, app.signing.keys):
+            session.import_app()  # secrets are stored, and the application may have their keys
+            app = session.app()
         findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))
