@@ -2,13 +2,17 @@
 
 import contextlib
 import itertools
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 from tests.acceptance.cli_rig import receiver
 
-from redrive import AddressPolicy, Redrive
+from redrive import AddressPolicy, Redrive, RedriveError
+from redrive.domain.actor import Actor, Role
 from redrive.testing import Clock
 
 KEY = "any text of 32 characters or more"
+CUSTOMER = Actor("customer", Role.CUSTOMER, tenants=frozenset({"acme"}))
 
 
 class Saas:
@@ -43,6 +47,43 @@ class Saas:
         self.clock.advance(after)
         self.app.run(burst=True)
 
+    def configure(self, **template):
+        self.app.configure_webhooks(endpoint_template=template)
+
+    def received(self, path=None):
+        """Return the ``webhook-id`` of each request, or of those to one path."""
+        return [headers["webhook-id"] for seen_path, headers, _ in self.hooks.seen if path in (None, seen_path)]
+
+    def audited(self, action):
+        """Return the audit entries with this action, oldest first."""
+        return [entry for entry in self.app.audit.export() if entry.action == action]
+
+
+class ReusedDatabase:
+    """A PostgreSQL database whose ledger is emptied for each test, which is much faster than creating one."""
+
+    def __init__(self, url):
+        from tests.contract.postgres_schemas import Schemas
+
+        self._url, self._schemas = url, Schemas(url, "test", url)
+        self._shape = self._emptying = None
+
+    def reset(self):
+        """Return the URL of a new ledger in the default schema, beside an empty public schema."""
+        run, shape = self._schemas._run, self._schemas._shape
+        run("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+        if self._shape is not None and shape("redrive") == self._shape:
+            run(self._emptying)
+            return self._url
+        run("DROP SCHEMA IF EXISTS redrive CASCADE")
+        with Redrive(self._url) as app:
+            app.init()
+        self._shape, self._emptying = shape("redrive"), self._schemas.rows_of("redrive")
+        return self._url
+
+    def close(self):
+        self._schemas.close()
+
 
 @contextlib.contextmanager
 def saas_rig(url, monkeypatch):
@@ -51,4 +92,20 @@ def saas_rig(url, monkeypatch):
         rig = Saas(url, hooks)
         with rig.app:
             yield rig
-            assert list(rig.app.operations.verify().problems) == []
+            problems = rig.app.operations.verify().problems
+            assert not problems, problems
+
+
+def concurrently(*calls):
+    """Start the calls at the same moment, and return the result or error of each."""
+    barrier = threading.Barrier(len(calls))
+
+    def run(call):
+        barrier.wait()
+        try:
+            return call()
+        except RedriveError as error:
+            return error
+
+    with ThreadPoolExecutor(len(calls)) as pool:
+        return list(pool.map(run, calls))

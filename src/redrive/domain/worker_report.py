@@ -30,20 +30,10 @@ class DestinationTally(NamedTuple):
     """Number of 429 responses without Retry-After. Not included in ``failed``."""
     longest_us: int = 0
     """Duration of the longest attempt."""
-    rejected: int = 0
-    """Number of permanent failures such as 404. Included in ``succeeded``, because they show that the server is up."""
-    turned_away: int = 0
-    """Number of attempts that SSRF protection blocked, or that got a 429 response with Retry-After."""
-
-    @property
-    def acknowledged(self) -> int:
-        """The number of attempts that delivered their work."""
-        return self.succeeded - self.rejected
-
-    @property
-    def unacknowledged(self) -> int:
-        """The number of attempts that failed because of the destination."""
-        return self.failed + self.rejected + self.throttled + self.turned_away
+    acknowledged: int = 0
+    """Number of webhooks that were delivered. Unlike ``succeeded``, it excludes rejections such as 404."""
+    unacknowledged: int = 0
+    """Number of webhook attempts that failed because of the destination, including rejections and 429 responses."""
 
 
 class EndTally(NamedTuple):

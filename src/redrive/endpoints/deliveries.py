@@ -30,7 +30,7 @@ from redrive.endpoints.records import (
     EventPayload,
     RecoveryResult,
 )
-from redrive.endpoints.store import StoredEndpoint, find_delivery, find_endpoint, spend_quota
+from redrive.endpoints.store import StoredEndpoint, delivery_records, find_delivery, find_endpoint, spend_quota
 from redrive.errors import InvalidInput, NotFound, RateLimited
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter
@@ -90,14 +90,14 @@ class EndpointDeliveries(TenantService):
                 destination=endpoint_id, handler=WEBHOOK, dispositions=states, event_type=event_type
             )
             page = search.search_deliveries(tx, filters, before, limit)
-            return EndpointDeliveryPage(tuple(map(EndpointDelivery.of, page.items)), page.next)
+            return EndpointDeliveryPage(delivery_records(tx, page.items), page.next)
 
         return self._read(actor, query)
 
     @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
     def delivery(self, delivery_id: str, *, actor: str = "library") -> EndpointDelivery:
         """Return one delivery."""
-        return EndpointDelivery.of(self._read(actor, lambda tx: find_delivery(tx, self.tenant, delivery_id)[1]))
+        return self._read(actor, lambda tx: delivery_records(tx, [find_delivery(tx, self.tenant, delivery_id)[1]]))[0]
 
     @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
     def attempts(self, delivery_id: str, *, actor: str = "library") -> Sequence[EndpointAttempt]:
@@ -112,17 +112,17 @@ class EndpointDeliveries(TenantService):
         Returns None if the payload was erased, or if the delivery was cancelled or held before it was ever sent.
         """
 
-        def query(tx: Tx) -> EventPayload | None:
+        def query(tx: Tx) -> tuple[str, EventPayload | None]:
             seq, view, _ = find_delivery(tx, self.tenant, delivery_id)
             is_stopped = view.disposition == Disposition.CANCELLED.label or view.hold == hold_word(HoldReason.OPERATOR)
             for content_type, body, was_attempted in tx.rows(sql("endpoint_payload"), (seq,)):
                 if was_attempted or not is_stopped:
-                    return EventPayload(content_type, bytes(body).decode("utf-8", "replace"))
-            return None
+                    return view.id, EventPayload(content_type, bytes(body).decode("utf-8", "replace"))
+            return view.id, None
 
-        payload = self._read(actor, query)
+        viewed_id, payload = self._read(actor, query)
         if isinstance(actor, Actor) and actor.role is not Role.CUSTOMER:
-            self._write(actor, lambda tx, now: append_audit(tx, now, actor, "delivery.payload_viewed", delivery_id))
+            self._write(actor, lambda tx, now: append_audit(tx, now, actor, "delivery.payload_viewed", viewed_id))
         return payload
 
     @operation(Role.OPERATOR, "send examples", BY_TENANT, customers=True)
@@ -155,7 +155,7 @@ class EndpointDeliveries(TenantService):
             if result.decided is not AcceptResult.CREATED:
                 raise RateLimited("too many deliveries are waiting; try again later")
             redelivery.allow_attempt_now(tx, now, locked)
-            delivery = EndpointDelivery.of(timeline.load_delivery(tx, result.deliveries[0].seq))
+            (delivery,) = delivery_records(tx, [timeline.load_delivery(tx, result.deliveries[0].seq)])
             details = json.dumps({"delivery": delivery.id, "event_type": entry.name})
             append_audit(tx, now, actor, "endpoint.example", locked.id, None, None, details)
             return delivery
@@ -168,9 +168,11 @@ class EndpointDeliveries(TenantService):
 
         A pending delivery's next attempt is moved forward, and a failed one gets three new attempts. Both keep their
         ID. One that has succeeded is copied with a new ID, so that the receiver does not ignore it as a duplicate.
+        One that is being sent is left to finish. A pause and the receiver's Retry-After still apply.
 
         Raises:
-            Conflict: The endpoint is disabled or has unsubscribed, or the delivery was cancelled or its payload erased.
+            Conflict: The endpoint is disabled or has unsubscribed, or the delivery is on hold, cancelled, erased or
+                past the template's ``recover_window``.
             RateLimited: The tenant has reached its ``resend_limit``.
         """
 
@@ -178,7 +180,7 @@ class EndpointDeliveries(TenantService):
             seq, _, stored = find_delivery(tx, self.tenant, delivery_id)
             spend_quota(tx, now, self.tenant, "resends", self._template(tx).resend_limit)
             locked = find_endpoint(tx, self.tenant, stored.id, lock=True)
-            return EndpointDelivery.of(redelivery.resend(tx, now, seq, locked, actor))
+            return delivery_records(tx, [redelivery.resend(tx, now, seq, locked, actor)])[0]
 
         return self._write(actor, write)
 
@@ -194,7 +196,7 @@ class EndpointDeliveries(TenantService):
         """Send the events that an endpoint has missed: its failed deliveries, and those that await a retry.
 
         They keep their IDs, and become due oldest first at the template's ``recover_pace``. Deliveries that have
-        succeeded are never sent again, so the call is safe to repeat.
+        succeeded or are already scheduled are left alone, so the call is idempotent.
 
         Args:
             endpoint: The endpoint or its ID.
@@ -240,6 +242,7 @@ class EndpointDeliveries(TenantService):
             candidates.append(identity.from_text("evt", event_id))
 
         def write(tx: Tx, now: int) -> None:
+            spend_quota(tx, now, self.tenant, "resends", None)  # a concurrent resend could add a delivery
             raw_id = candidates[0] if tx.rows(sql("event_find"), (candidates[0],)) else candidates[-1]
             redelivery.erase_payload(tx, now, self.tenant, raw_id, actor, endpoints_only=is_customer)
 

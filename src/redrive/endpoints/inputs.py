@@ -42,8 +42,11 @@ def read_url(raw: object, address_policy: AddressPolicy) -> EndpointUrl:
         scheme, user_info, remainder = match.groups()
         user, _, password = user_info.encode("utf-8", "replace").partition(b":")
         token = b64encode(unquote_to_bytes(user) + b":" + unquote_to_bytes(password)).decode()
-        url = EndpointUrl(scheme + remainder, True, None if user_info == MASK else f"Basic {token}")
+        url = EndpointUrl(scheme + remainder, bool(user_info), None if user_info in (MASK, "") else f"Basic {token}")
     target = parse_url(url.address)
+    if target.scheme == "http" and not address_policy.allow_http:
+        hint = "to accept http:// URLs, set allow_http in the application's address policy"
+        raise ForbiddenAddress("the URL must start with https://", param="url", hint=hint)
     try:
         address_policy.check_target(target)
     except ForbiddenAddress as exc:

@@ -38,6 +38,7 @@ _ERRORS: Final[dict[str, str]] = {
     Category.GONE: "The server responded that the endpoint no longer exists",
     Category.POLICY: "The endpoint no longer subscribes to this event type",
     Category.AGE: "The event expired before it could be delivered",
+    Category.DESTINATION_DISABLED: "The event expired while the endpoint was disabled",
     Category.WORKER_LOST: "The response was lost because of a problem on our side",
     Category.SHUTDOWN: "The response was lost because of a problem on our side",
 }
@@ -97,10 +98,10 @@ class EndpointDelivery(Record):
     created_at: int
 
     @classmethod
-    def of(cls, view: DeliveryView) -> EndpointDelivery:
-        """Build the record from the ledger's."""
+    def of(cls, view: DeliveryView, blocked_until: int = 0) -> EndpointDelivery:
+        """Build the record from the ledger's. The endpoint gets no request before ``blocked_until``."""
         status = _STATUS_BY_STATE[view.disposition]
-        has_failed = status != "succeeded" and view.last_category not in _NOT_ERRORS
+        has_failed = status == "failed" or (status != "succeeded" and view.last_category not in _NOT_ERRORS)
         is_scheduled = view.disposition == Disposition.WAITING.label and view.hold is None
         return cls(
             id=view.id,
@@ -111,7 +112,7 @@ class EndpointDelivery(Record):
             is_example=view.key.startswith("/".join((*EXAMPLE_KEY, ""))),
             http_status=view.last_status,
             error=_ERRORS.get(view.last_category or "", _NOT_SENT) if has_failed else None,
-            next_attempt_at=view.available_at if is_scheduled else None,
+            next_attempt_at=max(view.available_at, blocked_until) if is_scheduled else None,
             created_at=view.first_queued_at,
         )
 
@@ -166,4 +167,4 @@ class RecoveryResult(Record):
     replayed: int
     """Number of failed deliveries that will be sent again."""
     more: bool
-    """Whether further deliveries remain. Call ``recover`` again when these have been sent."""
+    """Whether further deliveries remain. Call ``recover`` again to schedule them after these."""

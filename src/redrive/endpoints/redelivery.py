@@ -7,30 +7,27 @@ limit bounds the calls, so they need no plan, approval or evidence of a fix.
 from __future__ import annotations
 
 import json
-from collections import deque
-from collections.abc import Iterator, Sequence
-from functools import partial
-from typing import Final
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cache, partial
+from typing import Final, NamedTuple
 
-from redrive.domain.delivery import Disposition
+from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.event_filter import matches_any
-from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import to_text
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, ExclusionReason
 from redrive.endpoints.records import RecoveryResult
-from redrive.endpoints.store import StoredEndpoint, find_endpoint
+from redrive.endpoints.store import StoredEndpoint, find_endpoint, list_endpoints
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import DeliveryView
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import resends
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.redrives import DeadLetterStatus, lock_dead_letters
+from redrive.ledger.tables.redrives import dead_letter_states
 from redrive.ledger.tables.resends import ResendCause, ResendItem
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Row, Tx, int_array
 from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
 from redrive.recovery.plans import find_skip_reason
 from redrive.recovery.steps import requeue
@@ -41,6 +38,36 @@ MAX_RECOVERED: Final = 10_000
 _BATCH_SIZE: Final = 500
 _RESENT: Final = "resent through the endpoints API"
 _RECOVERED: Final = "recovered through the endpoints API"
+_OWN_EVENTS: Final = "redrive."
+"""Type prefix of redrive's own events, which endpoints never get."""
+_END_OF_TIME: Final = 2**63 - 1
+
+
+class DeliveryState(NamedTuple):
+    """A row of the ``endpoint_delivery_states`` statement."""
+
+    seq: int
+    disposition: int
+    hold: int
+    generation: int
+    fence: int
+    due_at: int
+    deadline_at: int
+    open_dead_letter: int | None
+
+    @property
+    def is_scheduled(self) -> bool:
+        """Whether it is waiting for an attempt, and not held."""
+        return self.disposition == Disposition.WAITING and self.hold == HoldReason.NONE
+
+
+class RecoveryCandidate(NamedTuple):
+    """A row of the ``endpoint_recoverable`` statement."""
+
+    seq: int
+    event_type: str
+    scheduled_at: int | None
+    """The due time that an earlier recovery gave it, if it has not been attempted since."""
 
 
 def check_enabled(endpoint: StoredEndpoint) -> None:
@@ -55,8 +82,23 @@ def check_subscribed(endpoint: StoredEndpoint, event_type: str) -> None:
         raise Conflict(f"the endpoint does not subscribe to {event_type}", param="event_type")
 
 
-def _is_subscribed(endpoint: StoredEndpoint, event_type: str | None) -> bool:
-    return matches_any(endpoint.settings.filters(), event_type or "")
+def _is_subscribed(endpoint: StoredEndpoint, event_type: str) -> bool:
+    return not event_type.startswith(_OWN_EVENTS) and matches_any(endpoint.settings.filters(), event_type)
+
+
+def _read_states(tx: Tx, seqs: Iterable[int]) -> list[DeliveryState]:
+    return [DeliveryState._make(row) for row in tx.rows(sql("endpoint_delivery_states"), (int_array(tx, seqs),))]
+
+
+def _lock_states(tx: Tx, seqs: Collection[int]) -> list[DeliveryState]:
+    """Lock deliveries in seq order, and then read them. Those that ledger retention has deleted are omitted."""
+    prefer_index_scans(tx)
+    tx.rows(sql("endpoint_lock_deliveries"), (int_array(tx, seqs),))
+    return _read_states(tx, seqs)
+
+
+def _open_dead_letters(states: Iterable[DeliveryState]) -> list[int]:
+    return [state.open_dead_letter for state in states if state.open_dead_letter is not None]
 
 
 def allow_attempt_now(tx: Tx, now: int, endpoint: StoredEndpoint) -> None:
@@ -67,7 +109,7 @@ def allow_attempt_now(tx: Tx, now: int, endpoint: StoredEndpoint) -> None:
 def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> DeliveryView:
     """Send a delivery again, whatever its state. Return it, or its copy if it had already succeeded."""
     check_enabled(endpoint)
-    tx.rows(sql("standing"), (seq,))  # locks it
+    states = _lock_states(tx, [seq])
     view = timeline.load_delivery(tx, seq)
     check_subscribed(endpoint, view.event_type or "")
     original = ResendItem(view.event_id or "", endpoint.id, view.id)
@@ -75,7 +117,7 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> 
     event = resends.find_event(tx, original)
     if event is None:
         raise Conflict("the event's payload has been erased", param="delivery")
-    dead_letter = next(iter(_lock_open_dead_letters(tx, [seq])), None)
+    dead_letter = next(iter(dead_letter_states(tx, _open_dead_letters(states))), None)
     if view.disposition in (Disposition.DELIVERED.label, Disposition.NO_OP.label) or (
         dead_letter is not None and dead_letter.succeeded_late
     ):
@@ -86,7 +128,9 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> 
         reschedule(tx, now, {seq: now}, actor=actor, reason=_RESENT)
     elif view.disposition == Disposition.WAITING.label and view.hold is None:
         reschedule(tx, now, {seq: min(now, view.available_at)}, actor=actor, reason=_RESENT)
-    elif view.disposition != Disposition.LEASED.label:
+    elif view.disposition == Disposition.DEAD.label:
+        raise Conflict("the delivery is too old or was closed by our staff, and cannot be resent", param="delivery")
+    elif view.disposition != Disposition.LEASED.label or view.cancel_requested:
         state = "is on hold" if view.hold else "was cancelled"
         raise Conflict(f"the delivery {state}, and cannot be resent", param="delivery")
     allow_attempt_now(tx, now, endpoint)
@@ -96,92 +140,91 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> 
     return result
 
 
-def _lock_open_dead_letters(tx: Tx, seqs: Sequence[int]) -> list[DeadLetterStatus]:
-    numbers = [row[0] for seq in seqs for row in tx.rows(sql("endpoint_open_dead_letter"), (seq,))]
-    return lock_dead_letters(tx, numbers) if numbers else []
-
-
 def recover(
     ledger: Ledger, endpoint: StoredEndpoint, since: int, until: int | None, interval_ns: int, actor: str
 ) -> RecoveryResult:
     """Schedule an endpoint's failed and retrying deliveries, oldest first and ``interval_ns`` apart.
 
-    Each batch commits with its audit entry. If the call is interrupted, repeat it to schedule the rest.
+    They follow those that an earlier call has scheduled, so repeated calls do not raise the pace. Each batch commits
+    with its audit entry. If the call is interrupted, repeat it to schedule the rest.
     """
-    started_at = ledger.estimate()
+    called_at = ledger.estimate()
+    is_subscribed = cache(partial(_is_subscribed, endpoint))
 
-    def select(tx: Tx) -> tuple[list[str], bool]:
-        """Return the IDs of the oldest recoverable deliveries, and whether there are more."""
-        oldest: deque[str] = deque(maxlen=MAX_RECOVERED + 1)
-        for view in _search(tx, endpoint, (Disposition.WAITING, Disposition.DEAD), since, until):
-            if _is_subscribed(endpoint, view.event_type) and _is_recoverable(tx, view, started_at):
-                oldest.append(view.id)
-        return list(reversed(oldest))[:MAX_RECOVERED], len(oldest) > MAX_RECOVERED
+    def select(tx: Tx) -> tuple[list[int], int]:
+        """Return the oldest deliveries to recover, with one extra if there are more, and the first free due time."""
+        seqs, free_at = list[int](), called_at
+        for candidate in _recovery_candidates(tx, endpoint.id, since, until, called_at):
+            if candidate.scheduled_at is not None:
+                free_at = max(free_at, candidate.scheduled_at + interval_ns // 1000)
+            elif is_subscribed(candidate.event_type):
+                seqs.append(candidate.seq)
+                if len(seqs) > MAX_RECOVERED:
+                    break
+        return seqs, free_at
 
-    def schedule(tx: Tx, now: int, delivery_ids: Sequence[str], position: int) -> tuple[int, int]:
+    def schedule(tx: Tx, now: int, slots: Mapping[int, int]) -> tuple[int, int]:
         check_enabled(find_endpoint(tx, endpoint.row.tenant, endpoint.id, lock=True))
-        seqs = [timeline.resolve_seq(tx, delivery_id) for delivery_id in delivery_ids]
-        slots = {seq: max(now, started_at + index * interval_ns // 1000) for index, seq in enumerate(seqs, position)}
-        dead_letters = [status for status in _lock_open_dead_letters(tx, seqs) if find_skip_reason(status) is None]
+        statuses = dead_letter_states(tx, _open_dead_letters(_lock_states(tx, slots)))
+        dead_letters = [status for status in statuses if find_skip_reason(status) is None]
         requeue(tx, now, dead_letters, DEFAULT_REPLAY_ATTEMPTS, None)
         replayed = {status.seq for status in dead_letters}
-        due_times = {}
-        for seq in sorted(seqs):
-            for due_at, deadline_at in tx.rows(sql("endpoint_lock_waiting"), (seq,)):
-                if slots[seq] < (deadline_at if seq in replayed else due_at):
-                    due_times[seq] = slots[seq]
+        due_times = {
+            state.seq: due_at
+            for state in _read_states(tx, slots)
+            if state.is_scheduled
+            and (due_at := max(now, slots[state.seq])) < (state.deadline_at if state.seq in replayed else state.due_at)
+        }
         reschedule(tx, now, due_times, actor=actor, reason=_RECOVERED)
         allow_attempt_now(tx, now, endpoint)
         counts = {"retried": len(due_times.keys() - replayed), "replayed": len(replayed)}
         append_audit(tx, now, actor, "endpoint.recover", endpoint.id, None, None, json.dumps(counts))
         return counts["retried"], counts["replayed"]
 
-    selected, has_more = ledger.read_sync(select)
+    selected, first_at = ledger.read_sync(select)
+    slots = [(seq, first_at + index * interval_ns // 1000) for index, seq in enumerate(selected[:MAX_RECOVERED])]
     counts = [
-        ledger.transact_sync(
-            partial(schedule, delivery_ids=selected[first : first + _BATCH_SIZE], position=first), "operator"
-        )
-        for first in range(0, len(selected) or 1, _BATCH_SIZE)
+        ledger.transact_sync(partial(schedule, slots=dict(slots[first : first + _BATCH_SIZE])), "operator")
+        for first in range(0, len(slots) or 1, _BATCH_SIZE)
     ]
-    return RecoveryResult(sum(retried for retried, _ in counts), sum(replayed for _, replayed in counts), has_more)
+    retried, replayed = map(sum, zip(*counts, strict=True))
+    return RecoveryResult(retried, replayed, len(selected) > MAX_RECOVERED)
 
 
-def _is_recoverable(tx: Tx, view: DeliveryView, now: int) -> bool:
-    """Return whether a delivery is an open dead letter, or is waiting for a retry that is not due yet."""
-    if view.disposition == Disposition.WAITING.label:
-        return view.hold is None and view.available_at > now and view.lane != "redrive"
-    return bool(tx.rows(sql("endpoint_open_dead_letter"), (timeline.resolve_seq(tx, view.id),)))
+def _recovery_candidates(
+    tx: Tx, endpoint_id: str, since: int, until: int | None, now: int
+) -> Iterator[RecoveryCandidate]:
+    """Yield an endpoint's open dead letters and future retries that were published in a time range, oldest first."""
+    from redrive.ledger.queries.filters import keys_between  # importing SQLAlchemy doubles CLI startup time
+    from redrive.ledger.queries.schema import delivery
 
-
-def _search(
-    tx: Tx, endpoint: StoredEndpoint, states: Sequence[Disposition], since: int | None = None, until: int | None = None
-) -> Iterator[DeliveryView]:
-    """Yield an endpoint's deliveries in ``states``, newest first."""
-    from redrive.ledger.queries import search  # importing SQLAlchemy doubles CLI startup time
-
-    filters = DeliveryFilter(destination=endpoint.id, handler=WEBHOOK, dispositions=states, since=since, until=until)
-    after = None
-    while True:
-        page = search.search_deliveries(tx, filters, after, search.MAX_PAGE)
-        yield from page.items
-        if (after := page.next) is None:
-            return
+    prefer_index_scans(tx)
+    first_seq, _ = keys_between(tx, delivery.c.seq, delivery.c.first_queued_at, since, None)
+    after = (first_seq or 0) - 1
+    criteria = (since, _END_OF_TIME if until is None else until, now, _RECOVERED, 4 * _BATCH_SIZE)
+    while rows := tx.rows(sql("endpoint_recoverable"), (endpoint_id, after, *criteria)):
+        yield from map(RecoveryCandidate._make, rows)
+        after = rows[-1][0]
 
 
 def cancel_unsubscribed(ledger: Ledger, endpoint: StoredEndpoint, actor: str) -> None:
     """Cancel the pending deliveries of event types that an endpoint no longer subscribes to."""
+    after = 0
 
-    def select(tx: Tx) -> list[int]:
-        pending = _search(tx, endpoint, (Disposition.WAITING, Disposition.LEASED))
-        return sorted(
-            timeline.resolve_seq(tx, view.id) for view in pending if not _is_subscribed(endpoint, view.event_type)
-        )
+    def read_batch(tx: Tx) -> list[Row]:
+        prefer_index_scans(tx, sort=False)
+        return tx.rows(sql("endpoint_unfinished"), (endpoint.id, after, _BATCH_SIZE))
 
-    seqs = ledger.read_sync(select)
-    for first in range(0, len(seqs), _BATCH_SIZE):
-        batch = seqs[first : first + _BATCH_SIZE]
-        cancel = partial(cancel_deliveries, seqs=batch, actor=actor, reason=ExclusionReason.UNSUBSCRIBED.value)
-        ledger.transact_sync(cancel, "operator")
+    def cancel(tx: Tx, now: int, deliveries: Sequence[Row]) -> None:
+        tx.rows(sql("destination_lock"), (endpoint.id,))
+        for current in list_endpoints(tx, endpoint.row.tenant, endpoint.id):  # it may have subscribed again
+            seqs = [seq for seq, event_type in deliveries if not _is_subscribed(current, event_type)]
+            cancel_deliveries(tx, now, seqs, actor, ExclusionReason.UNSUBSCRIBED.value)
+
+    while rows := ledger.read_sync(read_batch):
+        if unsubscribed := [row for row in rows if not _is_subscribed(endpoint, row[1])]:
+            ledger.transact_sync(partial(cancel, deliveries=unsubscribed), "operator")
+        after = rows[-1][0]
 
 
 def discard_dead_letters(ledger: Ledger, endpoint_id: str, actor: str, reason: str) -> None:
@@ -200,23 +243,33 @@ def erase_payload(tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *,
 
     With ``endpoints_only``, the event must have gone to an endpoint, and no other destination may still need it.
     """
-    event_rows = tx.rows(sql("erasure_event"), (event_id, tenant))
-    deliveries: dict[int, bool] = dict(tx.rows(sql("erasure_deliveries"), (event_rows[0][0],))) if event_rows else {}
-    if not event_rows or (endpoints_only and not any(deliveries.values())):
+
+    def read_event() -> tuple[int, bool, dict[int, bool]]:
+        """Return its seq, whether its payload is gone, and for each of its deliveries whether it is an endpoint's."""
+        for event_seq, erased_at in tx.rows(sql("erasure_event"), (event_id, tenant)):
+            deliveries: dict[int, bool] = dict(tx.rows(sql("erasure_deliveries"), (event_seq,)))
+            if not endpoints_only or any(deliveries.values()):
+                return event_seq, erased_at is not None, deliveries
         raise NotFound("there is no such event", param="event")
-    event_seq, erased_at = event_rows[0]
-    if erased_at is not None:
+
+    # Lock the deliveries before the event, as ledger retention does. Then read again, in case a resend added one.
+    event_seq, _, deliveries = read_event()
+    _lock_states(tx, deliveries)
+    tx.rows(sql("purge_event_lock"), (int_array(tx, [event_seq]),))
+    event_seq, is_erased, deliveries = read_event()
+    if is_erased:
         return
-    states = {seq: row for seq in deliveries for row in tx.rows(sql("standing"), (seq,))}
-    dead_letters = _lock_open_dead_letters(tx, list(states))
-    unfinished = {seq for seq, (state, *_) in states.items() if state <= Disposition.LEASED}
-    if endpoints_only and not all(deliveries[seq] for seq in unfinished | {status.seq for status in dead_letters}):
+    states = _lock_states(tx, deliveries)
+    unfinished = [state for state in states if state.disposition <= Disposition.LEASED or state.open_dead_letter]
+    if endpoints_only and not all(deliveries[state.seq] for state in unfinished):
         raise Conflict("the event is still being processed; try again later, or contact support", param="event")
     reason = "payload erased"
-    cancel_deliveries(tx, now, sorted(unfinished), actor, reason)
-    close_dead_letters(tx, [status.letter for status in dead_letters], (DISCARDED, now, None, str(actor), reason))
-    for seq, (_, generation, fence) in states.items():
-        tx.post(sql("transition_insert"), (seq, now, "payload_erased", generation, fence, None, str(actor), None))
+    cancel_deliveries(tx, now, [state.seq for state in unfinished], actor, reason)
+    close_dead_letters(tx, _open_dead_letters(states), (DISCARDED, now, None, str(actor), reason))
+    history = [
+        (state.seq, now, "payload_erased", state.generation, state.fence, None, str(actor), None) for state in states
+    ]
+    tx.many(sql("transition_insert"), history)
     tx.run(sql("purge_begin"))
     tx.run(sql("erasure_payload"), (event_seq, now, b""))
     tx.run(sql("purge_end"))

@@ -10,17 +10,20 @@ from typing import Final
 from redrive.access.declaration import BY_TENANT, operation
 from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Role, role_of
+from redrive.domain.gates import GateKind
 from redrive.domain.units import DAY
 from redrive.domain.values import check_label, duration_us
 from redrive.endpoints import inputs, redelivery, store
 from redrive.endpoints.deliveries import EndpointDeliveries
 from redrive.endpoints.inputs import EndpointUrl
 from redrive.endpoints.records import Endpoint
-from redrive.endpoints.store import DISABLED_MANUALLY, StoredEndpoint, find_endpoint
+from redrive.endpoints.store import StoredEndpoint, find_endpoint
 from redrive.errors import Conflict, Forbidden, InvalidInput, QuotaExceeded
 from redrive.ledger.limits import destination_state
+from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.destinations import bump_revision
 from redrive.ledger.tx import Tx
 from redrive.webhooks import removal, switching
 from redrive.webhooks.endpoint_template import stored_template
@@ -103,10 +106,10 @@ class Endpoints(EndpointDeliveries):
             tx.run(sql("endpoint_save"), (endpoint_id, *details))
             name = f"endpoint-{endpoint_id[-10:]}"
             insert_destination(tx, now, endpoint_id, settings, tenant=self.tenant, name=name, actor=actor, reason=None)
-            if self._config.template is not None and stored_template(tx) is None:
-                store.save_template(tx, now, template, actor)
             return self._record(find_endpoint(tx, self.tenant, endpoint_id), signing_secret)
 
+        if (own_template := self._config.template) is not None and self._ledger.read_sync(stored_template) is None:
+            self._write(actor, lambda tx, now: store.save_template(tx, now, own_template, switching.SYSTEM_ACTOR))
         return self._change(actor, write)
 
     @_manages_endpoints
@@ -170,7 +173,10 @@ class Endpoints(EndpointDeliveries):
                 signatures=own_signatures or current.settings.signatures,
             )
             if (settings.url, settings.headers) != (current.settings.url, current.settings.headers):
+                bump_revision(tx)  # before the circuit breaker, the lock order of enabling and disabling
                 destination_state.close_breaker(tx, now, current.id)
+            if settings.url != current.settings.url:  # the previous server's Retry-After no longer applies
+                tx.run(sql("gate_unblock"), (int(GateKind.DESTINATION), current.id, now))
             return current._replace(
                 settings=settings,
                 description=current.description if note is None else note,

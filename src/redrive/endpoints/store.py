@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain import gates
 from redrive.domain.gates import Rate
 from redrive.domain.identity import is_id
 from redrive.endpoints.inputs import EndpointUrl, display_url
-from redrive.endpoints.records import Endpoint
+from redrive.endpoints.records import Endpoint, EndpointDelivery
 from redrive.errors import InvalidInput, NotFound, RateLimited
+from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import prefer_index_scans, sql
@@ -27,8 +28,6 @@ from redrive.webhooks.signature_formats import Scheme, SignatureFormat
 from redrive.webhooks.stored_secrets import StoredSecrets
 from redrive.webhooks.switching import GONE
 
-DISABLED_MANUALLY: Final = "disabled through the endpoints API"
-"""The stored reason that distinguishes ``Endpoints.disable`` from an operator's, which customers cannot reverse."""
 _AUTHORIZATION: Final = "Authorization"
 
 
@@ -118,16 +117,24 @@ def find_endpoint(tx: Tx, tenant: str, endpoint: str | Endpoint, *, lock: bool =
     return matches[0]
 
 
-def find_delivery(tx: Tx, tenant: str, delivery_id: str) -> tuple[int, DeliveryView, StoredEndpoint]:
+def find_delivery(tx: Tx, tenant: str, delivery_id: str | EndpointDelivery) -> tuple[int, DeliveryView, StoredEndpoint]:
     """Return the seq, state and endpoint of a delivery to one of a tenant's endpoints, or raise :class:`NotFound`."""
     try:
-        seq = timeline.resolve_seq(tx, str(delivery_id))
+        seq = timeline.resolve_seq(
+            tx, delivery_id.id if isinstance(delivery_id, EndpointDelivery) else str(delivery_id)
+        )
         view = timeline.load_delivery(tx, seq)
         if view.event_id is not None and view.tenant == tenant:
             return seq, view, find_endpoint(tx, tenant, view.destination)
     except (NotFound, InvalidInput):
         pass
     raise NotFound("there is no such delivery", param="delivery", hint="it may be too old, or its endpoint was removed")
+
+
+def delivery_records(tx: Tx, views: Sequence[DeliveryView]) -> tuple[EndpointDelivery, ...]:
+    """Return one endpoint's deliveries as the customer sees them, with any wait that its responses have caused."""
+    rows = tx.rows(sql("endpoint_blocked_until"), (views[0].destination,)) if views else []
+    return tuple(EndpointDelivery.of(view, rows[0][0] if rows else 0) for view in views)
 
 
 def store_headers(

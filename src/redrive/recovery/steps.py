@@ -209,9 +209,10 @@ def requeue(
     generations = []
     replays: list[tuple[bytes, int, str]] = []
     seqs_by_budget: dict[tuple[int, int, int], list[int]] = {}
+    policies = {version: load_policy(tx, version) for version in {row.policy_version for row in dead_letters}}
     for dead_letter in dead_letters:
         seq, delivery_id, version = dead_letter.seq, bytes(dead_letter.delivery_id), dead_letter.policy_version
-        attempts, deadline = replay_budget(load_policy(tx, version), now, max_attempts)
+        attempts, deadline = replay_budget(policies[version], now, max_attempts)
         generation = dead_letter.generation
         next_generation = generation + 1
         replay = replay_id(delivery_id, next_generation)

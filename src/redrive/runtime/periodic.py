@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP
 from redrive.errors import ConfigError
+from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.statements import sql
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 ARCHIVE_INTERVAL_S: Final = 10.0
 CLEANUP_INTERVAL_S: Final = 10.0
 AUTO_DISABLE_INTERVAL_S: Final = 10.0
+ENDPOINTS_TURN_S: Final = 5.0
 RECONCILE_INTERVAL_S: Final = 60.0
 REPLAY_INTERVAL_S: Final = 3.0
 RETENTION_INTERVAL_S: Final = 300.0
@@ -100,11 +102,15 @@ def check_schedules(app: Application) -> None:
         )
 
 
-def _check_destinations(app: Application, disabling: AutoDisabler, stop: threading.Event) -> bool:
-    """Disable and probe failing destinations, then look after endpoints. Return whether that enqueued a notice."""
+def _check_destinations(app: Application, disabling: AutoDisabler, stop: threading.Event) -> None:
+    """Disable and probe failing destinations. If there are endpoints, one worker at a time also maintains them."""
     disabling.run_once(stop)
-    if not _has_endpoints(app):
-        return False
+    if _has_endpoints(app) and try_acquire_turn(app.ledger, "endpoints", ENDPOINTS_TURN_S):
+        _maintain_endpoints(app, stop)
+
+
+def _maintain_endpoints(app: Application, stop: threading.Event) -> bool:
+    """Run the workers' tasks for endpoints, and return whether they enqueued a notice."""
     from redrive.endpoints.upkeep import maintain
 
     return maintain(app.ledger, app.job_handlers, stop)
@@ -125,7 +131,8 @@ def finishing_endpoints(
     async def check() -> bool:
         if await in_thread(lambda stop: _has_endpoints(app))():
             await report()
-            if await in_thread(partial(_check_destinations, app, disabling))():
+            await in_thread(disabling.run_once)()
+            if await in_thread(partial(_maintain_endpoints, app))():
                 return True
         return more is not None and await more()
 

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
+from redrive.domain.event_filter import matches_any
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.values import duration_us
 from redrive.errors import RedriveError
@@ -29,6 +30,7 @@ from redrive.ledger.tx import Row, Tx
 from redrive.webhooks.destinations import SYSTEM_ACTOR, Destinations
 from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, stored_template
 from redrive.webhooks.model import read_records
+from redrive.webhooks.settings import filters_of
 
 DISABLED: Final = "redrive.destination.disabled"
 """Type of the event published when a destination is disabled automatically."""
@@ -69,7 +71,7 @@ class AutoDisabler:
         self._destinations = destinations
         self._publish = publish
         self._disable_after_us = after_us
-        """How long a circuit breaker may stay open before its destination is disabled. None means forever."""
+        """How long a destination that is not an endpoint may fail before it is disabled. None means forever."""
         self._probe_us = probe_us
         """The shortest wait before a trial delivery (probe) to a disabled destination."""
 
@@ -183,5 +185,11 @@ def _staff_recipients(tx: Tx, tenant: str) -> list[str] | None:
     destination_ids = [
         row.destination_id for row in destinations_table.list_destinations(tx, tenant) if not row.removed
     ]
-    recipients = [key for key, record in read_records(tx, destination_ids).items() if not record.is_endpoint]
-    return None if len(recipients) == len(destination_ids) else recipients
+    records = read_records(tx, destination_ids)
+    if not any(record.is_endpoint for record in records.values()):
+        return None
+    return [
+        key
+        for key, record in records.items()
+        if not record.is_endpoint and matches_any(filters_of(record.event_types), DISABLED)
+    ]

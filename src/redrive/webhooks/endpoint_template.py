@@ -72,7 +72,15 @@ def _read_rate(raw: Any, name: str) -> Rate:
 
 
 def _read_period(raw: Any, name: str) -> timedelta:
-    return timedelta(microseconds=duration_us(raw, name))
+    period_us = duration_us(raw, name)
+    if not period_us:
+        raise InvalidInput(f"{name} must be more than zero", param=name)
+    return timedelta(microseconds=period_us)
+
+
+def _read_handler(raw: Any, name: str) -> str:
+    """Read a handler's name, which a task also has."""
+    return check_slug(getattr(raw, "name", raw), name)
 
 
 def _read_example(raw: Any, name: str) -> str:
@@ -151,11 +159,17 @@ class EndpointTemplate:
     resend_limit: Rate | str = option("60/min", _read_rate, "Maximum rate of a tenant's resends and examples.")
     recover_limit: Rate | str = option("10/h", _read_rate, "Maximum rate of a tenant's calls of ``recover``.")
     recover_pace: Rate | str = option("20/s", _read_rate, "Rate at which recovered deliveries become due.")
+    recover_window: _Duration | None = option(
+        "30d",
+        lambda raw, name: None if raw is None else optional(_read_period, "forever")(raw, name),
+        'Time for which a failed delivery can be resent or recovered, or ``"forever"``. Its dead letter is then closed,'
+        " so that ledger retention can delete it.",
+    )
     change_limit: Rate | str = option(
         "60/min", _read_rate, "Maximum rate of a tenant's other changes through the portal or a customer token."
     )
     notify: str | None = option(
-        None, optional(check_slug), "Handler that receives the ``failing``, ``disabled`` and ``recovered`` notices."
+        None, optional(_read_handler), "Handler that receives the ``failing``, ``disabled`` and ``recovered`` notices."
     )
     failing_after: _Duration = option(
         "15m", _read_period, "Duration of failures without a success before the ``failing`` notice."

@@ -10,11 +10,14 @@ from typing import Final, NamedTuple
 
 from redrive.domain.breaker import health_signal
 from redrive.domain.delivery import Lease
+from redrive.domain.handlers import WEBHOOK
 from redrive.domain.metrics import ATTEMPT_BUCKETS_S, count_by_bucket, microseconds
 from redrive.domain.outcome import SUCCESS, WORKER_LOST, Category, Flag, Outcome
 from redrive.domain.worker_report import AgesLeft, DestinationTally, EndTally
 
 _BUCKET_BOUNDS_US: Final = microseconds(ATTEMPT_BUCKETS_S)
+_STREAK_FAILURES: Final = (Category.HTTP_429, Category.FORBIDDEN_ADDRESS)
+"""Failures that the circuit breaker ignores, but that extend a destination's failure streak."""
 _GroupKey = tuple[str, str, int, str, str, int, bool]
 """Grouping key: handler, destination, policy version, outcome kind, category, flags, and absence of Retry-After."""
 
@@ -39,8 +42,8 @@ class _Health:
     refused: int = 0
     throttled: int = 0
     longest_us: int = 0
-    rejected: int = 0
-    turned_away: int = 0
+    acknowledged: int = 0
+    unacknowledged: int = 0
 
 
 class AttemptCounters:
@@ -82,17 +85,16 @@ class AttemptCounters:
     def destinations(self) -> list[DestinationTally]:
         """Return health statistics for each destination that had relevant outcomes."""
         health_by_destination: defaultdict[str, _Health] = defaultdict(_Health)
-        for (_, destination, *_), (outcome, times) in self._groups.items():
+        for (handler, destination, *_), (outcome, times) in self._groups.items():
             is_healthy = health_signal(outcome)
             throttled = outcome.category is Category.HTTP_429 and not outcome.retry_after_us
-            turned_away = not throttled and outcome.category in (Category.HTTP_429, Category.FORBIDDEN_ADDRESS)
-            if not destination or (is_healthy is None and not throttled and not turned_away):
+            affects_streak = handler == WEBHOOK and (is_healthy is not None or outcome.category in _STREAK_FAILURES)
+            if not destination or (is_healthy is None and not throttled and not affects_streak):
                 continue
             health = health_by_destination[destination]
             last_started_at = max(map(itemgetter(1), times))
             if is_healthy is True:
                 health.succeeded += len(times)
-                health.rejected += 0 if outcome.kind in SUCCESS else len(times)
                 health.succeeded_started_at = max(health.succeeded_started_at, last_started_at)
             elif is_healthy is False:
                 health.failed += len(times)
@@ -101,8 +103,10 @@ class AttemptCounters:
                 health.refused += len(times)
             if throttled:
                 health.throttled += len(times)
-            if turned_away:
-                health.turned_away += len(times)
+            if affects_streak and outcome.kind in SUCCESS:
+                health.acknowledged += len(times)
+            elif affects_streak:
+                health.unacknowledged += len(times)
             health.longest_us = max(health.longest_us, max(times)[0])
         return [
             DestinationTally(
@@ -114,8 +118,8 @@ class AttemptCounters:
                 health.refused,
                 health.throttled,
                 health.longest_us,
-                health.rejected,
-                health.turned_away,
+                health.acknowledged,
+                health.unacknowledged,
             )
             for destination, health in health_by_destination.items()
         ]

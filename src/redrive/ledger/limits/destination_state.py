@@ -19,6 +19,8 @@ FIRST_PROBE_US: Final = BreakerRules().probe_us
 
 Each later delay equals the time that the destination has been disabled so far, up to one day.
 """
+DISABLED_MANUALLY: Final = "disabled through the endpoints API"
+"""The stored reason that distinguishes ``Endpoints.disable`` from an operator's, which customers cannot reverse."""
 
 
 def record_disabled(tx: Tx, now: int, destination_id: str, why: str, probe_us: int = FIRST_PROBE_US) -> None:
@@ -26,6 +28,7 @@ def record_disabled(tx: Tx, now: int, destination_id: str, why: str, probe_us: i
     tx.run(sql("destination_probe"), (destination_id, now + probe_us, None))
     # This waits for any claim that is probing the destination, so that its history entry precedes the one below.
     close_breaker(tx, now, destination_id)
+    failure_streaks.record_disabled(tx, now, destination_id)
     gates.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
 
 
@@ -46,9 +49,10 @@ def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
 def taken_over(tx: Tx, now: int, destination_id: str, why: str) -> bool:
     """Convert an automatic disable to a manual one, so that no trial delivery re-enables the destination.
 
-    Returns False if the destination was not disabled automatically.
+    An operator's disable also replaces a customer's, so that the customer cannot reverse it. Returns False if the
+    destination was disabled in neither way.
     """
-    if not tx.run(sql("destination_taken_over"), (destination_id, why, now)):
+    if not tx.run(sql("destination_taken_over"), (destination_id, why, now, DISABLED_MANUALLY)):
         return False
     gates.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
     return True

@@ -353,12 +353,15 @@ class _Timeline:
             text = f"{kind.replace('_', ' ')}{by_actor}{reason_text}"
         if count is not None and count > 1:
             text += f" ({count} times)"
+        rank = 1 if kind == "cancel_requested" else 10 + number  # requested during the attempt
+        if kind == "rescheduled" and any((row[0], row[5]) == (generation, at) for row in self.generations):
+            rank += 1 << 62  # after the entry of the generation that it schedules
         self.add(
             at,
             kind,
             text,
             fence=fence,
-            rank=1 if kind == "cancel_requested" else 10 + number,  # requested during the attempt
+            rank=rank,
             generation=generation,
             category=category,
             actor=actor,

@@ -53,9 +53,11 @@ UPDATE {schema}.destination SET enabled = $2::smallint, disabled_at = $3::bigint
 WHERE destination_id = $1::text AND enabled <> $2::smallint
 
 -- name: destination_taken_over
--- Convert an automatic disable to a manual one. $1 destination $2 reason $3 now
+-- Convert an automatic disable to a manual one, or a customer's to an operator's.
+-- $1 destination $2 reason $3 now $4 the reason of a customer's disable
 UPDATE {schema}.destination SET disabled_why = $2::text, updated_at = $3::bigint, probe_at = NULL, probe_seq = NULL
-WHERE destination_id = $1::text AND enabled = 0 AND probe_at IS NOT NULL
+WHERE destination_id = $1::text AND enabled = 0
+  AND (probe_at IS NOT NULL OR (disabled_why = $4::text AND $2::text <> $4::text))
 
 -- name: destination_gone
 -- Whether the audit log shows that a 410 response ever disabled the destination. $1 destination

@@ -1,7 +1,7 @@
 -- Endpoints: the destinations that customers manage.
 
 -- name: endpoint_list
--- A tenant's endpoints that are not removed, oldest first, as endpoints.EndpointRow.
+-- A tenant's endpoints that are not removed, oldest first, with the time of their first failure.
 -- $1 tenant $2 LIKE pattern of a removed name $3 destination, or null for all
 SELECT d.destination_id, e.description, e.url_credentials, e.own_signatures,
        (SELECT f.first_at FROM {schema}.failure_streak f WHERE f.destination_id = d.destination_id AND f.failures > 0)
@@ -60,31 +60,92 @@ UPDATE {schema}.endpoint_quota SET full_at_ns = $3::bigint WHERE tenant = $1::te
 
 -- name: endpoint_notices_due
 -- Endpoints whose health differs from their last notice. One that a person has disabled or removed gets no notice.
--- $1 minimum duration of a failure streak $2 minimum failures $3 limit
-SELECT destination_id, tenant, last_notice, notice
+-- $1 minimum duration of a failure streak $2 minimum failures $3 destination, or null for all
+SELECT destination_id, (SELECT d.tenant FROM {schema}.destination d WHERE d.destination_id = health.destination_id), notice
 FROM (
-  SELECT e.destination_id, d.tenant, e.last_notice,
-         CASE WHEN d.enabled = 0 THEN CASE WHEN d.probe_at IS NOT NULL THEN 'disabled' END
-              WHEN f.destination_id IS NULL THEN 'recovered'
-              WHEN f.failures >= $2::bigint AND f.last_at - f.first_at >= $1::bigint THEN 'failing' END AS notice
-  FROM {schema}.managed_endpoint e JOIN {schema}.destination d ON d.destination_id = e.destination_id
-  LEFT JOIN {schema}.failure_streak f ON f.destination_id = e.destination_id
+  SELECT e.destination_id, e.last_notice,
+         (SELECT CASE WHEN d.enabled = 0 THEN CASE WHEN d.probe_at IS NOT NULL THEN 'disabled' END
+                      WHEN f.destination_id IS NULL THEN 'recovered'
+                      WHEN f.failures >= $2::bigint AND f.last_at - f.first_at >= $1::bigint THEN 'failing' END
+          FROM {schema}.destination d WHERE d.destination_id = e.destination_id) AS notice
+  FROM {schema}.managed_endpoint e LEFT JOIN {schema}.failure_streak f ON f.destination_id = e.destination_id
+  WHERE e.destination_id BETWEEN coalesce($3::text, '') AND coalesce($3::text, 'e')  -- every ID starts with dst_
+    AND (f.destination_id IS NOT NULL OR e.last_notice <> 'recovered')
 ) AS health
 WHERE notice <> last_notice
-ORDER BY destination_id LIMIT $3::bigint
+ORDER BY destination_id
 
 -- name: endpoint_notice_sent
--- Changes nothing if another worker has sent the notice. $1 destination $2 previous notice $3 notice
-UPDATE {schema}.managed_endpoint SET last_notice = $3::text WHERE destination_id = $1::text AND last_notice = $2::text
+-- $1 destination $2 notice
+UPDATE {schema}.managed_endpoint SET last_notice = $2::text WHERE destination_id = $1::text
 
--- name: endpoint_open_dead_letter
--- A delivery's dead letter, if it is open. $1 seq
-SELECT dead_letter FROM {schema}.dead_letter WHERE seq = $1::bigint AND state || '' = 'open'
+-- name: endpoint_notice_rearm
+-- Make the disabled notice due again for an endpoint that has not recovered since its last one. $1 destination
+UPDATE {schema}.managed_endpoint SET last_notice = 'failing' WHERE destination_id = $1::text AND last_notice = 'disabled'
+
+-- name: endpoint_blocked_until
+-- The end of a destination's Retry-After block or circuit breaker cooldown. $1 destination
+SELECT greatest(blocked_until, CASE WHEN breaker = 1 THEN breaker_until ELSE 0 END) FROM {schema}.gate
+WHERE kind = 2 AND name = $1::text
+
+-- name: endpoint_lock_deliveries (postgres)
+-- Lock deliveries in seq order. $1 seqs
+SELECT seq FROM {schema}.delivery_state WHERE seq = ANY ($1::text::bigint[]) ORDER BY seq FOR UPDATE
+
+-- name: endpoint_lock_deliveries (sqlite)
+-- No-op: the transaction already holds SQLite's write lock. ?1 unused
+SELECT 1 WHERE ?1 IS NULL
+
+-- name: endpoint_delivery_states (postgres)
+-- Deliveries as redelivery.DeliveryState, in seq order. $1 seqs
+SELECT s.seq, s.disposition, s.hold, s.generation, s.fence, s.available_at, s.deadline_at,
+       (SELECT x.dead_letter FROM {schema}.dead_letter x WHERE x.seq = s.seq AND x.state || '' = 'open')
+FROM {schema}.delivery_state s WHERE s.seq = ANY ($1::text::bigint[])
+ORDER BY s.seq
+
+-- name: endpoint_delivery_states (sqlite)
+SELECT s.seq, s.disposition, s.hold, s.generation, s.fence, s.available_at, s.deadline_at,
+       (SELECT x.dead_letter FROM dead_letter x WHERE x.seq = s.seq AND x.state || '' = 'open')
+FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value
+ORDER BY s.seq
+
+-- name: endpoint_recoverable
+-- A page of an endpoint's open dead letters and future retries, as redelivery.RecoveryCandidate.
+-- $1 destination $2 after seq $3 since $4 until $5 now $6 the reason that a recovery records $7 limit
+SELECT d.seq, (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq),
+       (SELECT s.available_at FROM {schema}.delivery_state s
+        WHERE s.seq = d.seq AND s.disposition + 0 = 0
+          AND (SELECT count(*) FROM {schema}.transition t
+               WHERE t.seq = d.seq AND t.generation = s.generation AND t.fence = s.fence AND t.reason = $6::text) > 0)
+FROM {schema}.delivery d
+WHERE d.destination = $1::text AND d.seq > $2::bigint AND d.handler = 'webhook'
+  AND d.first_queued_at >= $3::bigint AND d.first_queued_at < $4::bigint
+  AND (SELECT CASE s.disposition
+                WHEN 0 THEN s.hold = 0 AND s.lane > 0 AND s.available_at > $5::bigint
+                WHEN 4 THEN (SELECT count(*) FROM {schema}.dead_letter x WHERE x.seq = d.seq AND x.state || '' = 'open') > 0
+              END
+       FROM {schema}.delivery_state s WHERE s.seq = d.seq)
+ORDER BY d.destination, d.seq LIMIT $7::bigint
+
+-- name: endpoint_unfinished
+-- A page of an endpoint's unfinished deliveries, with their event types. $1 destination $2 after seq $3 limit
+SELECT d.seq, (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq)
+FROM {schema}.delivery d
+WHERE d.destination = $1::text AND d.seq > $2::bigint AND d.handler = 'webhook'
+  AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <= 1
+ORDER BY d.destination, d.seq LIMIT $3::bigint
 
 -- name: endpoint_open_dead_letters
 -- $1 destination $2 limit
 SELECT dead_letter FROM {schema}.dead_letter WHERE destination = $1::text AND state = 'open' AND handler = 'webhook'
 LIMIT $2::bigint
+
+-- name: endpoint_expired_dead_letters
+-- A page of the endpoints' old open dead letters. $1 dead-lettered by $2 first destination $3 limit
+SELECT x.dead_letter, x.destination FROM {schema}.dead_letter x
+WHERE x.state = 'open' AND x.destination >= $2::text AND x.handler = 'webhook' AND x.died_at <= $1::bigint
+  AND (SELECT count(*) FROM {schema}.managed_endpoint e WHERE e.destination_id = x.destination) > 0
+ORDER BY x.destination LIMIT $3::bigint
 
 -- name: endpoint_payload
 -- A delivery's payload, unless it was erased, and whether it was ever attempted. $1 seq
@@ -93,8 +154,8 @@ FROM {schema}.delivery d CROSS JOIN {schema}.event e
 WHERE d.seq = $1::bigint AND e.event_seq = d.event_seq AND e.purged_at IS NULL
 
 -- name: erasure_event
--- Lock a tenant's event. $1 event_id $2 tenant
-SELECT event_seq, purged_at FROM {schema}.event WHERE event_id = $1::bytea AND tenant || '' = $2::text FOR UPDATE
+-- A tenant's event. $1 event_id $2 tenant
+SELECT event_seq, purged_at FROM {schema}.event WHERE event_id = $1::bytea AND tenant || '' = $2::text
 
 -- name: erasure_deliveries
 -- An event's deliveries, and whether each is for an endpoint. $1 event_seq
@@ -105,8 +166,3 @@ ORDER BY d.seq
 -- name: erasure_payload
 -- $1 event_seq $2 now $3 an empty payload
 UPDATE {schema}.event SET payload = $3::bytea, purged_at = $2::bigint WHERE event_seq = $1::bigint
-
--- name: endpoint_lock_waiting
--- Lock a delivery that is waiting and not held, and read its due time and deadline. $1 seq
-SELECT available_at, deadline_at FROM {schema}.delivery_state WHERE seq = $1::bigint AND disposition + 0 = 0 AND hold + 0 = 0
-FOR UPDATE

@@ -10,13 +10,15 @@ SELECT seq, delivery_id, handler, tenant, key, event_seq, if_pending IS NOT NULL
 WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: keyless_events (postgres)
--- The ID and key of the given events whose payload has been deleted. $1 event_seqs
+-- The ID and key of the given events whose payload and deliveries have been deleted. $1 event_seqs
 SELECT event_seq, event_id, tenant, event_key FROM {schema}.event
 WHERE event_seq = ANY ($1::text::bigint[]) AND purged_at + 0 IS NOT NULL
+  AND NOT EXISTS (SELECT 1 FROM {schema}.delivery d WHERE d.event_seq = event.event_seq OFFSET 0)
 
 -- name: keyless_events (sqlite)
 SELECT event_seq, event_id, tenant, event_key FROM event
 WHERE event_seq IN (SELECT value FROM json_each(?1)) AND purged_at + 0 IS NOT NULL
+  AND NOT EXISTS (SELECT 1 FROM delivery d WHERE d.event_seq = event.event_seq)
 
 -- name: keyless_forget_identities (postgres)
 -- $1 concatenated delivery IDs

@@ -19,9 +19,8 @@ MIN_FAILURES: Final = 3
 
 def record(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> None:
     """End the streaks of destinations that acknowledged a webhook, and extend those of the others."""
-    webhooks = [tally for tally in tallies if tally.destination.startswith("dst_")]
-    succeeded = {tally.destination for tally in webhooks if tally.acknowledged}
-    failures = {tally.destination: tally.unacknowledged for tally in webhooks if tally.unacknowledged}
+    succeeded = {tally.destination for tally in tallies if tally.acknowledged}
+    failures = {tally.destination: tally.unacknowledged for tally in tallies if tally.unacknowledged}
     ended = tx.rows(sql("failure_streaks_among"), (json.dumps(list(succeeded)),)) if succeeded else []
     # Every worker locks the rows in the same order, to avoid deadlocks.
     for destination_id in sorted({row[0] for row in ended} | (failures.keys() - succeeded)):
@@ -29,6 +28,12 @@ def record(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> None:
             tx.post(sql("failure_streak_end"), (destination_id,))
         else:
             tx.post(sql("failure_streak_add"), (destination_id, now, failures[destination_id]))
+
+
+def record_disabled(tx: Tx, now: int, destination_id: str) -> None:
+    """Keep an automatically disabled destination's streak until it succeeds, and make its ``disabled`` notice due."""
+    tx.run(sql("failure_streak_add"), (destination_id, now, 0))
+    tx.run(sql("endpoint_notice_rearm"), (destination_id,))
 
 
 def restart(tx: Tx, destination_id: str) -> None:
