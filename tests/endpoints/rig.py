@@ -92,6 +92,7 @@ def saas_rig(url, monkeypatch):
         rig = Saas(url, hooks)
         with rig.app:
             yield rig
+            rig.clock.advance(1)  # PostgreSQL dates a claim after the previous one, even if the clock stands still
             problems = rig.app.operations.verify().problems
             assert not problems, problems
 

@@ -20,7 +20,7 @@ def publish(saas, event_id="personal"):
 
 def purge(saas, after, **rules):
     saas.clock.advance(after)
-    counts = saas.app.operations.purge(RetentionRules.parse(rules))
+    counts = saas.app.operations.purge(RetentionRules.parse(rules), actor="operator")
     assert not saas.app.operations.verify().problems
     return counts
 
@@ -106,8 +106,8 @@ def test_retention_keeps_an_erased_event_until_its_last_delivery_is_deleted(saas
         saas.acme.erase_payload(event.event_id)
     assert purge(saas, "2d", delivered="1d", identity="1d").delivered == 4
     purge(saas, "2d", delivered="1d", identity="1d")
-    assert purge(saas, "1d", cancelled="1d", identity="1d").cancelled == 2
     publish(saas)
     saas.work()
-    assert len(saas.received()) == 4, "the key is remembered for the identity period after its deliveries are deleted"
-    purge(saas, "2d", delivered="1d", identity="1d")
+    assert (len(saas.received()), saas.app.operations.event_payload("acme", "personal")[1]) == (4, b"")
+    assert purge(saas, "1d", cancelled="1d", identity="1d").cancelled == 2
+    assert saas.app.operations.event_payload("acme", "personal") is None

@@ -141,7 +141,6 @@ def test_disabled_event_reaches_staff_destinations_but_no_endpoint(saas):
 
 @on_sqlite_by_default
 def test_retention_deletes_the_failures_of_an_abandoned_endpoint(saas):
-    saas.app.retention = RetentionRules.parse({"dead": "1d"})
     endpoint = saas.acme.disable(saas.acme.create(saas.hooks.url("/acme")))
     saas.app.destinations.disable(add_destination(saas, "staff"), reason="maintenance")
     saas.publish()
@@ -156,5 +155,5 @@ def test_retention_deletes_the_failures_of_an_abandoned_endpoint(saas):
     with pytest.raises(Conflict):
         saas.acme.resend(old.id)
     saas.clock.advance("2d")
-    assert saas.app.operations.purge(saas.app.retention).dead == 1
+    assert saas.app.operations.purge(RetentionRules.parse({"dead": "1d"}), actor="operator").dead == 1
     assert saas.acme.deliveries(endpoint).items == (recent,)

@@ -46,7 +46,6 @@ def test_invalid_argument_is_named_but_not_quoted_and_changes_nothing(saas):
             for call in calls:
                 with pytest.raises(InvalidInput) as error:
                     call()
-                    pytest.fail(f"{name}={value!r} was accepted")
                 assert error.value.param == name, value
                 assert "hunter2" not in str(error.value)
     assert saas.acme.list() == [endpoint]
@@ -58,7 +57,7 @@ def test_invalid_ids_times_and_pages_are_refused(saas):
     acme = saas.acme
     endpoint = acme.create(saas.hooks.url("/acme"))
     staff = saas.app.destinations.add(
-        "crm", DestinationSettings("https://crm.example:%d" % saas.hooks.port), tenant="acme"
+        "crm", DestinationSettings(f"https://crm.example:{saas.hooks.port}"), tenant="acme"
     )
     other = saas.zenith.create(saas.hooks.url("/zenith"))
     endpoint_calls = [acme.get, acme.update, acme.disable, acme.enable, acme.remove, acme.reveal_secret]

@@ -169,7 +169,7 @@ def test_dead_letter_in_an_operators_replay_is_sent_once(saas, stage):
         saas.work()
         assert saas.received() == delivery_ids[:1]
         releases.resume(replay.id, reason="checked", attended=True)
-    for _ in range(2):
+    for _ in range(3):
         releases.step(replay.id)
         saas.work(after=1)
     releases.step(replay.id)

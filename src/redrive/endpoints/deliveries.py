@@ -228,6 +228,9 @@ class EndpointDeliveries(TenantService):
     def erase_payload(self, event_id: identity.Key, *, actor: str = "library") -> None:
         """Delete an event's payload permanently, and cancel its unfinished deliveries. Their history stays.
 
+        The history includes the stored start of each failed response. Publishing the same event ID again is a duplicate
+        while any of the deliveries exists, and for retention's ``identity`` period after the erasure.
+
         Args:
             event_id: The ``evt_`` ID, or the ID that the event was published with.
             actor: Name recorded in the audit log. A customer can erase only an event that went to an endpoint.

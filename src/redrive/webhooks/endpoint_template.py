@@ -29,6 +29,8 @@ _DESTINATION_FIELDS: Final = (
     *("signatures", "overrides", "certificate", "excerpt"),
 )
 """The options that are copied to each endpoint's :class:`DestinationSettings`."""
+_ANY_URL: Final = "https://example.com"
+"""The URL of settings that are built only to validate an option."""
 _Duration = timedelta | float | str
 
 
@@ -56,14 +58,27 @@ def _read_policy(raw: Any, name: str) -> Policy:
 
 def _read_timeouts(raw: Any, name: str) -> Timeouts:
     readers = dict.fromkeys((timeout.name for timeout in fields(Timeouts)), lambda raw, name: float(seconds(raw, name)))
-    return Timeouts(**read_table(asdict(raw) if isinstance(raw, Timeouts) else raw, readers, name))
+    values = read_table(asdict(raw) if isinstance(raw, Timeouts) else raw, readers, name)
+    with errors_at(name, param=name):
+        return Timeouts(**values)
+
+
+def _read_proxy(raw: Any, name: str) -> str:
+    try:
+        DestinationSettings(_ANY_URL, proxy=string(raw, name))
+    except InvalidInput:
+        hint = "for example proxy.internal:3128; put a password in proxy_authorization"
+        raise InvalidInput(f"{name} must be host:port, without http://", param=name, hint=hint) from None
+    return str(raw)
 
 
 def _read_overrides(raw: Any, name: str) -> tuple[tuple[str, str], ...]:
     try:
-        return tuple((str(status), str(outcome)) for status, outcome in dict(raw).items())
+        overrides = tuple((str(status), str(outcome)) for status, outcome in dict(raw).items())
     except (TypeError, ValueError):
         raise InvalidInput(f'{name} must be a table such as {{ 404 = "permanent" }}', param=name) from None
+    with errors_at(name, param=name):
+        return DestinationSettings(_ANY_URL, overrides=overrides).overrides
 
 
 def _read_rate(raw: Any, name: str) -> Rate:
@@ -92,7 +107,9 @@ def _read_example(raw: Any, name: str) -> str:
 def _read_catalog(raw: Any, name: str) -> tuple[CatalogEntry, ...]:
     """Read a mapping of event types to tables or descriptions, or a list of event types."""
     if isinstance(raw, list | tuple):
-        return tuple(item if isinstance(item, CatalogEntry) else CatalogEntry(check_event_type(item)) for item in raw)
+        return tuple(
+            item if isinstance(item, CatalogEntry) else CatalogEntry(check_event_type(item, name)) for item in raw
+        )
     if not isinstance(raw, Mapping):
         raise InvalidInput(f"{name} must map each event type to its description and example", param=name)
     return tuple(
@@ -133,7 +150,7 @@ class EndpointTemplate:
         "Request timeouts: ``dns``, ``connect``, ``tls``, ``first_byte`` and ``total``.",
         default_text="30 s in total",
     )
-    proxy: str | None = option(None, optional(string), "HTTP CONNECT proxy for all endpoints, as ``host:port``.")
+    proxy: str | None = option(None, optional(_read_proxy), "HTTP CONNECT proxy for all endpoints, as ``host:port``.")
     proxy_authorization: str | None = option(
         None, optional(string), "Secret reference for the Proxy-Authorization header."
     )
@@ -183,7 +200,7 @@ class EndpointTemplate:
     def __post_init__(self) -> None:
         for name, read in TEMPLATE_OPTIONS.items():
             object.__setattr__(self, name, read(getattr(self, name), name))
-        self.apply(DestinationSettings("https://example.com"))  # validates the proxy and the overrides
+        self.apply(DestinationSettings(_ANY_URL))  # validates ca_file and proxy_authorization
 
     @classmethod
     def parse(cls, table: EndpointTemplate | Mapping[str, Any]) -> Self:
