@@ -343,7 +343,8 @@ def test_idle_destination_with_an_open_breaker_is_not_disabled(url: str) -> None
         worker = asyncio.run(app.ledger.register_worker("w", [("webhook", 1)]))
 
         def report_failures(count: int) -> None:
-            report = WorkerReport(destinations=[DestinationTally(destination.destination_id, 0, count, None, clock())])
+            tally = DestinationTally(destination.destination_id, 0, count, None, clock(), unacknowledged=count)
+            report = WorkerReport(destinations=[tally])
             asyncio.run(app.ledger.report(worker, report, BreakerRules()))
 
         report_failures(60)
