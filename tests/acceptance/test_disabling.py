@@ -326,7 +326,7 @@ def test_destination_is_disabled_when_its_circuit_breaker_stays_open_too_long(ur
         run_disabling(app, after_us=1)
         disabled = app.destinations.get("a")
         assert not disabled.enabled
-        assert "circuit breaker" in (disabled.disabled_why or "")
+        assert "without a success" in (disabled.disabled_why or "")
         assert history(app, gate)[-1] == "disabled"
         assert not app.limits.list(), "its breaker is out of it"
         assert all(view.hold for view in app.operations.search(limit=9).items if view.disposition == "waiting")
@@ -634,6 +634,6 @@ def test_worker_disables_a_destination_whose_breaker_stays_open(url: str, monkey
 
         asyncio.run(main())
         (notification,) = receiver.to("/ops")
-        assert mentions(json.loads(notification.body)["reason"], "circuit breaker", "1.5 s", "since")
+        assert mentions(json.loads(notification.body)["reason"], "without a success", "since")
         events = history(app, Gate(GateKind.DESTINATION, destination.destination_id))
         assert (events[-1], events.count("disabled")) == ("disabled", 1)
