@@ -29,6 +29,8 @@ _DESTINATION_FIELDS: Final = (
     *("signatures", "overrides", "certificate", "excerpt"),
 )
 """The options that are copied to each endpoint's :class:`DestinationSettings`."""
+_ANY_URL: Final = "https://example.com"
+"""The URL of settings that are built only to validate an option."""
 _Duration = timedelta | float | str
 
 
@@ -56,14 +58,27 @@ def _read_policy(raw: Any, name: str) -> Policy:
 
 def _read_timeouts(raw: Any, name: str) -> Timeouts:
     readers = dict.fromkeys((timeout.name for timeout in fields(Timeouts)), lambda raw, name: float(seconds(raw, name)))
-    return Timeouts(**read_table(asdict(raw) if isinstance(raw, Timeouts) else raw, readers, name))
+    values = read_table(asdict(raw) if isinstance(raw, Timeouts) else raw, readers, name)
+    with errors_at(name, param=name):
+        return Timeouts(**values)
+
+
+def _read_proxy(raw: Any, name: str) -> str:
+    try:
+        DestinationSettings(_ANY_URL, proxy=string(raw, name))
+    except InvalidInput:
+        hint = "for example proxy.internal:3128; put a password in proxy_authorization"
+        raise InvalidInput(f"{name} must be host:port, without http://", param=name, hint=hint) from None
+    return str(raw)
 
 
 def _read_overrides(raw: Any, name: str) -> tuple[tuple[str, str], ...]:
     try:
-        return tuple((str(status), str(outcome)) for status, outcome in dict(raw).items())
+        overrides = tuple((str(status), str(outcome)) for status, outcome in dict(raw).items())
     except (TypeError, ValueError):
         raise InvalidInput(f'{name} must be a table such as {{ 404 = "permanent" }}', param=name) from None
+    with errors_at(name, param=name):
+        return DestinationSettings(_ANY_URL, overrides=overrides).overrides
 
 
 def _read_rate(raw: Any, name: str) -> Rate:
@@ -72,7 +87,15 @@ def _read_rate(raw: Any, name: str) -> Rate:
 
 
 def _read_period(raw: Any, name: str) -> timedelta:
-    return timedelta(microseconds=duration_us(raw, name))
+    period_us = duration_us(raw, name)
+    if not period_us:
+        raise InvalidInput(f"{name} must be more than zero", param=name)
+    return timedelta(microseconds=period_us)
+
+
+def _read_handler(raw: Any, name: str) -> str:
+    """Read a handler's name, which a task also has."""
+    return check_slug(getattr(raw, "name", raw), name)
 
 
 def _read_example(raw: Any, name: str) -> str:
@@ -84,7 +107,9 @@ def _read_example(raw: Any, name: str) -> str:
 def _read_catalog(raw: Any, name: str) -> tuple[CatalogEntry, ...]:
     """Read a mapping of event types to tables or descriptions, or a list of event types."""
     if isinstance(raw, list | tuple):
-        return tuple(item if isinstance(item, CatalogEntry) else CatalogEntry(check_event_type(item)) for item in raw)
+        return tuple(
+            item if isinstance(item, CatalogEntry) else CatalogEntry(check_event_type(item, name)) for item in raw
+        )
     if not isinstance(raw, Mapping):
         raise InvalidInput(f"{name} must map each event type to its description and example", param=name)
     return tuple(
@@ -125,7 +150,7 @@ class EndpointTemplate:
         "Request timeouts: ``dns``, ``connect``, ``tls``, ``first_byte`` and ``total``.",
         default_text="30 s in total",
     )
-    proxy: str | None = option(None, optional(string), "HTTP CONNECT proxy for all endpoints, as ``host:port``.")
+    proxy: str | None = option(None, optional(_read_proxy), "HTTP CONNECT proxy for all endpoints, as ``host:port``.")
     proxy_authorization: str | None = option(
         None, optional(string), "Secret reference for the Proxy-Authorization header."
     )
@@ -151,11 +176,17 @@ class EndpointTemplate:
     resend_limit: Rate | str = option("60/min", _read_rate, "Maximum rate of a tenant's resends and examples.")
     recover_limit: Rate | str = option("10/h", _read_rate, "Maximum rate of a tenant's calls of ``recover``.")
     recover_pace: Rate | str = option("20/s", _read_rate, "Rate at which recovered deliveries become due.")
+    recover_window: _Duration | None = option(
+        "30d",
+        lambda raw, name: None if raw is None else optional(_read_period, "forever")(raw, name),
+        'Time for which a failed delivery can be resent or recovered, or ``"forever"``. Its dead letter is then closed,'
+        " so that ledger retention can delete it.",
+    )
     change_limit: Rate | str = option(
         "60/min", _read_rate, "Maximum rate of a tenant's other changes through the portal or a customer token."
     )
     notify: str | None = option(
-        None, optional(check_slug), "Handler that receives the ``failing``, ``disabled`` and ``recovered`` notices."
+        None, optional(_read_handler), "Handler that receives the ``failing``, ``disabled`` and ``recovered`` notices."
     )
     failing_after: _Duration = option(
         "15m", _read_period, "Duration of failures without a success before the ``failing`` notice."
@@ -169,7 +200,7 @@ class EndpointTemplate:
     def __post_init__(self) -> None:
         for name, read in TEMPLATE_OPTIONS.items():
             object.__setattr__(self, name, read(getattr(self, name), name))
-        self.apply(DestinationSettings("https://example.com"))  # validates the proxy and the overrides
+        self.apply(DestinationSettings(_ANY_URL))  # validates ca_file and proxy_authorization
 
     @classmethod
     def parse(cls, table: EndpointTemplate | Mapping[str, Any]) -> Self:
