@@ -36,7 +36,7 @@ def set_enabled(tx: Tx, now: int, row: DestinationRow, enabled: bool, actor: str
         append_audit(tx, now, actor, f"destination.{action}", row.destination_id, reason, *states)
     elif not enabled and destination_state.taken_over(tx, now, row.destination_id, reason or ""):
         destinations.bump_revision(tx)
-        previous_state = f"disabled automatically: {row.disabled_why}"
+        previous_state = row.disabled_why if row.probe_at is None else f"disabled automatically: {row.disabled_why}"
         append_audit(tx, now, actor, "destination.disable", row.destination_id, reason, previous_state, "disabled")
 
 
