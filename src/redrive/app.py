@@ -223,14 +223,16 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
         from redrive.endpoints.base import EndpointsConfig
         from redrive.endpoints.service import Endpoints
 
-        config = EndpointsConfig(
-            self.ledger,
-            self.address_policy,
-            self.signing,
-            self.endpoint_template,
-            lambda event: self._event_request([event], None),
-        )
-        return Endpoints(config, tenant)
+        def read_config() -> EndpointsConfig:
+            return EndpointsConfig(
+                self.ledger,
+                self.address_policy,
+                self.signing,
+                self.endpoint_template,
+                lambda event: self._event_request([event], None),
+            )
+
+        return Endpoints(read_config, tenant)
 
     @property
     def limits(self) -> Limits:

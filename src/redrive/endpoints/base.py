@@ -33,10 +33,15 @@ class EndpointsConfig(NamedTuple):
 class TenantService:
     """A service that is confined to one tenant."""
 
-    def __init__(self, config: EndpointsConfig, tenant: str) -> None:
+    def __init__(self, read_config: Callable[[], EndpointsConfig], tenant: str) -> None:
         self.tenant = check_label(tenant, "tenant")
-        self._config = config
-        self._ledger = config.ledger
+        self._read_config = read_config
+        self._ledger = self._config.ledger
+
+    @property
+    def _config(self) -> EndpointsConfig:
+        """The application's current settings, which may have changed since this object was created."""
+        return self._read_config()
 
     def _authorize(self, actor: str) -> None:
         """Raise :class:`~redrive.errors.Forbidden` if the tenant is outside the actor's scope."""

@@ -66,10 +66,10 @@ class StoredEndpoint(NamedTuple):
             return "gone" if self.row.disabled_why == GONE else "failing"
         return "manual" if self.row.disabled_why == DISABLED_MANUALLY else "staff"
 
-    def rotation_overlaps(self, schemes: Mapping[str, Scheme]) -> bool:
-        """Return whether any of its signature schemes can carry the signatures of two secrets."""
+    def overlap_support(self, schemes: Mapping[str, Scheme]) -> list[bool]:
+        """Return, for each of its signature schemes, whether it can carry the signatures of two secrets."""
         used = [schemes.get(name) for name in self.settings.signatures]
-        return not all(isinstance(scheme, SignatureFormat) and scheme.separator is None for scheme in used)
+        return [not isinstance(scheme, SignatureFormat) or scheme.separator is not None for scheme in used]
 
     def record(self, now: int, schemes: Mapping[str, Scheme], secret: str | None = None) -> Endpoint:
         """Return the endpoint as the customer sees it."""
@@ -86,7 +86,7 @@ class StoredEndpoint(NamedTuple):
             first_failure_at=self.first_failure_at,
             disabled_reason=self.disabled_reason,
             disabled_at=self.row.disabled_at,
-            rotation_overlaps=self.rotation_overlaps(schemes),
+            rotation_overlaps=all(self.overlap_support(schemes)),
             previous_secret_expires_at=max(expiries, default=None),
             created_at=self.row.created_at,
             secret=secret,

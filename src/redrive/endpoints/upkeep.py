@@ -92,7 +92,7 @@ def _close_old_dead_letters(ledger: Ledger, cutoff: int, stop: threading.Event) 
     def close(tx: Tx, now: int, numbers: list[int]) -> None:
         if count := close_dead_letters(tx, numbers, (DISCARDED, now, None, SYSTEM_ACTOR, _EXPIRED)):
             details = json.dumps({"dead_letters": count})
-            append_audit(tx, now, SYSTEM_ACTOR, f"dead.{DISCARDED}", "dead letters", _EXPIRED, None, details)
+            append_audit(tx, now, SYSTEM_ACTOR, "dead.discarded", "dead letters", _EXPIRED, None, details)
 
     while not stop.is_set() and (rows := ledger.read_sync(read_batch)):
         ledger.transact_sync(partial(close, numbers=[number for number, _ in rows]), "maintenance")

@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
+from redrive.domain.units import DAY
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import destination_state
 from redrive.ledger.statements import sql
@@ -102,15 +103,21 @@ def record_probe(ledger: Ledger, destination_id: str, seq: int, *, delivered: bo
 
 def finish(ledger: Ledger, stop: threading.Event | None) -> int:
     """Complete interrupted calls of :func:`set_holds`, and return the number of deliveries changed."""
+    recent_since = ledger.estimate() - DAY
 
     def query(tx: Tx) -> list[tuple[str, bool]]:
-        # Runs without the write lock. Held deliveries are indexed. Finding those that should be held needs a scan
-        # per disabled destination, but there are few of those.
-        disabled = [row.destination_id for row in disabled_rows(tx) if not row.removed]
+        # Runs without the write lock. Held deliveries are indexed, but finding those that should be held scans a
+        # destination's history. Only recent changes get that scan: workers hold any other delivery when it is due.
+        disabled = {row.destination_id: row.updated_at for row in disabled_rows(tx) if not row.removed}
+        recently_disabled = [
+            destination_id for destination_id, updated_at in disabled.items() if updated_at > recent_since
+        ]
         records = read_records(tx, list(destinations.held_destinations(tx).difference(disabled)))
         to_release = sorted(destination_id for destination_id, record in records.items() if record.row.enabled)
         return [(destination_id, False) for destination_id in to_release] + [
-            (destination_id, True) for destination_id in disabled if destinations.has_waiting(tx, destination_id)
+            (destination_id, True)
+            for destination_id in recently_disabled
+            if destinations.has_waiting(tx, destination_id)
         ]
 
     unfinished = ledger.read_sync(query)
