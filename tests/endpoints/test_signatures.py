@@ -305,3 +305,20 @@ def test_function_cannot_reuse_a_name(saas):
     for name in ("token", "standard", "github"):
         with pytest.raises(ConfigError):
             saas.app.signer(name)
+
+
+@on_sqlite
+@pytest.mark.parametrize(
+    ("signatures", "overlaps"), [(["standard", "stripe"], True), (["standard", "github"], False), (["github"], False)]
+)
+def test_overlap_is_promised_only_if_every_format_carries_two_signatures(saas, signatures, overlaps):
+    assert saas.acme.create(saas.hooks.url("/"), signatures=signatures).rotation_overlaps is overlaps
+
+
+@on_sqlite
+def test_function_registered_after_the_endpoints_object_was_created_is_used(saas):
+    endpoints = saas.app.endpoints("acme")
+    saas.app.signer("bearer")(lambda webhook: {"Authorization": f"Bearer {webhook.tenant}"})
+    endpoints.create(saas.hooks.url("/"), signatures=["bearer"])
+    headers, _ = deliver(saas)
+    assert headers["authorization"] == "Bearer acme"
