@@ -188,6 +188,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
         """Build a publish request. With ``check_schemas``, reject payloads that do not match their event's schema."""
         request = super()._event_request(events, connection)
+        self._warn_of_unlisted(event.event_type for event in request.events if event.destination is None)
         if self.check_schemas:
             from redrive.webhooks.catalog import DestinationCache
 

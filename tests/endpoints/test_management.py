@@ -69,7 +69,7 @@ def test_invalid_ids_times_and_pages_are_refused(saas):
     for call in (
         *(partial(acme.recover, since=since) for since in (None, "", "yesterday", saas.clock.now.replace(tzinfo=None))),
         partial(acme.recover, since="1h", until="2h"),
-        *(partial(acme.rotate_secret, overlap=overlap) for overlap in (-1, "31d", None)),
+        *(partial(acme.rotate_secret, overlap=overlap) for overlap in (-1, 24, "24", "31d", None)),
         *(partial(acme.deliveries, **option) for option in ({"limit": 0}, {"status": "dead"}, {"after": "2"})),
         partial(acme.send_example, event_type="order.*"),
     ):
@@ -112,6 +112,8 @@ def test_url_password_is_sent_as_basic_authentication_and_never_shown(saas):
     assert (next_authorization(), saas.hooks.seen[-1][1]["x-key"]) == (basic, "k")
     with pytest.raises(InvalidInput):
         saas.acme.update(endpoint, headers={"authorization": "Bearer token"})
+    with pytest.raises(InvalidInput, match="replace"):
+        saas.acme.update(endpoint, url=with_user("***", "/b").replace("127.0.0.1", "127.0.0.2"))
     assert saas.acme.update(endpoint, url=with_user("", "/c")).url == saas.hooks.url("/c")
     assert next_authorization() is None
 

@@ -6,6 +6,7 @@ import logging
 import re
 
 import pytest
+from standardwebhooks import Webhook
 from tests.endpoints.portal_rig import MOUNT, TEMPLATE, Visitor, action_routes, errors, fill, shop_rig
 
 from redrive import AddressPolicy, ConfigError, Redrive
@@ -69,6 +70,15 @@ def test_get_requests_change_nothing_and_never_show_a_secret(shop, visitor):
     assert shop.app.audit.list().items == before
     page = visitor.post(f"/endpoints/{endpoint.id}/secret")
     assert (endpoint.secret in page.text, page.headers["cache-control"]) == (True, "no-store")
+
+
+def test_imported_text_secret_is_also_shown_in_the_form_that_libraries_verify(shop, visitor):
+    endpoint = shop.acme.create(shop.hooks.url("/a"), secret="their old secret")
+    shop.publish()
+    shop.work()
+    ((_, headers, body),) = shop.hooks.seen
+    page = visitor.post(f"/endpoints/{endpoint.id}/secret").text
+    Webhook(page.partition('id="library-secret">')[2].partition("<")[0]).verify(body, headers)
 
 
 def test_deliveries_are_filtered_and_paged(shop, visitor, monkeypatch):

@@ -116,3 +116,23 @@ def test_django_options_reach_the_worker(saas, tmp_path):
     project.manage("redrive", "worker", "--burst", "--processes", "2")
     ((_, headers, body),) = saas.hooks.seen
     assert (Webhook(secret).verify(body, headers), "x-hub-signature-256" in headers) == (1, True)
+
+
+@pytest.mark.parametrize("prefix", ["/run/secrets/", "./", "~/", "$", "ENV:", "File:/"])
+def test_mistyped_reference_is_not_used_as_the_key(prefix):
+    with pytest.raises(ConfigError, match="looks like"):
+        Redrive(secret_keys=f"{prefix}REDRIVE_SECRET_KEY_FOR_PRODUCTION")
+
+
+def test_base64_key_may_start_with_a_slash():
+    with Redrive(secret_keys="/q3Zx/8mPq1vN0aYt5Lk2Jd9Hs7Rw4Ec6Ub+Xo1Gf0I=") as app:
+        assert app.signing.keys.current_id
+
+
+@on_sqlite
+def test_template_in_the_file_cannot_replace_the_applications_template(saas, tmp_path):
+    source = f"from redrive import Redrive\napp = Redrive({saas.url!r}, endpoint_template={{'signatures': ['stripe']}})"
+    (tmp_path / "shop.py").write_text(source)
+    (tmp_path / "redrive.toml").write_text('app = "shop:app"\n[endpoint_template]\nmax_endpoints = 50\n')
+    result = call("worker", "--burst", cwd=tmp_path)
+    assert (result.code, "different endpoint templates" in result.err) == (2, True), result

@@ -118,8 +118,26 @@ def test_toml_python_and_stored_forms_are_equal():
         *[("overrides", {"404": "ignore"}), ("overrides", "404"), ("disable_after", 0), ("disable_after", False)],
         *[("event_types", "order.paid"), ("event_types", {"order": {"paid": "Paid"}}), ("event_types", ["order.*"])],
         *[("event_types", {"order.paid": {"example": {1, 2}}}), ("ca_file", "ca.pem"), ("signatures", [])],
+        *[("disable_after", 5), ("recover_window", "30")],
     ],
 )
 def test_invalid_setting_is_named(name, value):
     with pytest.raises(ConfigError, match=name):
         EndpointTemplate.parse({name: value})
+
+
+@on_sqlite_by_default
+def test_misspelled_format_is_refused_before_the_template_is_stored(saas):
+    with saas.application(endpoint_template={"signatures": ["strpe"]}) as web, pytest.raises(ConfigError):
+        web.endpoints("acme").create(saas.hooks.url("/"))
+    assert saas.acme.create(saas.hooks.url("/")).signatures == ("standard",)
+
+
+@on_sqlite_by_default
+def test_event_type_outside_the_catalog_is_logged_once_unless_it_has_a_destination(saas, caplog):
+    with saas.application(endpoint_template={"event_types": ["order.paid"]}) as web:
+        endpoint = web.endpoints("acme").create(saas.hooks.url("/"))
+        web.publish("audit.targeted", {}, event_id="targeted", tenant="acme", destination=endpoint.id)
+        for number, event_type in enumerate(["order.paid", "fraud.scored", "fraud.scored"]):
+            web.publish(event_type, {}, event_id=number, tenant="acme")
+    assert [record.args for record in caplog.records if record.name == "redrive.webhooks"] == [("fraud.scored",)]

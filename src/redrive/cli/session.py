@@ -156,6 +156,7 @@ class CliSession:
                 recovery=settings.recovery,
                 check_schemas=settings.check_schemas,
             )
+        _check_same_template(settings, app)
         app.configure_webhooks(
             secret_keys=settings.secret_keys,
             signature_formats=settings.signature_formats,
@@ -269,6 +270,17 @@ class CliSession:
         if not isinstance(target, Redrive):
             raise ConfigError(f"{app_label}: it is a {type(target).__name__}, not a Redrive", param="app")
         return target
+
+
+def _check_same_template(settings: Settings, app: Redrive) -> None:
+    """Refuse to replace the application's endpoint template, which would change how every endpoint is signed."""
+    configured, own = settings.endpoint_template, app.endpoint_template
+    if configured is not None and own is not None and configured.spec != own.spec:
+        raise ConfigError(
+            f"the application and {settings.origin('endpoint_template')} define different endpoint templates",
+            param="endpoint_template",
+            hint="templates are not merged; move all of the options to one place",
+        )
 
 
 def _reconcile(settings: Settings, app: Redrive) -> Settings:

@@ -14,7 +14,7 @@ from redrive.client.http import Http
 from redrive.client.records import decode
 from redrive.domain.identity import is_id
 from redrive.domain.key_json import write_key
-from redrive.domain.values import check_label, duration_us
+from redrive.domain.values import check_label, duration_us, long_duration_us
 from redrive.endpoints.records import Endpoint
 from redrive.endpoints.service import Endpoints
 from redrive.webhooks.secrets import SecretUnavailable
@@ -63,7 +63,9 @@ def _encode(name: str, value: Any) -> Any:
         return write_key(value)
     if isinstance(value, datetime):
         return value.isoformat()
-    if isinstance(value, timedelta) or name in ("overlap", "expires_in"):
+    if name == "overlap":
+        return f"{long_duration_us(value, name)}us"
+    if isinstance(value, timedelta) or name == "expires_in":
         return f"{duration_us(value, name)}us"
     if name in ("event_types", "signatures") and isinstance(value, str):
         return [value]

@@ -156,6 +156,14 @@ def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
     return Microseconds(total_us)
 
 
+def long_duration_us(value: timedelta | float | str, param: str) -> int:
+    """Read a duration that is usually hours or days long, so that ``24`` must not be taken for seconds."""
+    period_us = duration_us(value, param)
+    if period_us and str(value).strip().replace(".", "", 1).isdigit():
+        raise InvalidInput(f"{param} needs a unit", param=param, hint=f'for example "{value}h" or "{value}d"')
+    return period_us
+
+
 def seconds(value: timedelta | float | str, param: str = "duration") -> float:
     """Convert a duration to seconds. Numbers are returned unchanged; other values go through :func:`duration_us`."""
     if isinstance(value, int | float) and not isinstance(value, bool):

@@ -17,7 +17,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.instants import read_past
 from redrive.domain.options import integer_in, one_of
-from redrive.domain.values import check_event_type, duration_us, utc_us
+from redrive.domain.values import check_event_type, duration_us, long_duration_us, utc_us
 from redrive.endpoints import redelivery
 from redrive.endpoints.base import TenantService
 from redrive.endpoints.records import (
@@ -268,5 +268,7 @@ def _choose_example(endpoint: StoredEndpoint, catalog: Sequence[CatalogEntry], e
 def _read_time(value: datetime | timedelta | str, now: int, param: str) -> int:
     """Convert a time, or an age before ``now``, to Unix microseconds."""
     if isinstance(value, str):
+        if value.strip().isdigit():
+            long_duration_us(value, param)
         return read_past(value, now, param) or 0
     return now - duration_us(value, param) if isinstance(value, timedelta) else utc_us(value, param)

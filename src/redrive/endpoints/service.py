@@ -12,7 +12,7 @@ from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Role, role_of
 from redrive.domain.gates import GateKind
 from redrive.domain.units import DAY
-from redrive.domain.values import check_label, duration_us
+from redrive.domain.values import check_label, duration_us, long_duration_us
 from redrive.endpoints import inputs, redelivery, store
 from redrive.endpoints.deliveries import EndpointDeliveries
 from redrive.endpoints.inputs import EndpointUrl
@@ -109,6 +109,7 @@ class Endpoints(EndpointDeliveries):
             return self._record(find_endpoint(tx, self.tenant, endpoint_id), signing_secret)
 
         if (own_template := self._config.template) is not None and self._ledger.read_sync(stored_template) is None:
+            check_known(own_template.signatures, self._config.signing.schemes)
             self._write(actor, lambda tx, now: store.save_template(tx, now, own_template, switching.SYSTEM_ACTOR))
         return self._change(actor, write)
 
@@ -138,7 +139,7 @@ class Endpoints(EndpointDeliveries):
 
         Args:
             endpoint: The endpoint or its ID.
-            url: New URL, which pending deliveries use too. ``***@`` keeps the stored user name and password.
+            url: New URL, which pending deliveries use too. ``***@`` keeps the stored credentials on the same host.
             event_types: All subscribed event types. Pending deliveries of other types are cancelled.
             headers: All custom headers. A value of None keeps that header's stored value.
             description: A note of up to 200 characters.
@@ -238,7 +239,7 @@ class Endpoints(EndpointDeliveries):
         endpoint: str | Endpoint,
         *,
         secret: str | None = None,
-        overlap: timedelta | float | str = "24h",
+        overlap: timedelta | int | str = "24h",
         actor: str = "library",
     ) -> Endpoint:
         """Replace an endpoint's signing secret, and return the endpoint with the new one.
@@ -246,10 +247,10 @@ class Endpoints(EndpointDeliveries):
         Args:
             endpoint: The endpoint or its ID.
             secret: The new secret. By default, one is generated.
-            overlap: Time for which the previous secret also signs, up to 30 days. Pass 0 if it has leaked.
+            overlap: Time for which the previous secret also signs, up to ``30d``. Pass 0 if it has leaked.
             actor: Name recorded in the audit log.
         """
-        overlap_us, new_secret = duration_us(overlap, "overlap"), generate_secret() if secret is None else secret
+        overlap_us, new_secret = long_duration_us(overlap, "overlap"), generate_secret() if secret is None else secret
         if overlap_us > _MAX_OVERLAP_US:
             raise InvalidInput("overlap must be at most 30 days", param="overlap")
 
@@ -286,6 +287,8 @@ class Endpoints(EndpointDeliveries):
         if not 0 < lasts_us <= DAY:
             raise InvalidInput("expires_in must be more than zero and at most one day", param="expires_in")
         base = check_label(portal_url, "portal_url", max_length=2000).rstrip("/")
+        if "?" in base or "#" in base:
+            raise InvalidInput("portal_url must not have a query or fragment", param="portal_url")
         return f"{base}/login?token={Tokens(self._ledger).create_portal_link(user, self.tenant, lasts_us)}"
 
     def _edit(self, endpoint: str | Endpoint, actor: str, edit: _Edit) -> StoredEndpoint:

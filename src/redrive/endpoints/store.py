@@ -27,6 +27,7 @@ from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.signature_formats import Scheme, SignatureFormat
 from redrive.webhooks.stored_secrets import StoredSecrets
 from redrive.webhooks.switching import GONE
+from redrive.webhooks.url import parse_url
 
 _AUTHORIZATION: Final = "Authorization"
 
@@ -146,7 +147,8 @@ def store_headers(
 ) -> tuple[tuple[str, str], ...]:
     """Encrypt new header values and URL credentials, and return every header with its secret reference.
 
-    The stored values are kept for ``headers=None``, for a value of None, and for a URL with ``***`` as credentials.
+    The stored values are kept for ``headers=None``, for a value of None, and for a URL with ``***`` as credentials
+    if its origin is unchanged.
     """
     stored = {} if current is None else current.custom_headers
     refs_by_name = {name.lower(): ref for name, ref in stored.items()}
@@ -160,11 +162,16 @@ def store_headers(
             raise InvalidInput("use either a password in the URL or an Authorization header, not both", param="url")
         if url.authorization is not None:
             refs[_AUTHORIZATION] = secrets.add(tx, url.authorization)
-        elif current is not None and current.url_credentials:
+        elif current is not None and current.url_credentials and _origin(current.row.url) == _origin(url.address):
             refs[_AUTHORIZATION] = dict(current.settings.headers)[_AUTHORIZATION]
         else:
             raise InvalidInput("replace *** in the URL with the user name and password", param="url")
     return tuple(refs.items())
+
+
+def _origin(url: str) -> tuple[str, str, int]:
+    target = parse_url(url)
+    return target.scheme, target.host, target.port
 
 
 def delete_unused_secrets(tx: Tx, secrets: StoredSecrets, settings: DestinationSettings) -> None:

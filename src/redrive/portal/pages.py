@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
+from collections.abc import Sequence
 from typing import Final
 
 from starlette.responses import Response
@@ -37,6 +39,7 @@ def show_endpoint(context: CustomerContext, secret: str | None = None) -> Respon
         "endpoint.html",
         endpoint=endpoint,
         secret=secret,
+        library_secret=_library_secret(endpoint.signatures, secret),
         deliveries=endpoints.deliveries(endpoint, status=status, after=after, limit=PAGE_SIZE, actor=actor),
         status=status,
         after=after,
@@ -47,6 +50,13 @@ def show_endpoint(context: CustomerContext, secret: str | None = None) -> Respon
         periods=PERIODS,
         overlaps=OVERLAPS,
     )
+
+
+def _library_secret(signatures: Sequence[str], secret: str | None) -> str | None:
+    """Return an imported text secret in the form that Standard Webhooks and Svix libraries expect, if it needs one."""
+    if secret is None or secret.startswith("whsec_") or {"standard", "svix"}.isdisjoint(signatures):
+        return None
+    return f"whsec_{b64encode(secret.encode()).decode()}"
 
 
 def show_delivery(context: CustomerContext) -> Response:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+import logging
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from redrive.errors import ConfigError
@@ -15,6 +16,8 @@ if TYPE_CHECKING:
     from redrive.webhooks.signing_config import SigningConfig
 
 F = TypeVar("F", bound="SignFunction")
+_MAX_UNLISTED_WARNINGS = 100
+_log = logging.getLogger("redrive.webhooks")
 
 
 class WebhookRegistry(HandlerRegistry):
@@ -22,6 +25,7 @@ class WebhookRegistry(HandlerRegistry):
 
     _secret_keys: SecretKeys | None = None
     _schemes: Mapping[str, Scheme] = {}
+    _unlisted_event_types: frozenset[str] = frozenset()
     endpoint_template: EndpointTemplate | None = None
     """The settings of customers' endpoints. With None, the template that the workers last started with applies."""
 
@@ -45,6 +49,19 @@ class WebhookRegistry(HandlerRegistry):
             from redrive.webhooks.endpoint_template import EndpointTemplate
 
             self.endpoint_template = EndpointTemplate.parse(endpoint_template)
+
+    def _warn_of_unlisted(self, event_types: Iterable[str]) -> None:
+        """Log each event type that the catalog lacks once, because it may not be meant for customers."""
+        listed = self.endpoint_template.catalog_names if self.endpoint_template is not None else None
+        if not listed or len(self._unlisted_event_types) >= _MAX_UNLISTED_WARNINGS:
+            return
+        for event_type in set(event_types) - listed - self._unlisted_event_types:
+            self._unlisted_event_types |= {event_type}
+            _log.warning(
+                "event type %s is not in the catalog, but endpoints that subscribe to all events receive it; "
+                "add it to endpoint_template.event_types, or publish it with destination= if it is internal",
+                event_type,
+            )
 
     def signer(self, name: str) -> Callable[[F], F]:
         """Register a sync or async function that returns the headers to add to a webhook, such as an OAuth 2 token.

@@ -221,7 +221,7 @@ class Destinations:
                 raise Conflict(
                     f"destination {row.name} is an endpoint that its customer manages",
                     param="name",
-                    hint="change it with app.endpoints(tenant).update(), or change the endpoint_template setting",
+                    hint="call update or rotate_secret of app.endpoints(tenant), or change endpoint_template",
                 )
             settings = edit(tx, now, row)
             if not may_set_all(actor):  # only an admin can replace settings that this version cannot read

@@ -14,7 +14,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.options import errors_at, integer_in, one_of, option, optional, options_of, read_table, string
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import DURATION_FIELDS, WEBHOOKS, OnUnknown, Policy, policy_from_table
-from redrive.domain.values import check_event_type, check_slug, duration_us, seconds
+from redrive.domain.values import check_event_type, check_slug, duration_us, long_duration_us, seconds
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
@@ -31,7 +31,7 @@ _DESTINATION_FIELDS: Final = (
 """The options that are copied to each endpoint's :class:`DestinationSettings`."""
 _ANY_URL: Final = "https://example.com"
 """The URL of settings that are built only to validate an option."""
-_Duration = timedelta | float | str
+_Duration = timedelta | str
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +87,7 @@ def _read_rate(raw: Any, name: str) -> Rate:
 
 
 def _read_period(raw: Any, name: str) -> timedelta:
-    period_us = duration_us(raw, name)
+    period_us = long_duration_us(raw, name)
     if not period_us:
         raise InvalidInput(f"{name} must be more than zero", param=name)
     return timedelta(microseconds=period_us)
@@ -131,7 +131,7 @@ def _read_catalog(raw: Any, name: str) -> tuple[CatalogEntry, ...]:
 class EndpointTemplate:
     """The settings and per-tenant quotas of all endpoints. Pass it to ``Redrive(endpoint_template=...)``.
 
-    Durations are seconds, a timedelta or a string such as ``"15m"``. Rates are strings such as ``"60/min"``.
+    Periods are a timedelta or a string such as ``"15m"``. Rates are strings such as ``"60/min"``.
 
     Raises:
         InvalidInput: A setting is invalid.
@@ -218,6 +218,11 @@ class EndpointTemplate:
         """The event types that customers see."""
         assert isinstance(self.event_types, tuple)
         return self.event_types
+
+    @cached_property
+    def catalog_names(self) -> frozenset[str]:
+        """The names in :attr:`catalog`."""
+        return frozenset(entry.name for entry in self.catalog)
 
     def apply(self, settings: DestinationSettings, *, own_signatures: bool = False) -> DestinationSettings:
         """Return an endpoint's settings with the template's values. The address policy alone decides on plain HTTP."""

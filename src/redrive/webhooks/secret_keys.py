@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -18,6 +19,8 @@ MIN_KEY_LENGTH: Final = 32
 KEY_ID_LENGTH: Final = 12
 _NONCE_BYTES: Final = 12
 _GENERATE_HINT: Final = "generate one with: openssl rand -base64 32"
+_MISTYPED_REFERENCE: Final = re.compile(r"(?i:env|file):|\$\{?[A-Z][A-Z0-9_]*\}?$|(~|\.\.?|/[a-z]{3,}|/Users)/")
+"""A variable or path that would otherwise become a guessable key. Base64 keys can start with a slash too."""
 
 
 class _Key(NamedTuple):
@@ -124,6 +127,12 @@ def _parse_source(entry: object) -> SecretRef | Secret:
             f"each of secret_keys must be env:NAME, file:/absolute/path or text of {MIN_KEY_LENGTH} or more characters",
             param="secret_keys",
             hint=_GENERATE_HINT,
+        )
+    if _MISTYPED_REFERENCE.match(entry.strip()):
+        raise ConfigError(
+            "one of secret_keys looks like a file path or a variable's name instead of a key",
+            param="secret_keys",
+            hint="write env:NAME or file:/absolute/path, with the prefix in lower case",
         )
     return Secret(entry.strip().encode("utf-8", "surrogateescape"))
 

@@ -30,7 +30,8 @@ class Portal(TransactionTestCase):
         app.configure_webhooks(secret_keys="any text of 32 characters or more")
         ada, outsider = log_in("ada@acme"), log_in("bob@zenith", is_superuser=True)
         assert reverse("redrive_portal:portal", kwargs={"org": "acme"}) == HOME
-        assert self.client.get(HOME).url == f"/accounts/login/?next={HOME}"
+        assert self.client.get(HOME).url == f"/accounts/login/?{urlencode({'next': HOME})}"
+        assert Client().get(app.endpoints("acme").portal_link(HOME), follow=True).redirect_chain == [(HOME, 303)]
         assert outsider.get(HOME).status_code == 403
         form = ada.get(f"{HOME}endpoints/new").content.decode()
         assert ada.get(re.search(r'stylesheet" href="([^"]*)', form)[1])["content-type"].startswith("text/css")

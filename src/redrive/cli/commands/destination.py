@@ -128,6 +128,8 @@ def list_(
         return 0
     if not destinations:
         session.out.note("no destinations; add one with: redrive destination add NAME URL")
+        if not all_tenants:
+            session.out.note(f"this list is for the tenant {session.tenant}; to list every tenant's, add --all-tenants")
         return 0
     headers = ["NAME", "STATE", "WHERE", "EVENTS", "ATTEMPTS", "DUPLICATES"] + (["TENANT"] if all_tenants else [])
     rows: list[list[Cell]] = []

@@ -175,6 +175,8 @@ def check(session: CliSession) -> int | None:
             session.import_app()  # secrets are stored, and the application may have their keys
             app = session.app()
         findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
+    else:
+        session.out.note("size and secrets were not checked; fix the failures and run redrive check again")
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))
     if app.queues:

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 from asgiref.sync import async_to_sync
 from django import urls
-from django.contrib.auth.views import redirect_to_login
+from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
 from django.core.signals import setting_changed
 from django.db import transaction
 from django.http import HttpRequest, HttpResponseBase
+from django.shortcuts import resolve_url
 from django.utils.module_loading import import_string
 from django.views.decorators.csrf import csrf_exempt
 
@@ -30,11 +31,9 @@ if TYPE_CHECKING:
 
 
 def _serve(request: HttpRequest, portal_path: str = "", **_: object) -> HttpResponseBase:
-    """Serve a page to the logged-in user's tenant or, without ``PORTAL_TENANT``, to the visitor of a portal link."""
+    """Serve a page to the logged-in user's tenant or to the visitor of a portal link."""
     application, resolver_path, user = _portal(), read_config().portal_tenant, None
-    if resolver_path is not None:
-        if not request.user.is_authenticated:
-            return redirect_to_login(request.get_full_path())
+    if resolver_path is not None and request.user.is_authenticated:
         resolve = import_string(resolver_path)
         tenant = (async_to_sync(resolve) if inspect.iscoroutinefunction(resolve) else resolve)(request)
         if tenant is None:
@@ -59,6 +58,8 @@ def _portal() -> Portal:
     check_keys("REDRIVE['PORTAL']", options, inspect.signature(Portal).parameters.keys() - {"app", "resolve_tenant"})
     if "name" not in options:
         raise ImproperlyConfigured("REDRIVE['PORTAL'] needs your product's name, such as {'name': 'Shop'}")
+    if read_config().portal_tenant is not None:
+        options = {"login_url": resolve_url(settings.LOGIN_URL), **options}
     discover_tasks()
     try:
         return Portal(app, resolve_tenant=_customer, **options)
@@ -67,7 +68,7 @@ def _portal() -> Portal:
 
 
 def _reload_options(setting: str, **_: Any) -> None:
-    if setting == "REDRIVE":
+    if setting in ("REDRIVE", "LOGIN_URL"):
         _portal.cache_clear()
 
 

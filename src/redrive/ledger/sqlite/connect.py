@@ -86,7 +86,7 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound:
         return LedgerBusy(
             f"{where} is locked by another write transaction",
             hint="it is safe to retry; look for a long-running write transaction on this file, "
-            "and if it is your own, pass its connection as connection=",
+            "and if it is your own, pass its connection as connection= or make the call outside it",
         )
     if code == sqlite3.SQLITE_FULL:
         return LedgerFull(f"{where}: no space left", hint="free some disk space; no partial data was written")
