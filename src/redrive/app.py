@@ -13,7 +13,7 @@ from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
 from redrive.ledger.base import EnqueueRequest, PublishRequest
-from redrive.ledger.tables.retention import RetentionRules, history_start
+from redrive.ledger.tables.retention import RetentionRules, accepts_default_rules
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
@@ -131,6 +131,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
         self.mechanism = check_mechanism(mechanism)
         self._retention = None if retention is None else RetentionRules.parse(retention)
         self._default_retention: tuple[RetentionRules, int] | None = None
+        self._retention_is_default = False
         self.configured_limits: Mapping[Gate, Limit] | None = None if limits is None else validate_limits(limits)
         self.recovery = RecoveryRules.parse(recovery or {})
         self._address_policy = address_policy
@@ -150,15 +151,19 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
         """The periods for which the ledger keeps finished deliveries, or None if it keeps them all."""
         if self._retention is None and self._default_retention is not None:
             rules, since = self._default_retention
-            # The default rules apply only to a ledger whose history began at or after ``since``.
-            if not since or self.ledger.read_sync(history_start) >= since:
-                self._retention = rules
+            if self.ledger.read_sync(partial(accepts_default_rules, since=since)):
+                self._retention, self._retention_is_default = rules, True
             self._default_retention = None
         return self._retention
 
     @retention.setter
     def retention(self, rules: RetentionRules | None) -> None:
-        self._retention = rules
+        self._retention, self._retention_is_default = rules, False
+
+    @property
+    def has_explicit_retention(self) -> bool:
+        """Whether :attr:`retention` was set, rather than taken from ``default_retention``."""
+        return self._retention is not None and not self._retention_is_default
 
     def set_default_retention(self, rules: RetentionRules, since: datetime | None = None) -> None:
         """Use ``rules`` if the application sets no retention, unless the ledger's history began before ``since``."""

@@ -71,6 +71,15 @@ def test_retention_written_by_init_applies_unless_the_application_sets_its_own(
     assert result.json["rules"]["delivered"] == days * DAY
 
 
+def test_default_retention_stops_applying_once_a_worker_has_run_with_its_own_rules() -> None:
+    ok("init")
+    ok("worker", "--burst")
+    assert ok("purge", "--dry-run", "-o", "json").json["rules"] is not None
+    with Redrive(retention={"delivered": "3650d"}) as app:
+        app.run(burst=True)
+    assert ok("purge", "--dry-run", "-o", "json").json["rules"] is None
+
+
 def test_check_command_omits_the_ledger_size_when_restricted_to_one_tenant() -> None:
     ok("init")
     checks = ok("check", "-o", "json", env={"REDRIVE_TENANT": "acme"}).json["checks"]

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
+import psycopg
 import pytest
 from starlette.testclient import TestClient
 from tests.acceptance.cli_rig import until
@@ -125,6 +126,28 @@ def test_storage_report_names_sessions_and_prepared_transactions_that_hold_an_ol
         _, warning = check_storage(harness.ledger, None)
         session.execute((warning.advice or "").rpartition(" or ")[2])
         assert holders() == []
+
+
+def test_storage_report_blames_an_old_write_in_another_database_and_not_the_readers_that_follow_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(snapshots, "OLD_TRANSACTIONS", 1)
+    with PostgresServer.start() as server, server.connect() as reader:
+        reader.execute("CREATE DATABASE reports")
+        reader.execute("CREATE ROLE unprivileged")
+        with (
+            opened(server.url(notify="off")) as harness,
+            psycopg.connect(reader.info.dsn, dbname="reports", password=reader.info.password) as writer,
+        ):
+            writer.execute("CREATE TABLE totals (amount int)")
+            enqueue(harness, 1)
+            reader.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+
+            def holders(tx):
+                tx.run("SET LOCAL ROLE unprivileged")
+                return [(holder.pid, holder.database) for holder in snapshots.old_snapshots(tx)]
+
+            assert harness.ledger.read_sync(holders) == [(writer.info.backend_pid, "reports")]
 
 
 @pytest.mark.full

@@ -125,7 +125,7 @@ class CliSession:
             elif has_default_retention and app.retention is not None:
                 self.out.note(
                     f"warning: the application sets retention; remove default_retention from "
-                    f"{settings.origin('default_retention')}, because processes without the application apply it"
+                    f"{settings.origin('default_retention')}, because it does not apply"
                 )
             if settings.is_set("limits"):
                 app.configured_limits = settings.limits

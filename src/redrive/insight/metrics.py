@@ -146,7 +146,7 @@ def _add_delivery_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
         "redrive_oldest_dead_letter_age_seconds", "Age of the oldest open dead letter", snapshot.oldest_dead_us / 1e6
     )
     page.gauge("redrive_workers", "Number of running workers", len(snapshot.workers))
-    page.gauge("redrive_worker_slots", "Total concurrent attempts that running workers can make", sum(snapshot.workers))
+    page.gauge("redrive_worker_slots", "Total slots of running workers, without webhook slots", sum(snapshot.workers))
     page.gauge(
         "redrive_stuck_attempts",
         "Attempts whose handler is still running after its timeout",

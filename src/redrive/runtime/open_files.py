@@ -29,27 +29,34 @@ def webhook_slots(settings: WorkerSettings, *, raised: bool = False) -> int:
 
 
 def describe_slots(settings: WorkerSettings) -> str:
-    """Return the startup banner's clause about webhook slots, which is empty if there are none."""
-    count = webhook_slots(settings, raised=True)
-    remark = f" (raise `ulimit -n` to {_needed_files(settings)} for more)" if count < _wanted_slots(settings) else ""
-    return f", {count:,} more for webhooks{remark}" if count else ""
+    """Return the startup banner's clause about webhook slots, with advice if the open-file limit is too low."""
+    count, needed = webhook_slots(settings, raised=True), _needed_files(settings)
+    if count:
+        remark = f" (raise `ulimit -n` to {needed} for more)" if count < _wanted_slots(settings) else ""
+        return f", {count:,} more for webhooks{remark}"
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    is_too_low = limit != resource.RLIM_INFINITY and limit < needed
+    return f" (raise `ulimit -n` to {needed}, or webhooks may run out of file descriptors)" if is_too_low else ""
 
 
 def raise_limit(settings: WorkerSettings) -> None:
-    """Raise the soft open-file limit as far as the webhook slots need and the hard limit allows.
+    """Raise the soft open-file limit as far as webhooks need and the hard limit allows.
 
     It is raised no further because child processes inherit it, and some programs close every possible descriptor.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     needed = _needed_files(settings)
-    if _wanted_slots(settings) and soft != resource.RLIM_INFINITY and soft < needed:
+    if soft != resource.RLIM_INFINITY and soft < needed:
         with contextlib.suppress(OSError, ValueError):  # a sandbox may forbid it
             new_soft = needed if hard == resource.RLIM_INFINITY else min(needed, hard)
             resource.setrlimit(resource.RLIMIT_NOFILE, (new_soft, hard))
 
 
 def _needed_files(settings: WorkerSettings) -> int:
-    return _RESERVED_FILES + _FILES_PER_SLOT * _wanted_slots(settings)
+    """Return the open-file limit that webhooks need, in their own slots or in the regular ones."""
+    if not settings.runs(WEBHOOK):
+        return 0
+    return _RESERVED_FILES + _FILES_PER_SLOT * (settings.webhook_limit or settings.slots)
 
 
 def _wanted_slots(settings: WorkerSettings) -> int:

@@ -26,6 +26,7 @@ from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import is_postgres
+from redrive.ledger.tables.retention import record_explicit_rules
 from redrive.process.fork import is_forked_child
 from redrive.process.threads import LoopThreads, to_daemon_thread
 from redrive.producer.job_spec import prepare_scheduled_job
@@ -367,11 +368,15 @@ def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool)
 
 
 async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
-    """Finish interrupted enabling or disabling of destinations, and apply the configured limits and template."""
+    """Finish interrupted enabling or disabling of destinations, and store the configured settings."""
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
         await run_unless_stopped(stopping, to_daemon_thread(app.destinations.reconcile))
     if app.configured_limits is not None:
         await run_unless_stopped(stopping, to_daemon_thread(app.limits.apply))
+    if app.has_explicit_retention:
+        record = to_daemon_thread(app.ledger.transact_sync, record_explicit_rules, "maintenance")
+        with contextlib.suppress(LedgerBusy):  # the next worker to start records it
+            await run_unless_stopped(stopping, record)
     if app.endpoint_template is not None:
         from redrive.endpoints import upkeep
 

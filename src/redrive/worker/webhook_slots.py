@@ -10,7 +10,7 @@ from redrive.domain.handlers import WEBHOOK
 
 TENANT_WEBHOOKS: Final = f"{WEBHOOK}/tenant"
 """Takes the place of the handler in a claim's exclusion that names a tenant instead of a destination."""
-SLOT_BYTES: Final = 16 * 1024
+SLOT_BYTES: Final = 128 * 1024
 """Payload bytes per slot. A larger payload occupies several slots, which bounds the worker's memory."""
 
 

@@ -89,7 +89,8 @@ def init(session: CliSession) -> int | None:
         session.out.note(f"wrote {FILE}: finished deliveries are deleted after 30 days, or 90 if dead-lettered")
     elif needs_retention:
         session.out.note(
-            f'the ledger keeps every delivery; to limit its size, set retention.delivered = "30d" in {FILE}'
+            f"the ledger keeps every delivery; to limit its size, add this to {FILE}: "
+            'retention = { delivered = "30d", no_op = "30d", cancelled = "30d", dead = "90d" }'
         )
     _note_pending_migrations(session, pending_migrations)
     session.out.note("next, to send webhooks:")

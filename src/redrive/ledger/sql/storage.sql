@@ -46,18 +46,24 @@ FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value LEFT JOIN event e 
 -- name: snapshot_holders (postgres)
 -- Everything that stops VACUUM in this database, oldest first, as snapshots.SnapshotHolder. Without pg_monitor, the start
 -- of another user's transaction is null. Autovacuum workers have no user, and VACUUM ignores other VACUUMs.
-WITH holder (kind, name, pid, username, transactions, since) AS (
+-- Every snapshot is as old as the server's oldest open write, so writes in other databases count too. A session of unknown
+-- age is not blamed for a snapshot that is old only for that reason.
+WITH writer (xid) AS (SELECT backend_xid FROM pg_stat_activity UNION ALL SELECT transaction FROM pg_prepared_xacts),
+holder (kind, name, pid, username, transactions, since, database) AS (
   SELECT CASE WHEN a.datid IS NULL THEN 'standby' ELSE 'session' END, a.application_name, a.pid, a.usename::text,
-         greatest(age(a.backend_xmin), age(a.backend_xid)), CASE WHEN a.datid IS NOT NULL THEN a.xact_start END
+         CASE WHEN a.datname <> current_database()
+                OR (a.datid IS NOT NULL AND a.xact_start IS NULL AND a.backend_xmin IN (SELECT xid FROM writer))
+              THEN age(a.backend_xid) ELSE greatest(age(a.backend_xmin), age(a.backend_xid)) END,
+         CASE WHEN a.datid IS NOT NULL THEN a.xact_start END, a.datname::text
   FROM pg_stat_activity a
-  WHERE (a.datname = current_database() OR a.datid IS NULL) AND a.usesysid IS NOT NULL AND a.pid <> pg_backend_pid()
+  WHERE a.usesysid IS NOT NULL AND a.pid <> pg_backend_pid()
     AND a.pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
   UNION ALL
-  SELECT 'replication_slot', slot_name::text, active_pid, NULL, age(xmin), NULL FROM pg_replication_slots
+  SELECT 'replication_slot', slot_name::text, active_pid, NULL, age(xmin), NULL, NULL FROM pg_replication_slots
   UNION ALL
-  SELECT 'prepared_transaction', gid, NULL, owner::text, age(transaction), prepared FROM pg_prepared_xacts
-  WHERE database = current_database()
+  SELECT 'prepared_transaction', gid, NULL, owner::text, age(transaction), prepared, database::text FROM pg_prepared_xacts
 )
-SELECT kind, name, pid, username, transactions, floor(extract(epoch FROM clock_timestamp() - since))::bigint
+SELECT kind, name, pid, username, transactions, floor(extract(epoch FROM clock_timestamp() - since))::bigint,
+       nullif(database, current_database())
 FROM holder WHERE transactions IS NOT NULL
 ORDER BY transactions DESC, since

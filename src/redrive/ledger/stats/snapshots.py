@@ -27,6 +27,8 @@ class SnapshotHolder(NamedTuple):
     transactions: int
     """Number of transactions that have started since the snapshot was taken."""
     seconds: int | None
+    database: str | None = None
+    """The holder's database, unless it is the ledger's."""
 
     @property
     def is_old(self) -> bool:
@@ -39,6 +41,7 @@ class SnapshotHolder(NamedTuple):
     def description(self) -> str:
         """The holder and the age of its snapshot."""
         details = [f"process {self.pid}" if self.pid else "", f"user {self.user!r}" if self.user else ""]
+        details.append(f"database {self.database!r}" if self.database else "")
         details.append("" if self.seconds is None else f"open for {format_span(self.seconds * SECOND)}")
         details.append(f"{self.transactions:,} transactions old")
         name = f" {self.name!r}" if self.name else ""

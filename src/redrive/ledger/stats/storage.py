@@ -99,7 +99,8 @@ class LedgerStorage:
         if not self.kept_forever:
             return None
         return (
-            f'set a period such as "30d" for {", ".join(self.kept_forever)} under [retention] in redrive.toml; '
+            f'set a period such as "30d" for {", ".join(self.kept_forever)} beside your other retention periods, '
+            "or under [retention] in redrive.toml if there are none; "
             "unfinished deliveries and open dead letters are never deleted"
         )
 

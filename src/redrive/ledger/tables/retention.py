@@ -26,6 +26,7 @@ from redrive.ledger.tx import Tx
 FOREVER: Final = "forever"
 DEFAULT_TOMBSTONE_US: Final = 365 * DAY
 """Default tombstone retention in microseconds. It is raised to match any longer delivery retention period."""
+_EXPLICIT_RULES: Final = "explicit retention"
 MIN_RETENTION_US: Final = HOUR
 """Minimum retention period. It equals the longest lease, so no worker is still due to report an outcome."""
 FINAL_STATES: Final = (Disposition.DELIVERED, Disposition.NO_OP, Disposition.DEAD, Disposition.CANCELLED)
@@ -86,7 +87,8 @@ class RetentionRules(Record):
             pairs = [part.partition("=") for part in raw.split(",") if part.strip()]
             raw = {name.strip(): value.strip() for name, _, value in pairs}
             if not raw.keys() <= rules.keys():  # do not quote the text, which may be a misplaced secret
-                raise ConfigError(f"unknown retention rule; valid rules: {', '.join(rules)}", param="retention")
+                message = f"unknown retention rule; valid rules: {', '.join(rules)}"
+                raise ConfigError(message, param="retention", hint="for example delivered=30d,dead=90d")
         if not isinstance(raw, Mapping):
             raise ConfigError(
                 "retention must be a table, for example [retention] with delivered = '90d'", param="retention"
@@ -194,6 +196,16 @@ class RetentionView(Record):
 def history_start(tx: Tx) -> int:
     """Return the time at which the ledger's history began."""
     return int(tx.rows(sql("retention_history_start"))[0][0])
+
+
+def record_explicit_rules(tx: Tx, now: int) -> None:
+    """Record that a worker has retention rules of its own, so that no other process applies the default ones."""
+    tx.run(sql("maintenance_turn"), (_EXPLICIT_RULES, now, now))
+
+
+def accepts_default_rules(tx: Tx, since: int) -> bool:
+    """Return whether the ledger's history began at or after ``since``, and no worker has had rules of its own."""
+    return history_start(tx) >= since and not tx.rows(sql("maintenance_ran"), (_EXPLICIT_RULES,))
 
 
 def read_progress(tx: Tx) -> RetentionView:
