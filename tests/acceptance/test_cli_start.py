@@ -114,7 +114,7 @@ def test_config_shows_the_default_slot_count(folder: Path) -> None:
     assert ok("config", "-o", "json").json["settings"]["slots"] == {"value": 100, "origin": "default"}
 
 
-TABLES = ("queues", "limits", "breaker", "schedules", "recovery", "cleanup")
+TABLES = ("queues", "limits", "breaker", "schedules", "recovery", "cleanup", "signature_formats", "endpoint_template")
 """Settings that only a file can have."""
 
 

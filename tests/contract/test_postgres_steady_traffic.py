@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import gc
-import weakref
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -357,17 +355,3 @@ def test_first_failures_of_a_retry_policy_are_recorded_in_bulk(
     monkeypatch.delattr(bulk_close, "close_rest")
     statuses = traffic.harness.end_all([AttemptCompletion.of(lease, RETRYABLE, 0.5, 1000) for lease in leases])
     assert statuses == [CompletionStatus.APPLIED] * 5
-
-
-def test_reused_cursor_returns_fresh_rows_and_does_not_keep_its_connection_alive(
-    traffic: Traffic, database: str
-) -> None:
-    params = (f"{{{identity.compute_route_id(*JOB)}}}", -1, 0)
-    with closing(connect(PostgresUrl.parse(database))) as conn:
-        assert PsycopgTx(conn, "redrive").rows(sql("look"), params)[0][1] is None
-        traffic.enqueue()
-        assert PsycopgTx(conn, "redrive").rows(sql("look"), params)[0][1] is not None
-    reference = weakref.ref(conn)
-    del conn
-    gc.collect()
-    assert reference() is None

@@ -107,7 +107,7 @@ def transcript(saas, endpoints, tenant, actor):
         except RedriveError as exc:
             outcomes.append((name, type(exc), exc.param))
             return None
-        text = re.sub(r"[a-z]{3}_[0-9a-z]{26}|(whsec|redrive)_[\w+/=-]+|\d{4}-[\d-]+T[\d:.]+Z", "ID", dump(result))
+        text = re.sub(r"[a-z]{3}_[0-9a-z]{26}|(whsec|portal)_[\w+/=-]+|\d{4}-[\d-]+T[\d:.]+Z", "ID", dump(result))
         outcomes.append((name, type(result), re.sub(r'"duration_us": \d+', "", text).replace(tenant, "")))
         return result
 

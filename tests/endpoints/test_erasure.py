@@ -9,6 +9,7 @@ from redrive import UNIQUE, Conflict, DestinationSettings, NotFound
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
 
+STORED_PAYLOAD = {"sqlite": "SELECT payload FROM event", "postgres": "SELECT payload FROM redrive.event"}
 pytestmark = pytest.mark.promise("payload-erasure")
 on_sqlite_by_default = pytest.mark.full_except("sqlite")
 PERSONAL = {"email": "person@example.com"}
@@ -44,14 +45,17 @@ def test_erasure_deletes_the_bytes_and_nothing_more_is_sent(saas):
     for endpoint in endpoints:
         assert saas.acme.recover(endpoint, since="1h").replayed == 0
     for delivery_id in event.deliveries:
-        assert (saas.acme.payload(delivery_id), saas.app.operations.payload(delivery_id)[1]) == (None, b"")
+        assert saas.acme.payload(delivery_id) is None
+        with pytest.raises(Conflict):
+            saas.app.operations.payload(delivery_id)
         with pytest.raises(Conflict):
             saas.acme.resend(delivery_id)
     assert sorted(publish(saas).deliveries) == sorted(event.deliveries)
     saas.work(after="1h")
     statuses = [saas.acme.deliveries(endpoint).items[0].status for endpoint in endpoints]
     assert (statuses, len(saas.hooks.seen)) == (["succeeded", "cancelled", "failed", "cancelled"], 3)
-    assert saas.app.operations.event_payload("acme", "personal")[1] == b""
+    ((stored_payload,),) = saas.app.ledger.read_sync(lambda tx: tx.rows(STORED_PAYLOAD[tx.dialect]))
+    assert not stored_payload
     assert (len(saas.audited("event.payload_erased")), saas.app.operations.dead_letters().items) == (1, [])
 
 

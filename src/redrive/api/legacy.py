@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import field, fields, make_dataclass
 from functools import cache, wraps
+from importlib import import_module
 from typing import Any, Final, TypeVar
 
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation
@@ -91,9 +92,8 @@ def released_names(module: str) -> Callable[[str], Any]:
 
 
 def _find_route(name: str) -> Any:
-    from redrive.api.router import routes  # the router imports the modules that import this one
-
-    return next(route for route in routes() if route.name == name)
+    # Resolved by name on first use, like the other released aliases. The router imports the modules that import this.
+    return next(route for route in import_module("redrive.api.router").routes() if route.name == name)
 
 
 def _with_tuple(view: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:

@@ -6,7 +6,6 @@ them without blocking the event loop. Cancellation is raised at the suspended st
 
 from __future__ import annotations
 
-import weakref
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 from importlib.util import find_spec
@@ -26,10 +25,6 @@ T = TypeVar("T")
 _SAVEPOINT: Final = "redrive_part"
 _PREPARED: Final = frozenset({"accept", "publish", "reserve", "close_successes", "close_failures", "look"})
 """The statements that run for every delivery. Each only calls a function, so its plan cannot go stale."""
-_CURSORS: Final[weakref.WeakKeyDictionary[object, dict[str, Any]]] = weakref.WeakKeyDictionary()
-"""Each connection's cursor for each prepared statement. Reusing it saves setting up the type adapters again."""
-_MAX_RETAINED_ROWS: Final = 2
-"""A cursor holds its last parameters and result, so it is kept only after a call for a single delivery."""
 _NO_STREAMING: Final = {"stream_results": False}
 """Overrides the application's streaming option, since a server-side cursor would run statements incrementally."""
 
@@ -112,19 +107,12 @@ class PsycopgTx(PostgresTx):
 
     def _execute(self, sql: str, params: Params) -> psycopg.Cursor[Any]:
         cursor: psycopg.Cursor[Any] = self._cursor(self.conn, row_factory=self._tuple_row)
+        prepare = True if self.conn.prepare_threshold == PREPARE_ON_REQUEST and sql in _PREPARED else None
         # The binary format halves the cost of numbers and bytes on both client and server.
-        return cursor.execute(self._text(sql).dollar, params or None, binary=True)
+        return cursor.execute(self._text(sql).dollar, params or None, prepare=prepare, binary=True)
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
-        if sql not in _PREPARED or self.conn.prepare_threshold != PREPARE_ON_REQUEST:
-            return self._execute(sql, params).fetchall()
-        cursors = _CURSORS.setdefault(self.conn, {})
-        # A strong reference from the cursor would keep the connection in _CURSORS for ever.
-        cursor = cursors.pop(sql, None) or self._cursor(weakref.proxy(self.conn), row_factory=self._tuple_row)
-        rows: list[Row] = cursor.execute(self._text(sql).dollar, params, prepare=True, binary=True).fetchall()
-        if len(rows) <= _MAX_RETAINED_ROWS:
-            cursors[sql] = cursor
-        return rows
+        return self._execute(sql, params).fetchall()
 
     def run(self, sql: str, params: Params = ()) -> int:
         return self._execute(sql, params).rowcount
