@@ -25,7 +25,7 @@ LINK_EXPIRED: Final = ErrorPage(
     403, "This link has expired", "Each link works once, for a short time. Open this page again from {name}."
 )
 LINK_FOR_OTHER_ACCOUNT: Final = ErrorPage(
-    409, "This link is for another account", "Switch to that account in {name}, then open this page again."
+    409, "This link is for another account", "Switch to that account in {name}, and open your webhooks from there."
 )
 ACCOUNT_CHANGED: Final = ErrorPage(
     409, "You have switched accounts", "Nothing was changed, because the form was opened in a different account."
