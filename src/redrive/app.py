@@ -131,7 +131,6 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
         self.mechanism = check_mechanism(mechanism)
         self._retention = None if retention is None else RetentionRules.parse(retention)
         self._default_retention: tuple[RetentionRules, int] | None = None
-        self._retention_is_default = False
         self.configured_limits: Mapping[Gate, Limit] | None = None if limits is None else validate_limits(limits)
         self.recovery = RecoveryRules.parse(recovery or {})
         self._address_policy = address_policy
@@ -152,18 +151,17 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
         if self._retention is None and self._default_retention is not None:
             rules, since = self._default_retention
             if self.ledger.read_sync(partial(accepts_default_rules, since=since)):
-                self._retention, self._retention_is_default = rules, True
-            self._default_retention = None
+                return rules  # not cached, because a worker with explicit rules may start later
         return self._retention
 
     @retention.setter
     def retention(self, rules: RetentionRules | None) -> None:
-        self._retention, self._retention_is_default = rules, False
+        self._retention = rules
 
     @property
     def has_explicit_retention(self) -> bool:
         """Whether :attr:`retention` was set, rather than taken from ``default_retention``."""
-        return self._retention is not None and not self._retention_is_default
+        return self._retention is not None
 
     def set_default_retention(self, rules: RetentionRules, since: datetime | None = None) -> None:
         """Use ``rules`` if the application sets no retention, unless the ledger's history began before ``since``."""

@@ -75,8 +75,11 @@ def test_default_retention_stops_applying_once_a_worker_has_run_with_its_own_rul
     ok("init")
     ok("worker", "--burst")
     assert ok("purge", "--dry-run", "-o", "json").json["rules"] is not None
-    with Redrive(retention={"delivered": "3650d"}) as app:
+    with Redrive() as earlier_process, Redrive(retention={"delivered": "3650d"}) as app:
+        earlier_process.set_default_retention(RetentionRules(delivered=30 * DAY))
+        assert earlier_process.retention is not None
         app.run(burst=True)
+        assert earlier_process.retention is None
     assert ok("purge", "--dry-run", "-o", "json").json["rules"] is None
 
 

@@ -19,8 +19,6 @@ from redrive.worker.maintenance import MaintenanceTask, in_thread
 from redrive.worker.tally import INTERVAL_S as REPORT_S
 
 if TYPE_CHECKING:
-    from redrive.ledger.base import Ledger
-    from redrive.ledger.tables.retention import RetentionRules
     from redrive.runtime.application import Application
 
 ARCHIVE_INTERVAL_S: Final = 10.0
@@ -68,7 +66,7 @@ def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTa
         MaintenanceTask("running replays", REPLAY_INTERVAL_S, in_thread(partial(_advance_replays, app))),
     ]
     if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):
-        retain = in_thread(partial(_run_retention, app.ledger, app.retention))
+        retain = in_thread(partial(_run_retention, app))
         jobs.append(MaintenanceTask("retention", RETENTION_INTERVAL_S, retain, turn_s=RETENTION_TURN_S))
     if app.queues:
         from redrive.bridge.letters.background import import_jobs
@@ -171,6 +169,7 @@ def finishing_sweeps(app: Application, more: Callable[[], Awaitable[bool]] | Non
     return check
 
 
-def _run_retention(ledger: Ledger, rules: RetentionRules, stop: threading.Event) -> None:
+def _run_retention(app: Application, stop: threading.Event) -> None:
     """Delete expired ledger rows, sleeping after each batch for as long as the batch took."""
-    purge(ledger, rules, between=lambda batch_s: not stop.wait(batch_s))
+    if (rules := app.retention) is not None:  # default rules may have been withdrawn since the worker started
+        purge(app.ledger, rules, between=lambda batch_s: not stop.wait(batch_s))
