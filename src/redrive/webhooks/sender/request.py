@@ -322,8 +322,10 @@ class RequestTemplate:
 def _with_headers(lines: bytes, headers: Sequence[tuple[bytes, bytes]]) -> bytes:
     """Add headers to encoded header lines, and drop the lines that a receiver could confuse with them."""
     names = {received_name(name.decode()) for name, _ in headers}
-    kept = [line for line in lines.splitlines(True) if received_name(line.partition(b":")[0].decode()) not in names]
-    return b"".join([*kept, *(b"%b: %b\r\n" % header for header in headers)])
+    other_lines = [
+        line for line in lines.splitlines(True) if received_name(line.partition(b":")[0].decode()) not in names
+    ]
+    return b"".join([*other_lines, *(b"%b: %b\r\n" % header for header in headers)])
 
 
 def received_name(name: str) -> str:
