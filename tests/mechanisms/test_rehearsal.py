@@ -106,11 +106,9 @@ def assert_clean(app: Redrive) -> None:
     assert not [dead_letter for dead_letter in app.operations.dead_letters().items if dead_letter.tenant in TENANTS]
     assert all(plan.state.is_final and not plan.progress.in_flight for plan in app.plans.list())
     assert not [worker for worker in app.operations.workers() if worker.routes == ROUTES]
-    assert not [
-        destination
-        for destination in app.destinations.list()
-        if destination.tenant in TENANTS and "127.0.0.1" in destination.settings.url
-    ]
+    assert not [destination for destination in app.destinations.list() if destination.tenant in TENANTS]
+    for listing in ("status", "figures", "metrics", "doctor", "tune", "limit list", "destination list --all-tenants"):
+        assert "redrive-rehearsal" not in run(*listing.split()).out, listing
     assert app.operations.verify().ok
     ok("audit", "verify")
 
@@ -289,6 +287,15 @@ Releases.halt = lambda *arguments, **options: (pathlib.Path("stalled").touch(), 
     assert (app.operations.due().leased, len(app.releases.list_running())) == (1, 1)
     assert_passed(rehearse())
     assert_clean(app)
+
+
+@SQLITE_ONLY
+def test_dry_run_sends_and_writes_nothing(app: Redrive, crm: cli_rig.Receiver) -> None:
+    audit = rows(app, "SELECT * FROM @audit")
+    assert ok("rehearse", "--dry-run", "--junit", "report.xml", "-o", "json").json["tenants"] == list(TENANTS)
+    assert "crm" in ok("rehearse", "--dry-run", "--destination", "crm").out
+    assert rows(app, "SELECT * FROM @audit") == audit
+    assert (crm.seen, app.operations.search().items, Path("report.xml").exists()) == ([], [], False)
 
 
 @SQLITE_ONLY

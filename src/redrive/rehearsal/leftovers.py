@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 from functools import partial
-from typing import Final
 
 from redrive.app import Redrive
 from redrive.domain.delivery import Disposition
 from redrive.domain.gates import FOREVER
+from redrive.domain.handlers import WEBHOOK
 from redrive.errors import Conflict
 from redrive.ledger.lifecycle.reap import reap_lease
 from redrive.ledger.queries import timeline
@@ -21,12 +21,6 @@ from redrive.operations.operator_api import MAX_PAGE
 from redrive.recovery.preview import Selection
 from redrive.rehearsal.names import EVENT_TYPE, ROUTES, TENANTS, actor, administrator
 from redrive.rehearsal.report import require
-from redrive.webhooks.destinations import Destinations
-from redrive.webhooks.guard import AddressPolicy
-from redrive.webhooks.settings import DestinationSettings
-
-_PARKED_SETTINGS: Final = DestinationSettings("https://rehearsal.invalid/", event_types=(EVENT_TYPE,))
-"""The destinations' settings between runs. Disabling them instead would trigger the alert for stopped destinations."""
 
 
 def clean_up(app: Redrive, reason: str) -> Iterator[str]:
@@ -46,7 +40,7 @@ def clean_up(app: Redrive, reason: str) -> Iterator[str]:
         app.dead_letters.discard(Selection(deliveries=tuple(dead_letters)), reason=reason, actor=actor())
     if workers := [worker.name for worker in app.operations.workers() if worker.routes == ROUTES]:
         app.ledger.transact_sync(lambda tx, now: tx.many(sql("worker_killed"), [(name, now) for name in workers]))
-    _park_destinations(app, reason)
+    _remove_destinations(app, reason)
     if replays or pending or dead_letters:
         yield (
             f"dead letters discarded: {len(dead_letters)}, deliveries cancelled: {len(pending)}, "
@@ -87,12 +81,17 @@ def _revoke_lease(delivery_id: str, tx: Tx, now: int) -> None:
     reap_lease(tx, now, timeline.resolve_seq(tx, delivery_id), FOREVER)
 
 
-def _park_destinations(app: Redrive, reason: str) -> None:
-    """Point the rehearsal's webhook destinations at an unresolvable URL, so that they can reach nothing."""
-    registry = Destinations(app.ledger, AddressPolicy())
+def _remove_destinations(app: Redrive, reason: str) -> None:
+    """Remove the rehearsal's destinations, and delete the statistics that would list its tenants and failures."""
     for tenant in TENANTS:
-        if any(
-            destination.name == tenant and destination.settings.url != _PARKED_SETTINGS.url
-            for destination in registry.list(tenant=tenant)
-        ):
-            registry.update(tenant, _PARKED_SETTINGS, tenant=tenant, actor=administrator(), reason=reason)
+        for destination in app.destinations.list(tenant=tenant):
+            if destination.name == tenant:
+                app.destinations.remove(tenant, tenant=tenant, actor=administrator(), reason=reason)
+        # Include those that an interrupted cleanup has removed.
+        removed_ids = [destination.destination_id for destination in app.destinations.list(tenant=tenant, removed=True)]
+        app.ledger.transact_sync(partial(_delete_statistics, tenant, removed_ids))
+
+
+def _delete_statistics(tenant: str, destination_ids: list[str], tx: Tx, now: int) -> None:
+    tx.many(sql("work_counter_drop"), [(WEBHOOK, destination_id) for destination_id in destination_ids])
+    tx.run(sql("rehearsal_minutes_delete"), (tenant,))

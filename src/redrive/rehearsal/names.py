@@ -6,15 +6,16 @@ from typing import Final
 
 from redrive.domain.actor import Actor, Role
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.rehearsal import REHEARSAL_TENANTS
 
 ENVELOPE_VERSION: Final = 32767
 """Workers of every release claim only the envelope versions that they support. Only rehearsal workers support this one,
 and they support no other."""
 ROUTES: Final = ((WEBHOOK, ENVELOPE_VERSION),)
-TENANT: Final = "redrive-rehearsal-a"
-OTHER_TENANT: Final = "redrive-rehearsal-b"
-TENANTS: Final = (TENANT, OTHER_TENANT)
-"""Each tenant has one destination with the tenant's name. Runs reuse them, because destinations cannot be deleted."""
+TENANTS: Final = REHEARSAL_TENANTS
+"""During a run, each tenant has one destination with the tenant's name."""
+TENANT: Final = TENANTS[0]
+OTHER_TENANT: Final = TENANTS[1]
 EVENT_TYPE: Final = "redrive.rehearsal"
 OPERATOR: Final = "rehearsal-operator"
 APPROVER: Final = "rehearsal-approver"

@@ -13,6 +13,7 @@ from rich.text import Text
 from redrive.cli.command import Yes, command
 from redrive.cli.output import Output
 from redrive.cli.session import CliSession
+from redrive.domain.rehearsal import REHEARSAL_TENANTS
 from redrive.errors import InvalidInput
 from redrive.rehearsal.report import RehearsalReport, RehearsalResult, RehearsalStatus
 
@@ -25,6 +26,9 @@ Destination = Annotated[
     ),
 ]
 Junit = Annotated[Path | None, typer.Option("--junit", help="Also write the checklist as JUnit XML", metavar="FILE")]
+DryRun = Annotated[
+    bool, typer.Option("--dry-run", help="Show where the rehearsal would run, without sending or writing anything")
+]
 _MARKS: Final = {
     RehearsalStatus.PASSED: ("PASS", "green"),
     RehearsalStatus.FAILED: ("FAIL", "bold red"),
@@ -39,7 +43,9 @@ def register(app: typer.Typer) -> None:
     command(app, "rehearse", settings=settings)(rehearse)
 
 
-def rehearse(session: CliSession, destination: Destination = None, junit: Junit = None, yes: Yes = False) -> int | None:
+def rehearse(
+    session: CliSession, destination: Destination = None, junit: Junit = None, yes: Yes = False, dry_run: DryRun = False
+) -> int | None:
     """Rehearse an outage and its recovery on your ledger.
 
     Tests retries, dead letters, replay and worker failures with your mechanism and approval rules. The rehearsal uses
@@ -51,6 +57,9 @@ def rehearse(session: CliSession, destination: Destination = None, junit: Junit 
     output = session.out
     if destination is None and "tenant" in session.flags:
         raise InvalidInput("--tenant requires --destination", param="tenant", hint="the rehearsal has its own tenants")
+    if dry_run:
+        _describe(session, destination)
+        return 0
     _write_junit(junit, "")  # fails early, and leaves no stale report if this run is interrupted
     report = _rehearse(session) if destination is None else _send_twice(session, destination, yes=yes)
     session.status = 0 if report.ok else 1
@@ -61,6 +70,30 @@ def rehearse(session: CliSession, destination: Destination = None, junit: Junit 
     else:
         output.document(report.as_dict())
     return session.status
+
+
+def _describe(session: CliSession, name: str | None) -> None:
+    """Print the ledger, and the tenants or real destination, that a rehearsal would use."""
+    from redrive.queues.url import redacted
+    from redrive.webhooks.url import parse_url
+
+    app = session.app(handlers=name is None)
+    subject: dict[str, object] = {"dry_run": True, "ledger": app.ledger.where, "environment": app.environment}
+    if name is None:
+        subject |= {"mechanism": redacted(app.mechanism), "tenants": list(REHEARSAL_TENANTS)}
+        text = (
+            f"would rehearse on {app.ledger.where} ({app.environment}) with the mechanism {subject['mechanism']}, "
+            f"as the tenants {' and '.join(REHEARSAL_TENANTS)}"
+        )
+    else:
+        destination = app.destinations.get(name, actor=session.actor)
+        origin = parse_url(destination.settings.url).origin
+        subject |= {"tenant": destination.tenant, "destination": destination.name, "origin": origin}
+        text = f"would send one redrive.test event twice to {destination.name} at {origin}"
+    if session.out.is_table:
+        session.out.line(text)
+    else:
+        session.out.document(subject)
 
 
 def _rehearse(session: CliSession) -> RehearsalReport:
