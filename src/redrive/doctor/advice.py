@@ -9,6 +9,8 @@ from typing import Any, Final, NamedTuple
 from redrive.doctor.diagnosis import ProblemGroup
 from redrive.doctor.history import LoggedDelivery
 from redrive.doctor.rules import DoctorFinding, Rule, attempt_limit
+from redrive.domain.policy import MAX_ATTEMPTS, Policy
+from redrive.domain.units import SECOND
 from redrive.ledger.queries.criteria import PARAMETERS
 
 
@@ -19,6 +21,8 @@ class AdviceTarget(NamedTuple):
     """``--handler pay``, or ``--destination accounting --tenant acme``."""
     registered: str = ""
     """Arguments for ``redrive destination``, such as ``accounting --tenant acme``; '' if unregistered."""
+    policy: Policy | None = None
+    """A registered destination's current policy, which may be more generous than an older delivery's."""
 
 
 def _pause_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
@@ -32,17 +36,21 @@ def _test_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
 
 
 def _more_attempts_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
-    option = f"--max-attempts {2 * attempt_limit(delivery)}"
-    return f"redrive destination change {target.registered} {option} --reason ..." if target.registered else ""
+    """Return the command that doubles a delivery's attempt limit, or '' if that would not raise the destination's."""
+    attempts = min(2 * attempt_limit(delivery), MAX_ATTEMPTS)
+    if not target.registered or (target.policy and target.policy.max_attempts >= attempts):
+        return ""
+    return f"redrive destination change {target.registered} --max-attempts {attempts} --reason ..."
 
 
 def _longer_age_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
-    """Return the command that doubles a webhook destination's maximum delivery age, or '' if there is none."""
+    """Return the command that doubles a delivery's maximum age, or '' if that would not raise the destination's."""
     entries = [entry for budget in delivery.budgets for entry in budget.entries]
     ages_s = [(entry.expires_at - entries[0].at) // 1_000_000 for entry in entries if entry.expires_at is not None]
-    if not target.registered or not ages_s:
+    age_s = max(2 * max(ages_s, default=0), 1)
+    if not target.registered or not ages_s or (target.policy and target.policy.max_age >= age_s * SECOND):
         return ""
-    return f"redrive destination change {target.registered} --max-age {max(2 * max(ages_s), 1)}s --reason ..."
+    return f"redrive destination change {target.registered} --max-age {age_s}s --reason ..."
 
 
 def _timeline_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -19,14 +20,17 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import SWEEPS, has_registered_destinations
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, Flag
+from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US
+from redrive.domain.rehearsal import REHEARSAL_TENANTS
 from redrive.domain.release import ReplayState
 from redrive.domain.units import DAY, HOUR
+from redrive.errors import ConfigError
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS
-from redrive.ledger.tables import redrives
+from redrive.ledger.tables import destinations, redrives
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Row, Tx
 
@@ -47,7 +51,7 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
     def query(tx: Tx) -> Diagnosis:
         prefer_index_scans(tx, sort=False)
         now = ledger_now(tx, estimate)
-        rows = tx.rows(sql("doctor_deliveries"), (MAX_EXAMINED,))
+        rows = [row for row in tx.rows(sql("doctor_deliveries"), (MAX_EXAMINED,)) if row[3] not in REHEARSAL_TENANTS]
         if not rows:
             return Diagnosis(0, now, now, 0, 0, tuple(_find_stuck_plans(tx, now)), ())
         origins = tx.rows(sql("doctor_origins"), (rows[-1][0],))
@@ -70,14 +74,17 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
     return ledger.read_sync(query)
 
 
-def _target(names: ScopeFormatter, handler: str, destination: str) -> AdviceTarget:
+def _target(tx: Tx, names: ScopeFormatter, handler: str, destination: str) -> AdviceTarget:
     """Return the command-line arguments that identify a destination, or the handler if there is none."""
     if not destination:
         return AdviceTarget(names.options(Gate(GateKind.HANDLER, handler)))
     scope_options = names.options(Gate(GateKind.DESTINATION, destination))
-    return AdviceTarget(
-        scope_options, scope_options.removeprefix("--destination ") if has_registered_destinations(handler) else ""
-    )
+    if not has_registered_destinations(handler):
+        return AdviceTarget(scope_options)
+    row, policy = destinations.find(tx, destination), None
+    with contextlib.suppress(ConfigError, KeyError):  # unreadable settings must not prevent a diagnosis
+        policy = None if row is None else Policy.from_spec(json.dumps(json.loads(row.settings)["policy"]))
+    return AdviceTarget(scope_options, scope_options.removeprefix("--destination "), policy)
 
 
 def _label(names: ScopeFormatter, handler: str, tenant: str, destination: str) -> str:
@@ -101,18 +108,19 @@ def _entries(
     duplicates.
     """
     names = ScopeFormatter(tx)
-    first_seq = rows[-1][0]
+    first_seq, examined_seqs = rows[-1][0], {row[0] for row in rows}
     generations = {
         (seq, generation): (max_attempts, deadline, at)
         for seq, generation, max_attempts, deadline, at in tx.rows(
             sql("doctor_generations"), (first_seq, _MAX_ATTEMPTS)
         )
+        if seq in examined_seqs
     }
     entry_fields: dict[int, dict[str, Any]] = {}
     for seq, raw_id, handler, tenant, destination, key, payload, max_attempts, deadline, at in rows:
         label = _label(names, handler, tenant, destination)
         if label not in targets:
-            targets[label] = _target(names, handler, destination)
+            targets[label] = _target(tx, names, handler, destination)
         job = to_text("dlv", bytes(raw_id))
         entry_fields[seq] = {"job": job, "event": key, "destination": label, "payload": _payload_hex(payload)}
         if seq in reusable_seqs:

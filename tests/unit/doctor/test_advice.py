@@ -6,6 +6,7 @@ import pytest
 from tests.unit.doctor.test_rules import HOOK, job
 from tests.unit.test_named_commands import unknown_commands
 
+from redrive import Policy
 from redrive.doctor.advice import AdviceTarget, chosen_again, with_advice
 from redrive.doctor.diagnosis import examine
 from redrive.doctor.entry import LogEntry
@@ -88,3 +89,13 @@ def test_replay_plan_filter_is_rendered_as_an_equivalent_cli_command() -> None:
     assert unknown_commands(command.replace("'", "")) == []
     assert chosen_again({"deliveries": 3}) == "redrive dead count"
     assert chosen_again({"destination": "a", "event_types": ["order.*"]}) == "redrive dead count", "no option says that"
+
+
+@pytest.mark.parametrize("entries", [several_jobs("ffd"), job("late", 0, "f", **COMMON_FIELDS, **LATE)])
+def test_advice_never_lowers_a_budget_that_was_raised_after_the_failures(entries: list[LogEntry]) -> None:
+    def changes(policy: Policy) -> list[str]:
+        suspects = [with_advice(suspect, WEBHOOK._replace(policy=policy)) for suspect in examine(entries).suspects]
+        return [finding.advice for suspect in suspects for finding in suspect.findings if "change" in finding.advice]
+
+    assert changes(Policy(max_attempts=3, max_age="1m"))
+    assert not changes(Policy(max_attempts=24, max_age="7d"))
