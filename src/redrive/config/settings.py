@@ -55,6 +55,8 @@ if TYPE_CHECKING:
 
 FILE: Final = "redrive.toml"
 DEFAULT: Final = "default"
+MAX_FILE_BYTES: Final = 4 * MIB
+"""Enough for a table of limits for each of 50,000 tenants."""
 
 _PREFIX: Final = "REDRIVE_"
 _NON_SETTING_VARIABLES: Final = frozenset({"REDRIVE_CONFIG", "REDRIVE_PROFILE", "REDRIVE_FAILPOINT", "REDRIVE_TOKEN"})
@@ -458,8 +460,12 @@ def _file_layer(file_name: str, table: str, values: Mapping[str, Any]) -> _Layer
 
 def _load_toml(path: Path, file_name: str) -> dict[str, Any]:
     try:
-        with errors_at(param="config", kind=ConfigError):
-            return parse_toml(decode_toml(path.read_bytes(), file_name), file_name)
+        with errors_at(param="config", kind=ConfigError), path.open("rb") as file:
+            content = file.read(MAX_FILE_BYTES + 1)
+            if len(content) > MAX_FILE_BYTES:
+                hint = "check that this is the right file, and remove unused profiles and tables"
+                raise InvalidInput(f"{file_name} is larger than {MAX_FILE_BYTES // MIB} MiB", hint=hint)
+            return parse_toml(decode_toml(content, file_name), file_name)
     except FileNotFoundError:
         if path.is_symlink():
             raise ConfigError(f"{file_name} is a link to a file that does not exist", param="config") from None

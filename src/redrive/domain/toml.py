@@ -2,11 +2,25 @@
 
 from __future__ import annotations
 
+import re
 from tomllib import loads
-from typing import Any
+from typing import Any, Final
 
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput
+
+MAX_DEPTH: Final = 64
+"""The most parts in a dotted key, and the deepest nesting of arrays and inline tables."""
+# Closing quotes are optional, so that an unclosed string is scanned only once.
+_STRING_OR_COMMENT: Final = re.compile(
+    r'"""(?:[^"\\]++|\\.|"(?!""))*+(?:"{3,5})?'
+    r"|'''(?:[^']++|'(?!''))*+(?:'{3,5})?"
+    r'|"(?:[^"\\\n]++|\\.)*+"?'
+    r"|'[^'\n]*+'?"
+    r"|#[^\n]*+",
+    re.DOTALL,
+)
+_BRACKET_OR_DOTTED_KEY: Final = re.compile(r"[\[\]{}]|(?:\.[ \t]*+[\w-]++[ \t]*+){2,}+")
 
 
 def decode_toml(content: bytes, filename: str) -> str:
@@ -20,8 +34,23 @@ def decode_toml(content: bytes, filename: str) -> str:
 
 def parse_toml(text: str, filename: str, example: str = 'lease = "30s"') -> dict[str, Any]:
     """Parse a document. Raises :class:`InvalidInput` with the line number, and ``example`` of a valid line."""
+    _check_depth(text, filename)
     try:
         return loads(text)
-    except (ValueError, RecursionError) as error:  # also a huge integer, or deep nesting
+    except (ValueError, RecursionError) as error:  # also a huge integer
         hint = f"check that line for stray or invisible characters, and for missing quotes, as in {example}"
         raise InvalidInput(f"{filename} is not valid TOML: {error}", hint=hint) from None
+
+
+def _check_depth(text: str, filename: str) -> None:
+    """Refuse deep nesting before parsing, because the parser's cost grows with the square of a key's length."""
+    structure, depth = _STRING_OR_COMMENT.sub(lambda match: "x" + "\n" * match[0].count("\n"), text), 0
+    for match in _BRACKET_OR_DOTTED_KEY.finditer(structure):
+        symbol = match[0]
+        depth += (symbol in "[{") - (symbol in "]}")
+        if depth > MAX_DEPTH or symbol.count(".") >= MAX_DEPTH:
+            line = structure.count("\n", 0, match.start()) + 1
+            raise InvalidInput(
+                f"{filename} is nested more than {MAX_DEPTH} levels deep (at line {line})",
+                hint="shorten the dotted key, or close the brackets",
+            )
