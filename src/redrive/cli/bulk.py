@@ -9,10 +9,11 @@ import typer
 
 from redrive.cli.command import check_reason
 from redrive.cli.filters import LIST_FILTERS, delivery_filter
+from redrive.cli.id_file import parse_ids
 from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_payload
-from redrive.domain.text import as_utf8, tenants_text
+from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -33,14 +34,14 @@ def is_id_file(argument: str) -> bool:
 
 
 def read_ids(arguments: Sequence[str] | None) -> tuple[str, ...] | None:
-    """Replace ``@FILE`` and ``-`` with the whitespace-separated IDs that they contain. No arguments give None."""
+    """Replace ``@FILE`` and ``-`` with the IDs that they contain. No arguments give None."""
     if not arguments:
         return None
     ids: list[str] = []
     for argument in arguments:
         if is_id_file(argument):
             content = read_payload(argument, _MAX_FILE_BYTES, "file", "select by filters instead")
-            ids += as_utf8(content).decode(errors="replace").split()
+            ids += parse_ids(content, "stdin" if argument == "-" else argument.removeprefix("@"))
         else:
             ids.append(argument)
     if not ids:
