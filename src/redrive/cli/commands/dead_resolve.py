@@ -9,17 +9,20 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from redrive.cli.command import Reason, Yes, check_reason, command
+from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands import dead
 from redrive.cli.commands.delivery import Id
 from redrive.cli.commands.redrive_output import SELECTION, Ids, build_selection
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_event
+from redrive.domain.effect import EffectVerdict
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import tenants_text
+from redrive.errors import Conflict
 
 if TYPE_CHECKING:
+    from redrive.ledger.records import DeliveryView
     from redrive.recovery.dead_letters import DiscardPreview
     from redrive.recovery.preview import Selection
 
@@ -38,6 +41,11 @@ Settled = Annotated[
     typer.Option("--resolved", help="Record that the receiver confirmed that the delivery took effect"),
 ]
 Payload = Annotated[str, typer.Argument(help="The corrected payload: text, @FILE, or - for stdin", metavar="PAYLOAD")]
+Reason = Annotated[
+    str | None,
+    typer.Option("--reason", help="Reason to record in the audit log; required without --dry-run", metavar="TEXT"),
+]
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the affected dead letters, without changing anything")]
 
 
 def _preview_discard(
@@ -75,46 +83,84 @@ def _count_by_category(session: CliSession, selected: Selection) -> Counter[tupl
     return counts
 
 
+def _checked_reason(reason: str | None, *, dry_run: bool) -> str:
+    """Return the reason, which only a dry run may omit."""
+    if not dry_run:
+        check_reason(reason or "")
+    return reason or ""
+
+
 def approve_discard(
-    session: CliSession, options: dict[str, Any], reason: Reason, deliveries: Ids = None, yes: Yes = False
+    session: CliSession,
+    options: dict[str, Any],
+    reason: Reason = None,
+    deliveries: Ids = None,
+    yes: Yes = False,
+    dry_run: DryRun = False,
 ) -> int | None:
     """Approve another user's discard of exactly these dead letters.
 
     A discard needs approval if it exceeds the approve_discard_over recovery rule.
     """
-    check_reason(reason)
+    reason = _checked_reason(reason, dry_run=dry_run)
     selected, preview = _preview_discard(session, options, deliveries)
-    session.out.confirm(f"approve discarding {plural(preview.count, 'dead letter')}?", yes=yes)
-    preview = session.backend().dead_letters.approve_discard(selected, reason=reason, actor=session.actor, seen=preview)
-    if session.out.is_table:
-        session.out.line(f"approved: another user can now discard {plural(preview.count, 'dead letter')}")
+    count_text = plural(preview.count, "dead letter")
+    if not dry_run:
+        session.out.confirm(f"approve discarding {count_text}?", yes=yes)
+        dead_letters = session.backend().dead_letters
+        preview = dead_letters.approve_discard(selected, reason=reason, actor=session.actor, seen=preview)
+    if not session.out.is_table:
+        session.out.document(
+            {"count": preview.count, "digest": preview.digest, "approver": preview.approver, "dry_run": dry_run}
+        )
+    elif dry_run:
+        session.out.line(f"would approve discarding {count_text}")
     else:
-        session.out.document({"count": preview.count, "digest": preview.digest, "approver": preview.approver})
+        session.out.line(f"approved: another user can now discard {count_text}")
     return 0
 
 
 def discard(
     session: CliSession,
     options: dict[str, Any],
-    reason: Reason,
+    reason: Reason = None,
     deliveries: Ids = None,
     resolved: Settled = None,
     yes: Yes = False,
+    dry_run: DryRun = False,
 ) -> int | None:
     """Close dead letters permanently, so that they cannot be replayed. Their history is kept.
 
     Example: redrive dead discard --destination staging --reason 'test data'
     """
-    check_reason(reason)
+    reason = _checked_reason(reason, dry_run=dry_run)
     selected, preview = _preview_discard(session, options, deliveries)
-    dead_letters = session.backend().dead_letters
+    output, dead_letters = session.out, session.backend().dead_letters
     closed_count, applied = 0, resolved is Resolution.APPLIED
-    if preview.count:
-        session.out.confirm(f"permanently discard {plural(preview.count, 'dead letter')}?", yes=yes)
+    if preview.count and not dry_run:
+        output.confirm(f"permanently discard {plural(preview.count, 'dead letter')}?", yes=yes)
         closed_count = dead_letters.discard(selected, reason=reason, actor=session.actor, applied=applied, seen=preview)
-    session.out.print_stderr(
-        f"discarded {plural(closed_count, 'dead letter')}" + (" as already applied" if applied and closed_count else "")
-    )
+    count = preview.count if dry_run else closed_count
+    count_text = plural(count, "dead letter") + (" as already applied" if applied and count else "")
+    if not output.is_table:
+        output.document(
+            {
+                "count": preview.count,
+                "closed": closed_count,
+                "applied": applied,
+                "tenants": dict(preview.tenants),
+                "digest": preview.digest,
+                "needs_approval": preview.needs_approval,
+                "approver": preview.approver,
+                "dry_run": dry_run,
+            }
+        )
+    elif dry_run:
+        output.line(f"would discard {count_text}")
+        if preview.needs_approval and preview.approver is None:
+            output.note("another user must first run redrive dead approve-discard with the same IDs or filters")
+    else:
+        output.print_stderr(f"discarded {count_text}")
     return 0
 
 
@@ -122,7 +168,7 @@ def correct(
     session: CliSession,
     delivery: Id,
     payload: Payload,
-    reason: Reason,
+    reason: Reason = None,
     doubts_settled: Annotated[
         bool,
         typer.Option(
@@ -132,26 +178,47 @@ def correct(
             rich_help_panel="Duplicate risk",
         ),
     ] = False,
+    dry_run: DryRun = False,
 ) -> int | None:
     """Resubmit a dead letter with a corrected payload.
 
     Creates a delivery with a new ID and closes the dead letter. A corrected event is sent only to the original
     delivery's destination.
     """
-    check_reason(reason)
+    reason = _checked_reason(reason, dry_run=dry_run)
     app = session.backend()
     dead_delivery = session.operations.show(delivery)
     body: Any = read_event(payload, app.max_payload_bytes, dead_delivery.content_type)
     if dead_delivery.event_type is None:
         body = parse_json_bytes(body, unique_keys=True)
+    if dry_run:
+        _preview_correction(session, dead_delivery, doubts_settled=doubts_settled)
+        return 0
     new_delivery_id = app.dead_letters.correct(
         delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled
     )
     if session.out.is_table:
         session.out.line(f"corrected: the new delivery is {new_delivery_id}")
     else:
-        session.out.document({"delivery": new_delivery_id, "corrects": delivery})
+        session.out.document({"delivery": new_delivery_id, "corrects": delivery, "dry_run": False})
     return 0
+
+
+def _preview_correction(session: CliSession, view: DeliveryView, *, doubts_settled: bool) -> None:
+    """Check that a delivery is an open dead letter that has not taken effect, and describe its correction."""
+    from redrive.recovery.preview import Selection
+
+    session.backend().dead_letters.preview(Selection(deliveries=(view.id,)), actor=session.actor)
+    if view.effect == EffectVerdict.APPLIED:
+        hint = f"close it: redrive dead discard {view.id} --resolved applied --reason ..."
+        raise Conflict(f"delivery {view.id} took effect", param="id", hint=hint)
+    if view.effect == EffectVerdict.IN_DOUBT and not doubts_settled:
+        hint = "check with the receiver first, then pass --allow-in-doubt"
+        raise Conflict(f"delivery {view.id} may have taken effect", param="id", hint=hint)
+    if session.out.is_table:
+        session.out.line(f"would close {view.id} and create a delivery with the corrected payload")
+    else:
+        session.out.document({"delivery": None, "corrects": view.id, "dry_run": True})
 
 
 group = dead.group
