@@ -93,7 +93,7 @@ def measure(name: str, url: str, folder: Path) -> bool:
         (finding,) = json.load(process.stdout)["items"]
         usage = os.wait4(process.pid, 0)[2]
     seconds, megabytes = time.monotonic() - started, usage.ru_maxrss * (1 if sys.platform == "darwin" else 1024) / 1e6
-    assert finding["recommendation"]["max_attempts"] == TAIL, finding["summary"]
+    assert finding["recommendation"]["attempts_interval"] == [TAIL, TAIL], finding["summary"]
     print(
         f"{name}: {finding['totals']['attempts']:,} attempts of {finding['totals']['deliveries']:,} deliveries in "
         f"{seconds:.1f} s ({usage.ru_utime + usage.ru_stime:.1f} s of client CPU) and {megabytes:.0f} MB "

@@ -50,6 +50,13 @@ def test_simulation_html_report_is_self_contained_and_escapes_text() -> None:
         assert f">{result['policy']}</text>" in page
 
 
+def test_html_report_collapses_a_long_scenario() -> None:
+    Path("long.toml").write_text("".join(f"[[arrivals]]\ncount = 1\nat = {at}\n" for at in range(200)))
+    ok("simulate", "long.toml", "--fleet", "warm", "--html", "report.html")
+    visible, _, collapsed = Path("report.html").read_text().partition("<details>")
+    assert (visible.count("[[arrivals]]"), collapsed.count("[[arrivals]]")) == (0, 200)
+
+
 def test_html_report_renders_when_every_job_expires_before_a_worker_starts() -> None:
     Path("late.toml").write_text("arrivals.count = 1\npolicies.p.max_age = 1")
     ok("simulate", "late.toml", "--fleet", "from-zero", "--html", "report.html")

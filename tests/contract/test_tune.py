@@ -25,6 +25,7 @@ from redrive.simulation.scenario import load
 STEP = 10 * MINUTE
 STEADY = Policy(max_attempts=8, base=STEP, factor=1, jitter="none")
 QUICK = Policy(max_attempts=8, jitter="none")
+"""Survives an outage of 127 seconds."""
 on_sqlite = pytest.mark.parametrize("deployment", ["sqlite"], indirect=True)
 
 
@@ -36,7 +37,7 @@ def deployment(request, tmp_path, monkeypatch):
 
 
 def arguments(deployment, *extra_args):
-    return "tune", "--ledger", deployment.app.url, "--environment", "test", *extra_args
+    return "tune", "--ledger", deployment.app.url, "--environment", "test", "--survive", "0", *extra_args
 
 
 def run_tune(deployment, *extra_args):
@@ -72,8 +73,10 @@ def send(deployment, *outcomes):
         deployment.desk.attempt(outcome)
 
 
-def flaky_destination(deployment, policy=QUICK):
+def flaky_destination(deployment, policy=QUICK, hopeless=0):
     deployment.destination("crm", policy=policy)
+    for _ in range(hopeless):
+        send(deployment, *[BUSY] * policy.max_attempts)
     for number in range(30):
         send(deployment, *([BUSY] if number % 3 else [UNSURE, BUSY]), OK)
 
@@ -82,12 +85,35 @@ def test_retry_tuning_recommends_enough_attempts_to_cover_transient_failures(dep
     run_jobs(deployment, [[1, 0, needed] for needed in [2] * 20 + [99] * 2 + [3] * 8 + [4] * 2])
     finding = run_tune(deployment, "--handler", "export")
     budget = finding["recommendation"]
-    assert (budget["max_attempts"], budget["cap_us"], budget["max_age_us"]) == (4, STEP, HOUR)
+    assert (budget["max_attempts"], budget["cap_us"], budget["max_age_us"]) == (4, STEADY.cap, STEADY.max_age)
     assert (budget["attempts_saved"], budget["recoveries_lost"], finding["incidents"]) == (8, 0, 32)
     assert [row["cumulative"] * 32 for row in finding["by_attempt"]] == [20, 28, 30, 30, 30, 30, 30]
     assert [row["cumulative"] * 32 for row in finding["by_age"]] == [20, 30]
     assert finding["change"]["kind"] == "python"
     assert run_tune(deployment, "--target", "90")["recommendation"]["max_attempts"] == 3
+    assert run_tune(deployment, "--survive", "1h")["verdict"] == "keep_current"
+    longer = run_tune(deployment, "--survive", "2h")
+    assert (longer["outage"]["survives"], longer["recommendation"]["max_attempts"]) == (False, 13)
+
+
+@on_sqlite
+@pytest.mark.promise("tune-keeps-recoveries")
+def test_real_workers_lose_no_recovery_under_the_recommended_policy(deployment, tmp_path):
+    policy = Policy(max_attempts=24, base=STEP, factor=1)
+    batches = [[1, 99 if step % 4 == 0 else 1, 2] for step in range(42)]
+
+    def delivered(rig):
+        return {view.key for view in rig.app.operations.search(limit=1000).items if view.disposition == "delivered"}
+
+    run_jobs(deployment, batches, policy, down_for=5 * STEP)
+    finding = run_tune(deployment, "--survive", "30m")
+    names = {"Policy": Policy}
+    exec(finding["change"]["text"], names)
+    with console_rig(tmp_path / "advised.db") as advised:
+        run_jobs(advised, batches, names["policy"], down_for=5 * STEP)
+        assert delivered(advised) == delivered(deployment)
+        saved = finding["totals"]["attempts"] - run_tune(advised)["totals"]["attempts"]
+    assert saved == finding["recommendation"]["attempts_saved"] > 0
 
 
 def test_retry_tuning_makes_no_recommendation_from_permanent_failures(deployment):
@@ -117,19 +143,19 @@ def test_no_retry_policy_is_recommended_when_max_attempts_is_too_low_to_show_if_
 
 @pytest.mark.promise("tune-only-advises")
 def test_command_suggested_by_retry_tuning_applies_the_recommended_policy(deployment, monkeypatch):
-    flaky_destination(deployment)
+    flaky_destination(deployment, hopeless=2)
     for outcomes in ([OK], [BUSY, OK], [BUSY, OK], [OK]):
         send(deployment, *outcomes)
     finding = run_tune(deployment, "--destination", "crm")
     assert deployment.app.destinations.get("crm", tenant="acme").settings.policy == QUICK
-    assert finding["unknown_share"] == 10 / 76
+    assert finding["unknown_share"] == 10 / 92
     monkeypatch.setattr(attempt_history, "PAGE_DELIVERIES", 4)
     monkeypatch.setattr(attempt_history, "PAGE_ATTEMPTS", 2)
     assert run_tune(deployment) == run_tune(deployment, "--destination", "crm") == finding
     command = ok(*arguments(deployment)).out.splitlines()[-1]
     ok(*shlex.split(command.replace("${LEDGER_URL:?}", deployment.app.url))[1:])
     applied = deployment.app.destinations.get("crm", tenant="acme").settings.policy
-    assert applied == replace(QUICK, max_attempts=3, cap="2s", max_age="1h")
+    assert applied == replace(QUICK, max_attempts=4)
     send(deployment, BUSY, BUSY, OK)
     later_finding = run_tune(deployment)
     assert (later_finding["change"]["kind"], later_finding["failures"]["recovered"]) == ("none", 33)
@@ -197,16 +223,18 @@ def test_retry_success_rate_is_not_skewed_when_successes_are_purged_sooner_than_
 @on_sqlite
 @pytest.mark.promise("tune-scenario-is-anonymous")
 def test_retry_tuning_exports_its_recommendation_as_a_scenario_and_html_report(deployment, tmp_path):
-    flaky_destination(deployment)
-    ok("limit", "set", *arguments(deployment)[1:], "--destination", "crm", "--rate", "5/s", "--reason", "quota")
+    flaky_destination(deployment, hopeless=2)
+    ok("limit", "set", *arguments(deployment)[1:5], "--destination", "crm", "--rate", "5/s", "--reason", "quota")
     ok(*arguments(deployment, "--save-scenario", "crm.toml", "--html", "crm.html"))
     saved_scenario = load("crm.toml")
-    assert (saved_scenario.deliveries, saved_scenario.policies["recommended"].max_attempts) == (30, 3)
+    assert (saved_scenario.deliveries, saved_scenario.policies["recommended"].max_attempts) == (32, 4)
     assert saved_scenario.limits.rate.per_second == 5
     assert not any(private in saved_scenario.source for private in ("crm", "acme", "example.com", "E-1"))
     page = (tmp_path / "crm.html").read_text()
     assert page.rindex("Note:") < page.index("redrive destination change")
-    assert (page.count("<svg"), page.count("Recommended cap: 3")) == (3, 1)
+    assert (page.count("<svg"), page.count("Recommended cap: 4")) == (3, 1)
+    current, recommended = ok("simulate", "crm.toml", "--fleet", "warm", "-o", "json").json["results"]
+    assert current["delivered"] == recommended["delivered"]
     assert run(*arguments(deployment, "-o", "json", "--save-scenario", "crm.toml")).error["param"] == "save_scenario"
 
 
@@ -218,7 +246,20 @@ def test_retry_tuning_ignores_test_deliveries(deployment):
     deployment.app.destinations.add(TENANT, settings, tenant=TENANT)
     assert deployment.app.publish("order.paid", {}, event_id="staged", tenant=TENANT).deliveries
     deployment.desk.attempt(OK)
+    assert run_tune(deployment)["destination"] == "crm"
+    deployment.app.destinations.remove(TENANT, tenant=TENANT, reason="rehearsal")
     assert run_tune(deployment, "--save-scenario", "crm.toml")["destination"] == "crm"
+
+
+@on_sqlite
+def test_doctor_does_not_suggest_fewer_attempts_than_the_destination_now_allows(deployment):
+    deployment.destination("crm", policy=replace(QUICK, max_attempts=3))
+    for _ in range(6):
+        send(deployment, BUSY, BUSY, OK)
+    doctor = ("doctor", *arguments(deployment)[1:5])
+    assert "--max-attempts 6" in run(*doctor).out
+    ok("destination", "change", "crm", "--tenant", "acme", "--max-attempts", "24", *doctor[1:])
+    assert "--max-attempts" not in run(*doctor).out
 
 
 @on_sqlite
@@ -230,6 +271,7 @@ def test_error_names_the_invalid_option(deployment):
     assert len(ok(*arguments(deployment, "--html", "both.html")).out.splitlines()) == 3
     invalid = {
         "target": "0.99",
+        "survive": "24",
         "since": "soon",
         "destination": "crn",
         "handler": "x",
@@ -243,7 +285,7 @@ def test_error_names_the_invalid_option(deployment):
 def test_console_plots_retry_success_by_attempt_from_a_bounded_sample_of_deliveries(deployment, monkeypatch):
     flaky_destination(deployment)
     browser, path = deployment.browser(tenants=["acme"]), f"/destinations/{deployment.ids['crm']}"
-    assert "smallest cap: 3" in browser.get(path).text
+    assert "from 8 to 22" in browser.get(path).text
     assert "33.33,100.00 33.33,33.33 66.67,33.33 66.67,0.00" in browser.get(path).text
     assert deployment.browser("other", tenants=["globex"]).get(path).status_code == 404
     monkeypatch.setattr(attempt_history, "PAGE_DELIVERIES", 7)

@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 import random
+import re
 import tomllib
 from dataclasses import replace
 
 import pytest
 
-from redrive import Policy, Redrive
+from redrive import DestinationSettings, Policy, Redrive
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import Disposition
-from redrive.domain.units import DAY, HOUR, SECOND
+from redrive.domain.units import HOUR, SECOND
 from redrive.insight.tuning.advice import advise
 from redrive.insight.tuning.history import RetryHistory
 from redrive.insight.tuning.recovery import RecoveryEstimate
 from redrive.insight.tuning.tradeoff import tradeoffs
 from redrive.ledger.stats.attempt_history import HistoryAttempt, HistoryDelivery
 from redrive.simulation.scenario import parse
-from redrive.simulation.tuning import change
+from redrive.simulation.tuning import change, page
 from redrive.simulation.tuning.export import scenario_text
 from redrive.simulation.tuning.finding import TuningFinding
+from redrive.webhooks.model import Destination
 
 POLICY = Policy(max_attempts=10, jitter="none")
 OUTCOMES = {"+": "delivered", "-": "retryable", "x": "permanent"}
@@ -76,19 +78,30 @@ def test_confidence_interval_of_the_retry_success_rate_covers_the_true_rate_desp
     for row in builder.recovery.by_attempt()[:4]:
         low, high = row.interval
         assert low < 1 - 0.5 ** (row.attempt - 1) < high < low + 0.06
-    assert advise(builder.recovery, 0.9).recommendation.max_attempts == 5
+    assert advise(builder.recovery, 0.9, survive_us=0).recommendation.attempts_interval == (5, 5)
 
 
-def test_retry_advice_counts_a_large_outage_once_and_reports_the_deliveries_it_would_give_up_on():
-    builder = HistoryBuilder(["-+"] * 199)
-    builder.incident("-------+", size=1000)
-    advice = advise(builder.recovery)
-    assert (advice.recommendation.max_attempts, advice.recommendation.recoveries_lost) == (2, 1000)
-    assert advice.recommendation.attempts_interval == (2, 8)
-    assert "large_incident" in codes(advice)
-    assert advise(builder.recovery, 1).recommendation.max_attempts == 8
-    # Each further recovery costs six attempts.
-    assert [advise(builder.recovery, touch_cost=cost).recommendation.max_attempts for cost in (5, 7)] == [2, 8]
+def test_a_large_outage_counts_in_full_for_the_cost_and_once_for_the_confidence():
+    builder = HistoryBuilder(["-+"] * 199 + ["-" * 10] * 100)
+    builder.incident("------+", size=1000)
+    budget = advise(builder.recovery, 0.99, survive_us=0).recommendation
+    assert (budget.recoveries_lost, budget.attempts_interval) == (0, (2, 7))
+    assert builder.recovery.by_attempt()[0].cumulative == pytest.approx(199 / 1299, abs=1e-6)
+
+
+def test_explicit_target_gives_up_recoveries_unless_the_touch_cost_or_the_outage_needs_the_attempts():
+    builder = HistoryBuilder(["-+"] * 90 + ["-" * 10] * 10)
+    builder.incident("---+", size=10)
+    budget = advise(builder.recovery, 0.9, survive_us=0).recommendation
+    assert (budget.max_attempts, budget.recoveries_lost, budget.attempts_saved, budget.captured) == (2, 10, 100, 0.9)
+    # Each further recovery costs four attempts.
+    assert [advise(builder.recovery, 0.9, cost, 0).recommendation.max_attempts for cost in (3, 5)] == [2, 4]
+    assert advise(builder.recovery, 0.9, survive_us=30 * SECOND).recommendation.max_attempts == 6
+
+
+def test_lower_cap_warns_of_pending_deliveries_that_have_passed_it():
+    advice = advise(HistoryBuilder(["-+"] * 40 + ["-" * 10] * 5 + ["-----"]).recovery, survive_us=0)
+    assert (advice.recommendation.max_attempts, "pending_beyond_cap" in codes(advice)) == (2, True)
 
 
 def test_a_partial_outage_is_one_incident_but_background_failures_are_many():
@@ -117,35 +130,27 @@ def test_no_retry_policy_is_recommended_while_additional_attempts_might_still_su
     builder = HistoryBuilder(["-+"] * 40)
     for _ in range(5):
         builder.incident(unrecovered_script, cause=cause)
-    assert advise(builder.recovery).verdict == verdict
+    assert advise(builder.recovery, survive_us=0).verdict == verdict
 
 
 def test_failures_that_never_recover_give_no_retry_recommendation():
     assert advise(HistoryBuilder(["-" * 10] * 40).recovery).verdict == "no_recoveries"
 
 
-def test_recommended_max_age_is_longer_than_the_queue_wait_of_deliveries_that_never_failed():
-    builder = HistoryBuilder(["-+"] * 40)
-    assert advise(builder.recovery).recommendation.max_age_us == HOUR
-    builder.add("+", wait=5 * HOUR)
-    assert advise(builder.recovery).recommendation.max_age_us == 6 * HOUR
-    builder.add("", cause="age_exhausted")
-    assert advise(builder.recovery).recommendation.max_age_us == 2 * DAY
-
-
 @pytest.mark.promise("tune-age-floor")
-@pytest.mark.parametrize(("current", "recommended"), [("2d", HOUR), ("90s", 90 * SECOND)])
-def test_recommended_max_age_is_long_enough_to_survive_a_restart(current, recommended):
-    recovery = RecoveryEstimate(HistoryBuilder(["-+"] * 40).history, replace(POLICY, max_age=current))
-    assert advise(recovery).recommendation.max_age_us == recommended
+@pytest.mark.parametrize("max_age", ["2d", "90s"])
+def test_recommendation_leaves_max_age_and_the_backoff_ceiling_alone(max_age):
+    policy = replace(POLICY, max_age=max_age)
+    recovery = RecoveryEstimate(HistoryBuilder(["-+"] * 40 + ["-" * 10] * 5).history, policy)
+    assert advise(recovery, survive_us=0).recommendation.applied_to(policy) == replace(policy, max_attempts=2)
 
 
-def test_retry_tuning_ignores_failures_under_a_different_backoff_policy():
-    builder = HistoryBuilder(["-+"] * 40)
-    builder.incident("------+", policy=replace(POLICY, base="1ms"))
+def test_failures_under_another_backoff_are_left_out_of_the_curves_but_their_recoveries_are_kept():
+    builder = HistoryBuilder(["-+"] * 40 + ["-" * 10] * 10)
+    builder.incident("-+", policy=replace(POLICY, base="30s"))
     builder.incident("--+", policy=replace(POLICY, max_attempts=3, cap="2s"))
-    advice = advise(builder.recovery)
-    assert advice.recommendation.max_attempts == 3
+    advice = advise(builder.recovery, survive_us=0)
+    assert (builder.recovery.failed, advice.recommendation.max_attempts) == (51, 6)
     assert "other_backoff" in codes(advice)
 
 
@@ -162,6 +167,23 @@ def test_simulation_scenario_built_from_history_models_outages_separately_from_s
     assert (scenario.deliveries, scenario.failures.invalid, scenario.policies) == (50, 0.1, {"current": POLICY})
     assert [(outage.at, outage.duration) for outage in scenario.outages] == [(30 * HOUR, 64 * SECOND)]
     assert [(recovery.share, recovery.attempts) for recovery in scenario.failures.recovery] == [(0.2, 2)]
+
+
+def test_report_of_many_policies_collapses_the_details_and_most_rows():
+    recovery = HistoryBuilder(["-"]).recovery
+    document = page.render([TuningFinding(None, recovery, advise(recovery), None)] * 300)
+    visible = re.sub("<details>.*?</details>", "", document, flags=re.DOTALL)
+    assert (visible.count("<tr>"), document.count("handler job</th>")) == (26, 300)
+
+
+def test_suggested_command_sets_only_the_attempt_cap_and_is_not_offered_for_an_endpoint():
+    settings = DestinationSettings("https://example.com/", policy=POLICY)
+    destination, policy = (
+        Destination("dst_1", "acme", "crm", True, settings, None, None, 0),
+        replace(POLICY, max_attempts=5),
+    )
+    assert change.for_destination(destination, policy, []).text.endswith("--tenant acme --max-attempts 5")
+    assert change.for_destination(replace(destination, is_endpoint=True), policy, []).kind == "none"
 
 
 def test_suggested_code_and_config_preserve_the_other_retry_policy_fields():

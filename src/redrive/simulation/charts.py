@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 _MARKERS: Final = "osD^vP<X"
 _DASHES: Final = ("-", "--", "-.", ":") * 2
 _SCALES: Final = (0.25, 0.5, 1, 2, 4)
+_MAX_SOURCE_LINES: Final = 60
+"""A longer scenario is collapsed. Those that ``redrive tune`` saves have about a thousand lines."""
 
 
 def render(scenario: Scenario, results: Sequence[SimulationResult]) -> Html:
@@ -75,7 +77,8 @@ def _sections(scenario: Scenario, results: Sequence[SimulationResult]) -> Iterat
             height=2.8 if lowest_rate(scenario) else 1.2,
         )
     yield report.heading("Scenario")
-    yield report.code(scenario.source)
+    source, line_count = report.code(scenario.source), len(scenario.source.splitlines())
+    yield source if line_count <= _MAX_SOURCE_LINES else report.collapsed(f"TOML, {line_count:,} lines", [source])
 
 
 def _statistics_section(results: Sequence[SimulationResult]) -> Iterator[Html]:

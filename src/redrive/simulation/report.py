@@ -139,6 +139,11 @@ def code(text: str) -> Html:
     return Html(f"<pre>{escape(text)}</pre>")
 
 
+def collapsed(title: str, parts: Iterable[Html]) -> Html:
+    """Return a section that shows only its title until the reader expands it."""
+    return Html(f"<details><summary>{escape(title)}</summary>{''.join(parts)}</details>")
+
+
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> Html:
     """Return a table whose first column labels the rows and whose other columns are right-aligned."""
     columns = "".join(f'<th scope="col">{escape(name)}</th>' for name in head)

@@ -17,17 +17,18 @@ from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.instants import read_past
+from redrive.domain.rehearsal import REHEARSAL_TENANTS
+from redrive.domain.values import long_duration_us
 from redrive.errors import InvalidInput, NotFound
-from redrive.insight.tuning.advice import TARGET, advise
+from redrive.insight.tuning.advice import advise
 from redrive.insight.tuning.history import RetryHistory, read_histories
 from redrive.insight.tuning.recovery import RecoveryEstimate
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.stats.attempt_history import HistoryFilter
-from redrive.rehearsal.names import TENANTS as REHEARSAL_TENANTS
 from redrive.simulation import report
 from redrive.simulation.tuning import change, page
 from redrive.simulation.tuning.export import scenario_text
-from redrive.simulation.tuning.finding import ReportTable, TuningFinding, overview
+from redrive.simulation.tuning.finding import ReportTable, TuningFinding, outage_warning, overview
 
 DestinationName = Annotated[
     str | None,
@@ -47,7 +48,20 @@ Since = Annotated[
     ),
 ]
 Target = Annotated[
-    float, typer.Option("--target", help="Percentage of recoveries to capture, from 50 to 100", metavar="PERCENT")
+    float | None,
+    typer.Option(
+        "--target",
+        help="Percentage of recoveries to capture, from 50 to 100 (default: every observed recovery)",
+        metavar="PERCENT",
+    ),
+]
+Survive = Annotated[
+    str,
+    typer.Option(
+        "--survive",
+        help="Outage that retries must outlast with the worst case of jitter, or 0 for none",
+        metavar="TIME",
+    ),
 ]
 TouchCost = Annotated[
     int,
@@ -82,19 +96,22 @@ def tune(
     handler: Handler = None,
     tenant: Tenant = None,
     since: Since = None,
-    target: Target = 100 * TARGET,
+    survive: Survive = "24h",
+    target: Target = None,
     touch_cost: TouchCost = 0,
     save_scenario: ScenarioFile = None,
     html: HtmlFile = None,
 ) -> int | None:
     """Recommend the smallest retry budget that the ledger's history supports.
 
-    Shows how failed deliveries recovered by attempt and by age, counting each outage once, and prints the change to
-    make. Changes nothing, and is safe while workers run. Without a filter, lists every destination and handler.
+    The recommendation keeps every observed recovery, survives the outage given by --survive, and leaves max_age alone.
+    If it would save less than 5% of attempts, the advice is to keep the current policy. Changes nothing, and is safe
+    while workers run. Without a filter, lists every destination and handler.
 
-    Example: redrive tune --destination orders --since 90d --html tuning.html
+    Example: redrive tune --destination orders --survive 2d --html tuning.html
     """
-    if not 50 <= target <= 100:
+    survive_us = long_duration_us(survive, "survive")
+    if target is not None and not 50 <= target <= 100:
         raise InvalidInput(
             "--target must be a percentage from 50 to 100", param="target", hint="for example --target 99.9"
         )
@@ -115,7 +132,7 @@ def tune(
     findings = []
     with output.progress("analysing") as progress:
         for history in histories:
-            findings.append(_analyse(session, history, target / 100, touch_cost))
+            findings.append(_analyse(session, history, target and target / 100, touch_cost, survive_us))
             progress(len(findings), len(histories))
     if save_scenario is not None:
         _save_scenario(session, findings, save_scenario)
@@ -133,18 +150,23 @@ def _without_rehearsals(session: CliSession, histories: list[RetryHistory]) -> l
     """Leave out the retry histories of the test destinations that ``redrive rehearse`` creates."""
     destinations = session.app().destinations
     rehearsal_ids = {
-        destination.destination_id for tenant in REHEARSAL_TENANTS for destination in destinations.list(tenant=tenant)
+        destination.destination_id
+        for tenant in REHEARSAL_TENANTS
+        for removed in (False, True)
+        for destination in destinations.list(tenant=tenant, removed=removed)
     }
     return [history for history in histories if rehearsal_ids.isdisjoint(history.timelines)]
 
 
-def _analyse(session: CliSession, history: RetryHistory, target: float, touch_cost: int) -> TuningFinding:
+def _analyse(
+    session: CliSession, history: RetryHistory, target: float | None, touch_cost: int, survive_us: int
+) -> TuningFinding:
     """Recommend a retry policy from one retry history, with instructions for applying it."""
     destination = None
     if has_registered_destinations(history.handler):
         destination = session.app().destinations.get(next(iter(history.timelines)))
     recovery = RecoveryEstimate(history, None if destination is None else destination.settings.policy)
-    advice = advise(recovery, target, touch_cost)
+    advice = advise(recovery, target, touch_cost, survive_us)
     if advice.recommendation is None:
         return TuningFinding(destination, recovery, advice, None)
     policy = advice.recommendation.applied_to(recovery.policy)
@@ -196,6 +218,8 @@ def _print_findings(output: Output, findings: list[TuningFinding]) -> None:
         return
     if len(findings) > 1:
         _print_table(output, overview(findings))
+        if warning := outage_warning(findings):
+            output.warn(warning)
         output.note("for the evidence and the change to make, add --destination NAME or --handler NAME")
         return
     (finding,) = findings
@@ -203,14 +227,16 @@ def _print_findings(output: Output, findings: list[TuningFinding]) -> None:
     output.print_fields(finding.facts())
     for table in finding.tables():
         output.line("")
-        output.line(f"{table.title} (percentages count each incident once)", style="bold")
+        output.line(table.title, style="bold")
         _print_table(output, table)
     output.line("")
+    advice = finding.advice
+    is_safe = advice.recommendation and advice.outage and advice.outage.survives
     for line in finding.conclusion():
-        output.line(line, style="green" if finding.advice.recommendation else "yellow")
+        output.line(line, style="green" if is_safe else "yellow")
     for caveat in finding.advice.caveats:
         output.line(f"Note: {caveat.message}")
-    if finding.change is not None:
+    if finding.change is not None and finding.new_max_attempts is not None:
         output.line("")
         output.line(finding.change.instruction)
         if finding.change.text:

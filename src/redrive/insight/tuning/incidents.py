@@ -1,4 +1,4 @@
-"""Groups failures that probably share a cause, so that an outage counts once however many deliveries it affects."""
+"""Groups failures that probably share a cause, so that an outage is one observation however large it is."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Recovery by attempt, age and category, with equal weight for each incident."""
+"""Recovery by attempt, age and category. Rates count every delivery, and intervals resample whole incidents."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _MAX_BLOCKS: Final = 200
 
 @dataclass(frozen=True, slots=True)
 class AttemptRow(Record):
-    """Recovery at one attempt. Counts are unweighted, and rates give each incident equal weight."""
+    """Recovery at one attempt."""
 
     attempt: int
     deliveries: int
@@ -77,7 +77,7 @@ class RecoveryEstimate:
         self.policies = {
             version: candidate
             for version, candidate in history.policies.items()
-            if _same_backoff(candidate, self.policy)
+            if same_backoff(candidate, self.policy)
         }
         self._incident_of = incident_numbers(history.timelines.values())
         self._incident_sizes = Counter[int]()
@@ -102,13 +102,13 @@ class RecoveryEstimate:
                     yield self._incident_of[failure.first_at // WINDOW_US], failure
 
     def weighted(self) -> Iterator[tuple[FailedDelivery, float]]:
-        """Yield each failed delivery with its weight. The weights add up to 1."""
-        for incident, failure in self._failures():
-            yield failure, 1 / (self._incident_sizes[incident] * self.incidents)
+        """Yield each failed delivery with its share of all failed deliveries."""
+        for _, failure in self._failures():
+            yield failure, 1 / self.failed
 
     def _tabulate(self) -> None:
         """Build the survival tables and curves of retry success by attempt number, failure category and age."""
-        # Every incident (outage) has the same total weight. Consecutive ones form blocks for bootstrap resampling.
+        # Consecutive incidents (outages) form blocks for bootstrap resampling.
         block_count = min(self.incidents, _MAX_BLOCKS) or 1
         self._blocks = [LifeTable.empty(self.last_attempt) for _ in range(block_count)]
         block_of = {
@@ -118,20 +118,18 @@ class RecoveryEstimate:
         self._categories = defaultdict[int, LifeTable](lambda: LifeTable.empty(self.last_attempt))
         self._category_sizes = Counter[int]()
         self._ages = LifeTable.empty(len(AGES_US) - 1)
-        self.counts = LifeTable.empty(self.last_attempt)
         self.fates = Counter[int]()
         for incident, failure in self._failures():
-            weight = 1 / self._incident_sizes[incident]
             recovered, rejected = failure.fate == RetryResult.RECOVERED, failure.fate == RetryResult.REJECTED
-            block_of[incident].add(failure.attempts, weight, recovered, rejected)
-            self._categories[failure.category].add(failure.attempts, weight, recovered, rejected)
-            self.counts.add(failure.attempts, 1, recovered, rejected)
+            block_of[incident].add(failure.attempts, 1, recovered, rejected)
+            self._categories[failure.category].add(failure.attempts, 1, recovered, rejected)
             # By age, a delivery that ran out of attempts or time counts as never recovering. Otherwise, one very late
             # success would imply that all such deliveries could have recovered.
-            self._ages.add(age_bracket(failure.age_us), weight, recovered, rejected or failure.fate in EXHAUSTED)
+            self._ages.add(age_bracket(failure.age_us), 1, recovered, rejected or failure.fate in EXHAUSTED)
             self._category_sizes[failure.category] += 1
             self.fates[failure.fate] += 1
-        self.attempt_curve = LifeTable.total(self._blocks).curve()
+        self.counts = LifeTable.total(self._blocks)
+        self.attempt_curve = self.counts.curve()
         self.age_curve = self._ages.curve()
 
     @cached_property
@@ -181,7 +179,7 @@ def age_bracket(age_us: int) -> int:
     return bisect_left(AGES_US, age_us, hi=len(AGES_US) - 1)
 
 
-def _same_backoff(first: Policy, second: Policy) -> bool:
+def same_backoff(first: Policy, second: Policy) -> bool:
     """Return whether two policies wait equally long before each attempt that both allow."""
     shared_attempts = range(1, min(first.max_attempts, second.max_attempts))
     return first == second or all(first.delay(n, u) == second.delay(n, u) for n in shared_attempts for u in (0.0, 1.0))

@@ -18,10 +18,11 @@ class Tradeoff(NamedTuple):
     slowest_us: int
 
 
-def tradeoffs(recovery: RecoveryEstimate) -> list[Tradeoff]:
+def tradeoffs(recovery: RecoveryEstimate, extra_cap: int | None = None) -> list[Tradeoff]:
     """Estimate the attempts, dead letters and slowest success that different ``max_attempts`` caps would have given.
 
-    The caps are the attempt numbers at which a retry succeeded, and the highest attempt number observed.
+    The caps are the attempt numbers at which a retry succeeded, the highest attempt number observed, and
+    ``extra_cap`` if the history reaches it.
     """
     totals, table = recovery.history.totals, LifeTable.empty(recovery.last_attempt)
     slowest_us = [0] * len(table.ended)
@@ -43,5 +44,5 @@ def tradeoffs(recovery: RecoveryEstimate) -> list[Tradeoff]:
             slowest_us=max(slowest_us[: cap + 1]),
         )
         for cap in range(2, recovery.last_attempt + 1)
-        if table.recovered[cap] or cap == recovery.last_attempt
+        if table.recovered[cap] or cap in (recovery.last_attempt, extra_cap)
     ]

@@ -28,6 +28,11 @@ class SuggestedChange(Record):
 
 
 UNCHANGED: Final = SuggestedChange("none", "The current policy already has this budget.")
+_SHARED_BY_ENDPOINTS: Final = SuggestedChange(
+    "none",
+    "This destination is an endpoint, so its policy comes from [endpoint_template] and applies to every endpoint. "
+    "Do not lower that policy for one endpoint's history.",
+)
 
 
 def settings(policy: Policy) -> dict[str, object]:
@@ -46,9 +51,12 @@ def assignments(policy: Policy, equals: str = " = ") -> list[str]:
 
 def for_destination(destination: Destination, policy: Policy, connection: Sequence[str]) -> SuggestedChange:
     """Build the command for a webhook destination. ``connection`` has the quoted options that select the ledger."""
+    if destination.is_endpoint:
+        return _SHARED_BY_ENDPOINTS
     argv = ["redrive", "destination", "change", destination.name, "--tenant", destination.tenant]
     for name in _BUDGET_FIELDS:
-        argv += [f"--{name.replace('_', '-')}", str(settings(policy)[name])]
+        if name == "max_attempts" or getattr(policy, name) != getattr(destination.settings.policy, name):
+            argv += [f"--{name.replace('_', '-')}", str(settings(policy)[name])]
     return SuggestedChange(
         "shell", "To apply this budget to new deliveries, run:", " ".join([shlex.join(argv), *connection])
     )
@@ -57,7 +65,10 @@ def for_destination(destination: Destination, policy: Policy, connection: Sequen
 def for_handler(handler: str, destinations: Collection[str], policy: Policy) -> SuggestedChange:
     """Build the setting for a queue's publisher, or the argument for an application's handler."""
     if handler in SWEEPS:
-        return SuggestedChange("none", "The retry policy of cleanup sweeps is built in and cannot be changed.")
+        instruction = (
+            f"To apply this budget to new sweeps, set max_attempts = {policy.max_attempts} in each cleanup policy."
+        )
+        return SuggestedChange("none", instruction)
     queue = next((name for name in destinations if not runs_user_code(handler, name)), None)
     if queue is not None:
         instruction = f"To apply this budget to new messages, set this under [queues.{queue}] in redrive.toml:"

@@ -41,7 +41,7 @@ def scenario_text(finding: TuningFinding, breaker: BreakerRules, limits: GateVie
     outages, background = _outage_tables(recent_failures, successes, start)
     latency = min(max(history.totals.executing_us // max(history.totals.attempts, 1), 1), DAY)
     policies = {"current": policy}
-    if finding.advice.recommendation is not None:
+    if finding.advice.recommendation is not None and finding.new_max_attempts is not None:
         policies["recommended"] = finding.advice.recommendation.applied_to(policy)
     tables = [
         _HEADER,

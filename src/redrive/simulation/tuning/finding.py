@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from redrive.insight.tuning.advice import Advice
+from redrive.insight.tuning.advice import Advice, AdviceVerdict
 from redrive.insight.tuning.history import RetryResult
+from redrive.insight.tuning.outage import longest_outage_us
 from redrive.insight.tuning.recovery import RecoveryEstimate
 from redrive.ledger.times import format_iso, format_span, format_utc
 from redrive.simulation.tuning.change import SuggestedChange, settings
@@ -37,6 +38,18 @@ class TuningFinding:
             return f"handler {self.recovery.history.handler}"
         tenant = self.destination.tenant
         return f"destination {self.destination.name}" + ("" if tenant == "default" else f" of tenant {tenant}")
+
+    @property
+    def survived_outage(self) -> str:
+        """The longest outage that the current policy survives."""
+        outage_us = longest_outage_us(self.recovery.policy)
+        return format_span(outage_us) if outage_us else "0 s"
+
+    @property
+    def new_max_attempts(self) -> int | None:
+        """The recommended attempt cap, or None if no change is recommended."""
+        budget = self.advice.recommendation
+        return budget.max_attempts if budget and self.advice.verdict is AdviceVerdict.RECOMMENDED else None
 
     def as_dict(self) -> dict[str, Any]:
         """Return the finding as a JSON-serializable dictionary."""
@@ -79,6 +92,7 @@ class TuningFinding:
                 f"max_attempts {policy.max_attempts}, cap {format_span(policy.cap)}, "
                 f"max_age {format_span(policy.max_age)}",
             ),
+            ("Survives outage of", f"{self.survived_outage}, with the worst case of jitter"),
             (
                 "First attempt",
                 f"{totals.succeeded_first:,} succeeded, {totals.failed_first:,} failed, "
@@ -99,16 +113,10 @@ class TuningFinding:
         ]
 
     def conclusion(self) -> list[str]:
-        """Return the verdict and, for a recommendation, its uncertainty and effect."""
+        """Return the verdict and, for a budget that gives up recoveries, its uncertainty."""
         lines, budget = [self.advice.summary], self.advice.recommendation
-        if budget is not None:
-            if budget.attempts_interval is not None:
-                lines.append("95% interval of the attempts needed: {} to {}.".format(*budget.attempts_interval))
-            lines.append(
-                f"This cap would have saved {budget.attempts_saved:,} of {self.recovery.history.totals.attempts:,} "
-                f"attempts and lost {budget.recoveries_lost:,} of "
-                f"{self.recovery.fates[RetryResult.RECOVERED]:,} recoveries."
-            )
+        if budget is not None and budget.recoveries_lost and budget.attempts_interval is not None:
+            lines.append("95% interval of the attempts needed: {} to {}.".format(*budget.attempts_interval))
         return lines
 
     def tables(self) -> list[ReportTable]:
@@ -149,11 +157,22 @@ class TuningFinding:
         return [table for table in (by_attempt, by_age, by_category) if table.rows]
 
 
+def outage_warning(findings: list[TuningFinding]) -> str | None:
+    """Count the current policies that do not survive the stated outage, or return None if all do."""
+    failed = [check for finding in findings if (check := finding.advice.outage) and not check.survives]
+    if not failed:
+        return None
+    return (
+        f"{len(failed):,} of {len(findings):,} policies {'does' if len(failed) == 1 else 'do'} not survive an outage "
+        f"of {format_span(failed[0].outage_us)} with the worst case of jitter."
+    )
+
+
 def overview(findings: list[TuningFinding]) -> ReportTable:
     """Return one row per finding."""
     return ReportTable(
         "Overview",
-        ("Policy of", "Deliveries", "Failed", "Incidents", "Max attempts", "Recommended"),
+        ("Policy of", "Deliveries", "Failed", "Incidents", "Max attempts", "Recommended", "Survives"),
         [
             (
                 finding.title,
@@ -161,9 +180,8 @@ def overview(findings: list[TuningFinding]) -> ReportTable:
                 f"{finding.recovery.history.totals.failed_first:,}",
                 f"{finding.recovery.incidents:,}",
                 str(finding.recovery.policy.max_attempts),
-                str(budget.max_attempts)
-                if (budget := finding.advice.recommendation)
-                else finding.advice.verdict.replace("_", " "),
+                str(finding.new_max_attempts or finding.advice.verdict.replace("_", " ")),
+                finding.survived_outage,
             )
             for finding in findings
         ],

@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING, Final
 from redrive.domain.units import SECOND
 from redrive.insight.tuning.recovery import AGES_US, age_bracket
 from redrive.insight.tuning.tradeoff import tradeoffs
-from redrive.ledger.times import format_span
 from redrive.simulation import report
-from redrive.simulation.tuning.finding import TuningFinding, overview
+from redrive.simulation.tuning.finding import TuningFinding, outage_warning, overview
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -19,6 +18,8 @@ if TYPE_CHECKING:
 
 MAX_DETAILED: Final = 10
 """Number of findings that get charts. The overview lists all of them."""
+_MAX_ROWS: Final = 25
+"""Number of overview rows that are visible before the rest is expanded."""
 _ACCENT: Final = report.COLOURS[1]
 
 
@@ -28,18 +29,22 @@ def render(findings: list[TuningFinding]) -> report.Html:
     if len(findings) == 1:
         return report.page(f"Retry budget of {findings[0].title}", summary, _details(findings[0]))
     table = overview(findings)
-    parts = [report.table(table.head, table.rows)]
+    parts = [report.paragraph(warning)] if (warning := outage_warning(findings)) else []
+    parts.append(report.table(table.head, table.rows[:_MAX_ROWS]))
+    if other_rows := table.rows[_MAX_ROWS:]:
+        parts.append(report.collapsed(f"{len(other_rows):,} more", [report.table(table.head, other_rows)]))
+    parts.append(report.heading("Details"))
     if len(findings) > MAX_DETAILED:
-        parts.append(report.paragraph(f"Details follow for the {MAX_DETAILED} with the most failures."))
+        parts.append(report.paragraph(f"These are the {MAX_DETAILED} with the most failures."))
     for finding in findings[:MAX_DETAILED]:
-        parts += [report.heading(f"Retry budget of {finding.title}"), *_details(finding)]
+        parts.append(report.collapsed(f"Retry budget of {finding.title}", _details(finding)))
     return report.page("Retry budgets", summary, parts)
 
 
 def _details(finding: TuningFinding) -> Iterator[report.Html]:
     yield report.paragraph(" ".join(finding.conclusion()))
     yield from (report.paragraph(f"Note: {caveat.message}") for caveat in finding.advice.caveats)
-    if finding.change is not None:
+    if finding.change is not None and finding.new_max_attempts is not None:
         yield report.paragraph(finding.change.instruction)
         if finding.change.text:
             yield report.code(finding.change.text)
@@ -47,7 +52,7 @@ def _details(finding: TuningFinding) -> Iterator[report.Html]:
         charts = (
             (
                 "Cumulative recovery",
-                "The share of failed deliveries that recovered. Each incident counts once.",
+                "The share of failed deliveries that recovered. The interval treats each incident as one observation.",
                 _draw_recovery,
             ),
             (
@@ -74,7 +79,7 @@ def _format_percent_axes(axes: Axes, label: str) -> None:
 
 
 def _draw_recovery(finding: TuningFinding, figure: Figure) -> None:
-    recovery, budget = finding.recovery, finding.advice.recommendation
+    recovery, cap = finding.recovery, finding.new_max_attempts
     by_attempt, by_age = figure.subplots(1, 2, sharey=True)
     attempts = range(1, recovery.last_attempt + 1)
     by_attempt.plot(attempts, recovery.attempt_curve.recovered[1:], marker="o", markersize=3.5, label="Recovered")
@@ -82,20 +87,18 @@ def _draw_recovery(finding: TuningFinding, figure: Figure) -> None:
         by_attempt.fill_between(attempts, *zip((0, 0), *intervals, strict=True), alpha=0.18, label="95% interval")
     _format_percent_axes(by_attempt, "Failed deliveries recovered")
     rows = recovery.by_age()
-    oldest = max(rows[-1].age_us, budget.max_age_us if budget else 0)
-    age_range = slice(max(0, age_bracket(rows[0].age_us) - 1), age_bracket(oldest) + 2)
+    age_range = slice(max(0, age_bracket(rows[0].age_us) - 1), age_bracket(rows[-1].age_us) + 2)
     by_age.step([age / SECOND for age in AGES_US[age_range]], recovery.age_curve.recovered[age_range], where="post")
     by_age.set(xscale="log", xlabel="Age")
-    if budget is not None:
-        style = {"color": _ACCENT, "linestyle": "--", "linewidth": 1.3}
-        by_attempt.axvline(budget.max_attempts, label=f"Recommended cap: {budget.max_attempts}", **style)
-        by_age.axvline(budget.max_age_us / SECOND, label=f"Recommended age: {format_span(budget.max_age_us)}", **style)
+    if cap is not None:
+        by_attempt.axvline(cap, label=f"Recommended cap: {cap}", color=_ACCENT, linestyle="--", linewidth=1.3)
     report.duration_axis(by_age.xaxis)
     figure.legend(loc="outside lower center", ncols=4)
 
 
 def _draw_costs(finding: TuningFinding, figure: Figure) -> None:
-    points, budget = tradeoffs(finding.recovery), finding.advice.recommendation
+    cap = finding.new_max_attempts
+    points = tradeoffs(finding.recovery, cap)
     latencies = [max(point.slowest_us, 1) / SECOND for point in points]
     costs = {
         "Attempts per delivery": [point.attempts for point in points],
@@ -108,14 +111,14 @@ def _draw_costs(finding: TuningFinding, figure: Figure) -> None:
         axes.locator_params(axis="x", nbins=6)
         labelled = set()
         for point, position in zip(points, zip(values, latencies, strict=True), strict=True):
-            if budget is not None and point.cap == budget.max_attempts:
+            if point.cap == cap:
                 axes.plot(*position, "o", color=_ACCENT, label="Recommended cap")
             if position not in labelled:
                 labelled.add(position)
                 axes.annotate(str(point.cap), position, xytext=(offset, 4), textcoords="offset points", ha="center")
     panels[0].set_ylabel("Slowest recovery")
     report.duration_axis(panels[0].yaxis)
-    if budget is not None:
+    if any(point.cap == cap for point in points):
         panels[1].legend(loc="upper right")
 
 
