@@ -33,6 +33,7 @@ ON_PURPOSE: dict[str, str] = {
     "Policy.__init__ max_age": _NIGHT,
     "Policy.__init__ cap": _NIGHT,
     "Policy.__init__ jitter": _NIGHT,
+    "redrive tune --target": "the default of 99% gave up observed recoveries; an explicit value works as before",
 }
 """What was changed on purpose, as the failing test names it (``Redrive.enqueue key``), and why."""
 

@@ -78,7 +78,7 @@ def build_step_chart(curve: Curve, cap: int | None) -> StepChart:
     points = (f"{edge * width:.2f},{100 - 100 * curve.recovered[n]:.2f}" for n in attempts for edge in (n - 1, n))
     centres = {n: round((n - 0.5) * width, 2) for n in attempts}
     ticks = tuple(centres.items())[:: -(-len(attempts) // _MAX_TICKS)]
-    return StepChart(" ".join(points), ticks, None if cap is None else centres[cap])
+    return StepChart(" ".join(points), ticks, None if cap is None else centres.get(cap))
 
 
 def build_bar_chart(slices: Sequence[TimeBucket], now: int, mark_at: int | None = None, planned: int = 0) -> BarChart:
