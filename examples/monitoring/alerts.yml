@@ -26,26 +26,6 @@ groups:
           action: redrive why
           runbook: docs/metrics.md#redriveoldestduetooold
 
-      # The window is an hour because an open circuit breaker may probe only every ten minutes.
-      - alert: RedriveDestinationFailing
-        expr: |
-          sum without (outcome, category) (
-            redrive:attempts:increase1h{outcome=~"retryable|permanent|unknown", category!~"http_429|retry_requested"}
-          )
-          / sum without (outcome, category) (redrive:attempts:increase1h) > 0.5
-          and sum without (outcome, category) (redrive:attempts:increase1h) > 4
-        for: 10m
-        labels: {severity: ticket}
-        annotations:
-          summary: >-
-            {{ $value | humanizePercentage }} of attempts for {{ $labels.handler }} {{ $labels.destination }} failed in
-            the last hour.
-          action: >-
-            redrive why {{ define "q" }}'{{ reReplaceAll "'" "'\\''" . }}'{{- end }}
-            {{- if not (or (eq $labels.destination "") (eq $labels.destination "other")) }}--destination={{ template "q" $labels.destination }}{{ with $labels.tenant }} --tenant={{ template "q" . }}{{- end }}
-            {{- else if ne $labels.handler "other" }}--handler={{ template "q" $labels.handler }}{{- end }}
-          runbook: docs/metrics.md#redrivedestinationfailing
-
       - alert: RedriveAttemptsWithoutDeliveries
         expr: |
           sum without (tenant, destination, outcome, category) (redrive:attempts:increase1h) > 100
@@ -73,6 +53,25 @@ groups:
           summary: "{{ $value | humanize }} deliveries were dead-lettered in the last hour."
           action: redrive dead count
           runbook: docs/metrics.md#redrivedeadlettersgrowing
+
+      - alert: RedriveDeadLettersOld
+        expr: last_over_time(redrive_open_dead_letter_age_seconds{by="tenant"}[5m]) > 86400
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: Tenant {{ $labels.tenant }} has a dead letter that has been open for over a day.
+          action: >-
+            redrive failures {{ define "q" }}'{{ reReplaceAll "'" "'\\''" . }}'{{- end }}--tenant={{ template "q" $labels.tenant }}
+          runbook: docs/metrics.md#redrivedeadlettersold
+
+      - alert: RedriveFailuresIncomplete
+        expr: last_over_time(redrive_failures_complete[5m]) == 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: Only part of the backlog is examined for failures, so alerts about them may be missing.
+          action: redrive worker list
+          runbook: docs/metrics.md#redrivefailuresincomplete
 
       - alert: RedriveDestinationPausedTooLong
         expr: last_over_time(redrive_destination_paused[5m]) == 1
@@ -152,3 +151,45 @@ groups:
           summary: Metrics from redrive are missing, so its other alerts cannot fire.
           action: redrive status
           runbook: docs/metrics.md#redrivemetricsabsent
+
+  # redrive has already told these failures from transient ones, so the rules do not wait.
+  - name: redrive-failures
+    interval: 10s
+    rules:
+      - alert: RedriveHandlerFailing
+        expr: |
+          last_over_time(redrive_failure_deliveries{kind="handler", state="failing"}[2m])
+          and last_over_time(redrive_failure_age_seconds[2m]) >= 30
+          and (last_over_time(redrive_failure_deliveries[2m]) >= 5 or last_over_time(redrive_failure_age_seconds[2m]) >= 900)
+        for: 0s
+        labels: {severity: page}
+        annotations:
+          summary: Handler {{ $labels.handler }} is failing, with {{ $value | humanize }} waiting or dead.
+          action: redrive failures
+          runbook: docs/metrics.md#redrivehandlerfailing
+
+      - alert: RedriveDestinationFailing
+        expr: |
+          last_over_time(redrive_failure_deliveries{kind="destination", state="failing"}[2m])
+          and last_over_time(redrive_failure_age_seconds[2m]) >= 30
+        for: 0s
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Destination {{ $labels.destination }} of tenant {{ $labels.tenant }} is failing, with
+            {{ $value | humanize }} waiting or dead.
+          action: >-
+            redrive failures {{ define "q" }}'{{ reReplaceAll "'" "'\\''" . }}'{{- end }}--tenant={{ template "q" $labels.tenant }}
+          runbook: docs/metrics.md#redrivedestinationfailing
+
+      - alert: RedriveTenantStuck
+        expr: |
+          last_over_time(redrive_failure_deliveries{kind="tenant", state=~"failing|stuck"}[2m])
+          and last_over_time(redrive_failure_age_seconds[2m]) >= 30
+        for: 0s
+        labels: {severity: page}
+        annotations:
+          summary: Tenant {{ $labels.tenant }} is {{ $labels.state }}, with {{ $value | humanize }} waiting or dead.
+          action: >-
+            redrive failures {{ define "q" }}'{{ reReplaceAll "'" "'\\''" . }}'{{- end }}--tenant={{ template "q" $labels.tenant }}
+          runbook: docs/metrics.md#redrivetenantstuck

@@ -27,10 +27,6 @@ tests:
         values: "7x60 7+0.1x120"
       - series: redrive_attempts_total{handler="mail", tenant="", destination="", outcome="retryable", category="handler_error"}
         values: "7x60 7+0.1x120"
-      - series: redrive_attempts_total{handler="webhook", tenant="", destination="other", outcome="retryable", category="connect"}
-        values: "7x60 7+0.1x120"
-      - series: redrive_attempts_total{handler="webhook", tenant="o'neill", destination="x; rm $(HOME)", outcome="retryable", category="connect"}
-        values: "7x60 7+0.1x120"
       - series: redrive_attempts_total{handler="webhook", tenant="default", destination="busy", outcome="retryable", category="http_429"}
         values: "0+9x180"
       - series: redrive_attempts_total{handler="webhook", tenant="default", destination="well", outcome="delivered", category="ok"}
@@ -38,31 +34,121 @@ tests:
       - series: redrive_attempts_total{handler="webhook", tenant="default", destination="well", outcome="retryable", category="http_5xx"}
         values: "0+2x180"
     alert_rule_test:
-      - {alertname: RedriveDestinationFailing, eval_time: 1h, exp_alerts: []}
-      - alertname: RedriveDestinationFailing
-        eval_time: 3h
-        exp_alerts:
-          - exp_labels: {severity: ticket, handler: webhook, tenant: default, destination: down}
-            exp_annotations:
-              summary: 100% of attempts for webhook down failed in the last hour.
-              action: redrive why --destination='down' --tenant='default'
-              runbook: docs/metrics.md#redrivedestinationfailing
-          - exp_labels: {severity: ticket, handler: webhook, destination: other}
-            exp_annotations:
-              summary: 100% of attempts for webhook other failed in the last hour.
-              action: redrive why --handler='webhook'
-              runbook: docs/metrics.md#redrivedestinationfailing
-          - exp_labels: {severity: ticket, handler: webhook, tenant: o'neill, destination: x; rm $(HOME)}
-            exp_annotations:
-              summary: 100% of attempts for webhook x; rm $(HOME) failed in the last hour.
-              action: redrive why --destination='x; rm $(HOME)' --tenant='o'\''neill'
-              runbook: docs/metrics.md#redrivedestinationfailing
-          - exp_labels: {severity: ticket, handler: mail}
-            exp_annotations:
-              summary: 100% of attempts for mail  failed in the last hour.
-              action: redrive why --handler='mail'
-              runbook: docs/metrics.md#redrivedestinationfailing
       - {alertname: RedriveAttemptsWithoutDeliveries, eval_time: 3h, exp_alerts: []}
+
+  - name: a bug in one handler, a customer's outage and two stuck tenants start together, and end after two minutes
+    interval: 15s
+    input_series:
+      - series: redrive_failure_deliveries{kind="handler", state="failing", handler="mail"}
+        values: "5+10x8 stale"
+      - series: redrive_failure_age_seconds{kind="handler", state="failing", handler="mail"}
+        values: "0+15x8 stale"
+      - series: redrive_failure_deliveries{kind="destination", state="failing", handler="webhook", tenant="o'neill; rm $(HOME)", destination="crm"}
+        values: "1x8 stale"
+      - series: redrive_failure_age_seconds{kind="destination", state="failing", handler="webhook", tenant="o'neill; rm $(HOME)", destination="crm"}
+        values: "0+15x8 stale"
+      - series: redrive_failure_deliveries{kind="tenant", state="failing", tenant="acme"}
+        values: "60x8 stale"
+      - series: redrive_failure_age_seconds{kind="tenant", state="failing", tenant="acme"}
+        values: "0+15x8 stale"
+      - series: redrive_failure_deliveries{kind="tenant", state="stuck", tenant="zoe"}
+        values: "_x2 9x6 stale"
+      - series: redrive_failure_age_seconds{kind="tenant", state="stuck", tenant="zoe"}
+        values: "_x2 30+15x6 stale"
+    alert_rule_test:
+      - {alertname: RedriveHandlerFailing, eval_time: 0s, exp_alerts: []}
+      - {alertname: RedriveDestinationFailing, eval_time: 0s, exp_alerts: []}
+      - {alertname: RedriveTenantStuck, eval_time: 0s, exp_alerts: []}
+      - alertname: RedriveHandlerFailing
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: page, kind: handler, state: failing, handler: mail}
+            exp_annotations:
+              summary: Handler mail is failing, with 45 waiting or dead.
+              action: redrive failures
+              runbook: docs/metrics.md#redrivehandlerfailing
+      - alertname: RedriveDestinationFailing
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: ticket, kind: destination, state: failing, handler: webhook, tenant: o'neill; rm $(HOME), destination: crm}
+            exp_annotations:
+              summary: Destination crm of tenant o'neill; rm $(HOME) is failing, with 1 waiting or dead.
+              action: redrive failures --tenant='o'\''neill; rm $(HOME)'
+              runbook: docs/metrics.md#redrivedestinationfailing
+      - alertname: RedriveTenantStuck
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: page, kind: tenant, state: failing, tenant: acme}
+            exp_annotations:
+              summary: Tenant acme is failing, with 60 waiting or dead.
+              action: redrive failures --tenant='acme'
+              runbook: docs/metrics.md#redrivetenantstuck
+          - exp_labels: {severity: page, kind: tenant, state: stuck, tenant: zoe}
+            exp_annotations:
+              summary: Tenant zoe is stuck, with 9 waiting or dead.
+              action: redrive failures --tenant='zoe'
+              runbook: docs/metrics.md#redrivetenantstuck
+      - {alertname: RedriveHandlerFailing, eval_time: 5m, exp_alerts: []}
+      - {alertname: RedriveDestinationFailing, eval_time: 5m, exp_alerts: []}
+      - {alertname: RedriveTenantStuck, eval_time: 5m, exp_alerts: []}
+
+  - name: a brief fault, a paused and a recovered handler, and a single broken job
+    interval: 1m
+    input_series:
+      - series: redrive_failure_deliveries{kind="destination", state="failing", handler="webhook", tenant="acme", destination="crm"}
+        values: "200 stale"
+      - series: redrive_failure_age_seconds{kind="destination", state="failing", handler="webhook", tenant="acme", destination="crm"}
+        values: "4 stale"
+      - series: redrive_failure_deliveries{kind="handler", state="paused", handler="mail"}
+        values: "90x20"
+      - series: redrive_failure_age_seconds{kind="handler", state="paused", handler="mail"}
+        values: "600+60x20"
+      - series: redrive_failure_deliveries{kind="handler", state="recovered", handler="sync"}
+        values: "90x20"
+      - series: redrive_failure_age_seconds{kind="handler", state="recovered", handler="sync"}
+        values: "600+60x20"
+      - series: redrive_failure_deliveries{kind="handler", state="failing", handler="bill"}
+        values: "1x20"
+      - series: redrive_failure_age_seconds{kind="handler", state="failing", handler="bill"}
+        values: "30+60x20"
+    alert_rule_test:
+      - {alertname: RedriveDestinationFailing, eval_time: 1m, exp_alerts: []}
+      - {alertname: RedriveHandlerFailing, eval_time: 14m, exp_alerts: []}
+      - alertname: RedriveHandlerFailing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: page, kind: handler, state: failing, handler: bill}
+            exp_annotations:
+              summary: Handler bill is failing, with 1 waiting or dead.
+              action: redrive failures
+              runbook: docs/metrics.md#redrivehandlerfailing
+
+  - name: a forgotten dead letter, and a backlog that no worker counts
+    interval: 1m
+    input_series:
+      - {series: 'redrive_open_dead_letter_age_seconds{by="tenant", tenant="acme"}', values: "86000+60x30"}
+      - {series: 'redrive_open_dead_letter_age_seconds{by="tenant", tenant="zoe"}', values: "0+60x30"}
+      - {series: 'redrive_open_dead_letter_age_seconds{by="handler", handler="mail"}', values: "86000+60x30"}
+      - {series: redrive_failures_complete, values: "1x5 0x25"}
+    alert_rule_test:
+      - {alertname: RedriveDeadLettersOld, eval_time: 10m, exp_alerts: []}
+      - alertname: RedriveDeadLettersOld
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, by: tenant, tenant: acme}
+            exp_annotations:
+              summary: Tenant acme has a dead letter that has been open for over a day.
+              action: redrive failures --tenant='acme'
+              runbook: docs/metrics.md#redrivedeadlettersold
+      - {alertname: RedriveFailuresIncomplete, eval_time: 15m, exp_alerts: []}
+      - alertname: RedriveFailuresIncomplete
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: Only part of the backlog is examined for failures, so alerts about them may be missing.
+              action: redrive worker list
+              runbook: docs/metrics.md#redrivefailuresincomplete
 
   - name: attempts rise, and nothing new is delivered
     interval: 1m
@@ -248,15 +334,6 @@ tests:
       - series: redrive_attempts_total{job="staging", handler="webhook", destination="crm", outcome="delivered", category="ok"}
         values: "0+100x157"
     alert_rule_test:
-      - {alertname: RedriveDestinationFailing, eval_time: 30m, exp_alerts: []}
-      - alertname: RedriveDestinationFailing
-        eval_time: 81m
-        exp_alerts:
-          - exp_labels: {severity: ticket, job: live, handler: webhook, destination: crm}
-            exp_annotations:
-              summary: 100% of attempts for webhook crm failed in the last hour.
-              action: redrive why --destination='crm'
-              runbook: docs/metrics.md#redrivedestinationfailing
       - alertname: RedriveAttemptsWithoutDeliveries
         eval_time: 86m
         exp_alerts:
@@ -265,7 +342,7 @@ tests:
               summary: 200 attempts for webhook in the last hour, and fewer than 10% delivered anything new.
               action: redrive doctor
               runbook: docs/metrics.md#redriveattemptswithoutdeliveries
-      - {alertname: RedriveDestinationFailing, eval_time: 135m, exp_alerts: []}
+      - {alertname: RedriveAttemptsWithoutDeliveries, eval_time: 135m, exp_alerts: []}
 
   - name: one environment disappears while another is redeployed
     interval: 1m

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.schedule import Schedule
     from redrive.endpoints.service import Endpoints
+    from redrive.insight.failures.service import Failures
     from redrive.insight.why import Insight
     from redrive.operations.audit import Audit
     from redrive.operations.history import History
@@ -265,6 +266,13 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
         from redrive.insight.why import Insight
 
         return Insight(self.ledger)
+
+    @property
+    def failures(self) -> Failures:
+        """API to list current failures, grouped by destination, handler or tenant and by cause."""
+        from redrive.insight.failures.service import Failures
+
+        return Failures(self.ledger)
 
     @property
     def history(self) -> History:

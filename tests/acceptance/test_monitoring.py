@@ -15,9 +15,10 @@ from tests.acceptance.cli_rig import ok
 from tests.exposition import Page, read
 from tests.services.needs import required
 
-from redrive import Redrive
+from redrive import Policy, Redrive
 from redrive.domain.outcome import Category, OutcomeKind
 from redrive.domain.units import HOUR
+from redrive.insight.failures.records import FailureKind, FailureState
 from redrive.ledger.tables import stuck
 
 ROOT = Path(__file__).parents[2]
@@ -47,6 +48,8 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Page]:
             app.init()
             app.handler("mail")(lambda ctx, payload: None)
             app.enqueue("mail", 1, key=1, destination="acme")
+            app.handler("bill", policy=Policy(max_attempts=1))(lambda ctx, payload: 1 / 0)
+            app.enqueue("bill", 1, key=1, destination="bank")
             app.run(until_idle=True)
             # Dated ahead so that the count cannot expire before the scrape.
             app.ledger.transact_sync(lambda tx, now: stuck.record(tx, now + HOUR, 1, [("mail", 1)]))
@@ -85,6 +88,8 @@ def label_values(page: Page, metrics: set[str]) -> dict[str, set[str]]:
         "outcome": set(OutcomeKind),
         "category": set(Category),
         "why": {"paused", "disabled"},
+        "kind": set(FailureKind),
+        "state": set(FailureState),
     }
     for name in metrics:
         for _, labels in page.metrics[name].samples:

@@ -19,7 +19,7 @@ ALERTS = Path(__file__).parents[2] / "examples" / "monitoring" / "alerts.yml"
 
 
 def start_monitoring(stack: ExitStack, directory: Path) -> str:
-    """Start the exporter and Prometheus, and return the address of Prometheus. Only ``for`` is changed in the rules."""
+    """Start the exporter and Prometheus, and return the address of Prometheus. The rules' delays are shortened."""
     target, address = (f"127.0.0.1:{free_port()}" for _ in range(2))
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
@@ -27,7 +27,8 @@ def start_monitoring(stack: ExitStack, directory: Path) -> str:
         "scrape_configs": [{"job_name": "redrive", "static_configs": [{"targets": [target]}]}],
     }
     (directory / "prometheus.yml").write_text(json.dumps(config))
-    (directory / "alerts.yml").write_text(re.sub(r"for: \w+", "for: 3s", ALERTS.read_text()))
+    rules = ALERTS.read_text().replace(">= 30", ">= 3").replace("interval: 10s", "interval: 1s")
+    (directory / "alerts.yml").write_text(re.sub(r"for: \w+", "for: 3s", rules))
     stack.callback(stack.enter_context(spawn("metrics", "--listen", target, cwd=directory)).kill)
     program = Path(required("promtool")).with_name("prometheus")
     options = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={address}"]

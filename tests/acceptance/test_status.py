@@ -13,7 +13,7 @@ from tests.contract.reads_support import BUSY, OK
 from redrive.api import Api
 from redrive.console.server import AsgiServer
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.outcome import Outcome
+from redrive.domain.outcome import Category, Outcome, OutcomeKind
 
 
 @pytest.fixture(params=["database", "api"])
@@ -55,3 +55,24 @@ def test_status_shows_how_many_due_deliveries_can_start_under_the_limits(scenari
     assert (status["due"]["count"], status["startable"]["count"]) == (5, 2)
     for text in (ok("status", "--due").out, scenario.browser().get("/").text):
         assert "(2 can start)" in text
+
+
+def test_status_and_failures_name_a_broken_handler_beside_a_more_serious_problem(scenario: ConsoleRig) -> None:
+    bug = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR, error="KeyError", location="shop.py:4 in bill")
+    scenario.desk.attempt(bug, scenario.desk.enqueue("first").seq)
+    assert [item["state"] for item in ok("failures", "-o", "json").json["items"]] == ["retrying"]
+    ok("status", "--fail")
+
+    for number in range(4):
+        scenario.desk.attempt(bug, scenario.desk.enqueue(str(number)).seq)
+    scenario.app.operations.pausing.pause(Gate(GateKind.DESTINATION, scenario.ids["crm"]), reason="moving")
+    (group,) = run("status", "--fail", "-o", "json").json["failures"]["groups"]
+    assert (group["name"], group["error"], group["state"], group["waiting"]) == ("job", "KeyError", "failing", 5)
+    for command in ("status", "failures"):
+        assert group["id"] in ok(command).out
+    detail = ok("failures", group["id"], "-o", "json").json
+    assert detail["recover_command"] in ok("failures", group["id"]).out
+    ok(*shlex.split(detail["pause_command"])[1:])
+    assert ok("failures", group["id"], "-o", "json").json["paused"]
+    assert run("failures", "flr_0", "-o", "json").error["code"] == "not_found"
+    assert run("failures", "--limit", "0", "-o", "json").error["param"] == "limit"

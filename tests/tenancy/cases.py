@@ -87,6 +87,8 @@ def cases(world, tenant):
         "audit.export": whole_ledger,
         "audit.checkpoint": whole_ledger,
         "audit.verify": whole_ledger,
+        "failures.list": [{}, {"tenant": tenant.name}],
+        "failures.get": calls_with("failure_id", tenant.failure),
         "history.event": calls_with("event_id", tenant.event),
         "history.destination": calls_with("destination_id", tenant.destination),
         "history.dead_letters": calls_with("destination_id", tenant.destination),

@@ -37,6 +37,7 @@ COMMANDS = {
     "dead count": ["", *FILTERS],
     "dead errors": ["", *FILTERS],
     "dead show": ["{dead}"],
+    "failures": ["", "{failure}"],
     "destination list": [""],
     "destination show": NAMES,
     "timeline": [*NAMES, "{dead}", "{event}", *REPLAYS],

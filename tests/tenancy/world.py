@@ -44,6 +44,7 @@ class Tenant:
     planned: str
     running: str
     schedule: str
+    failure: str
 
     @property
     def identifiers(self):
@@ -60,6 +61,7 @@ NOBODY = Tenant(
     *(f"dlv_{_UNKNOWN}{digit}" for digit in range(4)),
     *(f"rdr_{_UNKNOWN}{digit}" for digit in range(2)),
     "zenyth-report",
+    f"flr_{_UNKNOWN[:16]}",
 )
 """A tenant that does not exist. Its names get the same spelling suggestions as those of zenith."""
 
@@ -97,7 +99,8 @@ class World:
         waiting, held = ledger.publish(2, tenant, "order.paid")
         app.operations.pausing.hold(held, reason=f"{tenant} asked")
         names = (tenant, destination, f"{tenant}-hooks", event.event_id, f"{tenant}-event")
-        return Tenant(*names, event.deliveries[0], waiting, held, dead, *plans, f"{tenant}-report")
+        failure = app.failures.list(tenant=tenant).groups[0].id
+        return Tenant(*names, event.deliveries[0], waiting, held, dead, *plans, f"{tenant}-report", failure)
 
     def _add_sweep(self, folder):
         self.shop = Shop(f"sqlite:///{folder}/shop.db", folder)

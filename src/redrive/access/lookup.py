@@ -93,7 +93,7 @@ def event_type(actor: str, name: str) -> str:
 def resolve_delivery(tx: Tx, actor: str, delivery_id: str) -> int:
     """Resolve a delivery ID to its internal row number (``seq``), if the actor may access the delivery."""
     seq = timeline.resolve_seq(tx, delivery_id)
-    if has_limited_scope(actor) and not _visible_seqs(tx, actor, None, [seq]):
+    if has_limited_scope(actor) and not visible_seqs_in_scope(tx, actor, None, [seq]):
         raise timeline.not_found_error(delivery_id)
     return seq
 
@@ -105,7 +105,7 @@ def resolve_deliveries(tx: Tx, actor: str, delivery_ids: Sequence[str], tenant: 
     seqs = search.known_seqs(tx, delivery_ids)
     known_seqs = [seq for seq in seqs.values() if seq is not None]
     visible_seqs = (
-        _visible_seqs(tx, actor, tenant, known_seqs)
+        visible_seqs_in_scope(tx, actor, tenant, known_seqs)
         if tenant is not None or has_limited_scope(actor)
         else set(known_seqs)
     )
@@ -115,7 +115,7 @@ def resolve_deliveries(tx: Tx, actor: str, delivery_ids: Sequence[str], tenant: 
     return known_seqs
 
 
-def _visible_seqs(tx: Tx, actor: str, tenant: str | None, seqs: Sequence[int]) -> set[int]:
+def visible_seqs_in_scope(tx: Tx, actor: str, tenant: str | None, seqs: Sequence[int]) -> set[int]:
     """Filter deliveries by scope. One that ledger retention has deleted has no known tenant, so it is left out."""
     prefer_index_scans(tx)
     tenant_scope, patterns = resolve_tenants(actor, tenant), event_types_of(actor)
@@ -137,7 +137,7 @@ def resolve_cursor(tx: Tx, actor: str, after: str | None) -> str | None:
     with contextlib.suppress(InvalidInput, NotFound):
         seq = timeline.resolve_seq(tx, after.partition(".")[0])
         # A purged delivery has no state row, so its tenant cannot be checked. Its cursor stays valid.
-        if not tx.rows(sql("stands"), (seq,)) or _visible_seqs(tx, actor, None, [seq]):
+        if not tx.rows(sql("stands"), (seq,)) or visible_seqs_in_scope(tx, actor, None, [seq]):
             return after
     raise InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's next value")
 

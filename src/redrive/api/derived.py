@@ -28,6 +28,7 @@ from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Rate
 from redrive.domain.units import MINUTE
 from redrive.domain.values import duration_us
+from redrive.insight.failures.service import Failures
 from redrive.insight.why import Insight
 from redrive.operations.audit import Audit
 from redrive.operations.history import History
@@ -46,6 +47,7 @@ SERVICES: Final[Mapping[str, type]] = {
     "audit": Audit,
     "bulk": Bulk,
     "destinations": Destinations,
+    "failures": Failures,
     "history": History,
     "insight": Insight,
     "dead_letters": DeadLetters,

@@ -16,8 +16,8 @@ from redrive.insight import capacity
 from redrive.insight.explanation import ExplanationInput as ExplanationInput
 from redrive.insight.explanation import describe, last_result
 from redrive.insight.explanation import format_attempt_result as format_attempt_result
+from redrive.insight.failures.records import FailureGroup, FailureReport
 from redrive.insight.reasons import StateReason
-from redrive.insight.situation import FailingDestination
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import (
     Count,
@@ -29,6 +29,9 @@ from redrive.ledger.records import (
     format_span,
 )
 
+_NAMED_FAILURES: Final = 3
+"""Number of failures that the first line of ``redrive status`` names."""
+_STALE_US: Final = 1_000_000
 _STYLES: Final = {
     "dead_letter": "bold red",
     "held": "yellow",
@@ -132,21 +135,39 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     return "idle: all deliveries have finished | nothing to do"
 
 
-def explain_failing(failing: Sequence[FailingDestination], view: StatusView, names: Mapping[str, str]) -> str:
-    """Summarize failing destinations, given worst first, as ``cause | next step``."""
-    worst = failing[0]
-    since = (
-        ""
-        if worst.since_at is None
-        else f" since {format_utc(worst.since_at)} ({format_ago(worst.since_at, view.now_at)})"
-    )
-    more_text = f", and {len(failing) - 1:,} more" if len(failing) > 1 else ""
-    details = f"; {format_count(view.dead_letters_open, 'open dead letter')}" if view.dead_letters_open.count else ""
-    next_command = "redrive dead count"
-    if view.dispositions["waiting"].count:
-        next_command = _why_destination_command(worst.destination, names)
-        details += "" if view.workers else "; no worker is running"
-    return f"failing: destination {worst.name}{since}{more_text}{details} | see why: {next_command}"
+def explain_failures(report: FailureReport, view: StatusView) -> str:
+    """Summarize the failing and stuck groups, of which there must be one, as ``cause | next step``."""
+    active = [group for group in report.groups if group.state.is_active][:_NAMED_FAILURES]
+    text = "; ".join(f"{group.subject} {group.cause}" for group in active)
+    if report.active > len(active):
+        text += f"; and {report.active - len(active):,} more"
+    if view.dead_letters_open.count:
+        text += f"; {format_count(view.dead_letters_open, 'open dead letter')}"
+    if view.dispositions["waiting"].count and not view.workers:
+        text += "; no worker is running"
+    return f"failing: {text} | see why: redrive failures{f' {active[0].id}' if report.active == 1 else ''}"
+
+
+def failure_state(group: FailureGroup) -> str:
+    """Format a failure group's state: ``failing, paused, new version 1.4``."""
+    version = group.new_version and f"new version {group.new_version}"
+    return ", ".join(filter(None, (group.state, "paused" * group.paused, version)))
+
+
+def failure_backlog(group: FailureGroup) -> str:
+    """Format a failure group's counts: ``168 waiting, 2 dead``."""
+    counts = {"waiting": group.waiting, "dead": group.dead}
+    return ", ".join(f"{Count(count, group.more)} {label}" for label, count in counts.items() if count)
+
+
+def failure_caveats(report: FailureReport) -> list[str]:
+    """Return the notes that a reader needs if a report is incomplete or is not current."""
+    caveats = []
+    if not report.complete:
+        caveats.append("only part of the backlog was examined, so failures may be missing and counts may be higher")
+    if report.now_at - report.as_of_at >= _STALE_US:
+        caveats.append(f"the backlog is large, and a worker counted it {format_ago(report.as_of_at, report.now_at)}")
+    return caveats
 
 
 def _diagnostic_command(view: GateView, names: Mapping[str, str]) -> str:

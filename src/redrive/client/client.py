@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from redrive.client.destinations import RemoteDestinations
     from redrive.client.endpoints import RemoteEndpoints
     from redrive.client.gates import RemoteLimits, RemoteSchedules
-    from redrive.client.insight import RemoteHistory, RemoteInsight
+    from redrive.client.insight import RemoteFailures, RemoteHistory, RemoteInsight
     from redrive.client.operations import RemoteOperations
     from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
     from redrive.client.sweeps import RemoteSweeps
@@ -252,6 +252,13 @@ class Client:
         from redrive.client.insight import RemoteInsight
 
         return RemoteInsight(self._http)
+
+    @property
+    def failures(self) -> RemoteFailures:
+        """The interface for listing current failures."""
+        from redrive.client.insight import RemoteFailures
+
+        return RemoteFailures(self._http)
 
     @property
     def history(self) -> RemoteHistory:

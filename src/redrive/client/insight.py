@@ -14,6 +14,7 @@ from redrive.doctor.entry import LogEntry, LogStep
 from redrive.doctor.history import AttemptSeries, LoggedDelivery, SeriesReason
 from redrive.doctor.rules import DoctorFinding, Rule
 from redrive.domain.values import utc_us
+from redrive.insight.failures.service import Failures
 from redrive.insight.situation import FailingDestination, HealthLevel, is_incident
 from redrive.insight.why import Insight
 from redrive.ledger.limits.gates import GateView
@@ -42,6 +43,13 @@ class RemoteInsight(RemoteService):
             for item in self._http.acting_as(actor).get("/overview", lately="24h")["destinations"]
             if is_incident(item["destination"], HealthLevel[item["does"].upper()], item["waits"] + item["dead"])
         ]
+
+
+class RemoteFailures(RemoteService):
+    """Blocking client for :class:`~redrive.insight.failures.service.Failures`, which documents the arguments."""
+
+    list = remote(Failures.list)
+    get = remote(Failures.get)
 
 
 class RemoteHistory(RemoteService):

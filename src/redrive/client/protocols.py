@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from redrive.domain.timing import Timing
     from redrive.errors import NotFound
     from redrive.insight.explanation import Explanation
+    from redrive.insight.failures.records import FailureGroup, FailureReport
     from redrive.insight.situation import FailingDestination
     from redrive.insight.why import StatusExplanation
     from redrive.ledger.limits.gates import GateView
@@ -343,6 +344,13 @@ class InsightProtocol(Protocol):
     def statistics(self, window_us: int = ...) -> FleetStatistics: ...
 
 
+class FailuresProtocol(Protocol):
+    """Current failures."""
+
+    def list(self, *, tenant: str | None = ..., limit: int = ...) -> FailureReport: ...
+    def get(self, failure_id: str, *, tenant: str | None = ...) -> FailureGroup: ...
+
+
 class HistoryProtocol(Protocol):
     """Timelines of events, destinations and replays."""
 
@@ -412,6 +420,8 @@ class Backend(Protocol):
     def sweeps(self) -> SweepsProtocol: ...
     @property
     def insight(self) -> InsightProtocol: ...
+    @property
+    def failures(self) -> FailuresProtocol: ...
     @property
     def history(self) -> HistoryProtocol: ...
     def diagnose(self) -> Diagnosis: ...

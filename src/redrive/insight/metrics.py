@@ -8,11 +8,13 @@ Format: https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-
 
 from __future__ import annotations
 
+import json
 import math
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from redrive import __version__
 from redrive.domain.metrics import (
@@ -24,6 +26,9 @@ from redrive.domain.metrics import (
     bucket_names,
 )
 from redrive.domain.release import ReplayState
+from redrive.insight.failures.records import DeadLetterTotal, FailureGroup, FailureKind, FailureReport, FailureState
+from redrive.insight.failures.snapshot import CurrentFailures
+from redrive.insight.failures.survey import MAX_GROUPS
 from redrive.insight.storage import read_storage
 from redrive.ledger.base import Ledger
 from redrive.ledger.stats import gauges
@@ -32,12 +37,16 @@ from redrive.ledger.stats.storage import LedgerStorage
 from redrive.ledger.tables import counters
 from redrive.ledger.tables.counters import CounterRow
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.ledger.tx import Tx
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 Labels = Mapping[str, str]
 Samples = Iterable[tuple[Labels, float]]
 _ESCAPES: Final = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
 _NO_LABELS: Final[Labels] = {}
+_MAX_FAILURE_SERIES: Final = 100
+"""Maximum number of series for the failures of destinations, of handlers and of tenants."""
+_LABEL: Final = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 
 
 class QueueGauges(Protocol):
@@ -63,9 +72,17 @@ def render_metrics(
 ) -> str:
     """Render all metrics. Blocks for a few ledger queries, whose cost does not grow with the ledger."""
     started_at = time.perf_counter()
-    snapshot, totals = ledger.read_sync(lambda tx: (gauges.read(tx, ledger.estimate()), counters.totals(tx)))
+
+    def query(tx: Tx) -> tuple[Gauges, list[CounterRow], FailureReport, tuple[list[DeadLetterTotal], dict[str, int]]]:
+        snapshot = gauges.read(tx, ledger.estimate())
+        failures = CurrentFailures(tx, snapshot.now_at)
+        return snapshot, counters.totals(tx), failures.report(MAX_GROUPS), failures.dead_letters()
+
+    snapshot, totals, report, dead_letters = ledger.read_sync(query)
     page = _ExpositionBuilder()
     _add_delivery_metrics(page, snapshot)
+    _add_failure_metrics(page, report)
+    _add_dead_letter_metrics(page, snapshot.now_at, *dead_letters)
     _add_pause_metrics(page, snapshot)
     _add_replay_metrics(page, snapshot)
     _add_counters(page, snapshot, totals)
@@ -76,6 +93,24 @@ def render_metrics(
         "redrive_scrape_duration_seconds", "Time taken to collect these metrics", time.perf_counter() - started_at
     )
     return page.text()
+
+
+def parse_metrics(text: str) -> list[dict[str, Any]]:
+    """Convert the result of :func:`render_metrics` to one JSON object per metric. ``+Inf`` stays a string."""
+    metrics: list[dict[str, Any]] = []
+    for line in filter(None, text.split("\n")):
+        if line.startswith("# HELP "):
+            name, help_text = line.split(" ", 3)[2:]
+            metrics.append({"name": name, "help": help_text, "type": "", "samples": []})
+        elif line.startswith("# TYPE "):
+            metrics[-1]["type"] = line.rpartition(" ")[2]
+        else:
+            series, _, value = line.rpartition(" ")
+            name, _, label_text = series.partition("{")
+            labels = {label: json.loads(f'"{quoted}"', strict=False) for label, quoted in _LABEL.findall(label_text)}
+            number = value if value == "+Inf" else json.loads(value)
+            metrics[-1]["samples"].append({"name": name, "labels": labels, "value": number})
+    return metrics
 
 
 class _ExpositionBuilder:
@@ -161,6 +196,70 @@ def _add_delivery_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
         "redrive_scheduler_last_tick_timestamp_seconds",
         "Time up to which all schedules have been processed",
         snapshot.scheduled_until / 1e6,
+    )
+
+
+def _add_failure_metrics(page: _ExpositionBuilder, report: FailureReport) -> None:
+    group_counts = {(total.kind, total.state): total.groups for total in report.totals}
+    page.gauge(
+        "redrive_failure_groups",
+        "Number of current failure groups",
+        [
+            ({"kind": kind, "state": state}, group_counts.get((kind, state), 0))
+            for kind in FailureKind
+            for state in FailureState
+        ],
+    )
+    subjects: dict[FailureKind, dict[tuple[str, ...], list[FailureGroup]]] = {kind: {} for kind in FailureKind}
+    for group in report.groups:
+        if group.state is not FailureState.RETRYING:
+            state = "paused" if group.paused and group.state is FailureState.FAILING else group.state
+            destination = group.name if group.kind is FailureKind.DESTINATION else ""
+            label_values = (group.kind, state, group.handler or "", group.tenant or "", destination)
+            subjects[group.kind].setdefault(label_values, []).append(group)
+    series = [
+        (dict(zip(("kind", "state", "handler", "tenant", "destination"), label_values, strict=True)), groups)
+        for of_kind in subjects.values()
+        for label_values, groups in list(of_kind.items())[:_MAX_FAILURE_SERIES]
+    ]
+    page.gauge(
+        "redrive_failure_deliveries",
+        "Waiting and dead deliveries of each destination, handler or tenant with a current failure",
+        [(labels, sum(group.waiting + group.dead for group in groups)) for labels, groups in series],
+    )
+    page.gauge(
+        "redrive_failure_age_seconds",
+        "Time since each current failure was first seen",
+        [(labels, (report.as_of_at - min(group.first_seen_at for group in groups)) / 1e6) for labels, groups in series],
+    )
+    reportable = sum(total.groups for total in report.totals if total.state is not FailureState.RETRYING)
+    page.gauge(
+        "redrive_failure_groups_omitted",
+        "Failure groups that have no series of their own, except those that are only retrying",
+        reportable - sum(len(groups) for _, groups in series),
+    )
+    page.gauge("redrive_failures_complete", "Whether the whole failed backlog was examined", int(report.complete))
+    page.gauge("redrive_failures_timestamp_seconds", "When the failed backlog was examined", report.as_of_at / 1e6)
+
+
+def _add_dead_letter_metrics(
+    page: _ExpositionBuilder, now: int, totals: Sequence[DeadLetterTotal], omitted: Mapping[str, int]
+) -> None:
+    series = [(dict(zip(total._fields[:4], total[:4], strict=True)), total) for total in totals]
+    page.gauge(
+        "redrive_open_dead_letters",
+        "Open dead letters by handler, by tenant and by destination",
+        [(labels, total.letters) for labels, total in series],
+    )
+    page.gauge(
+        "redrive_open_dead_letter_age_seconds",
+        "Age of the oldest open dead letter by handler, by tenant and by destination",
+        [(labels, max(0, now - total.oldest_at) / 1e6) for labels, total in series],
+    )
+    page.gauge(
+        "redrive_open_dead_letter_series_omitted",
+        "Handlers, tenants and destinations that have open dead letters but no series of their own",
+        [({"by": by}, count) for by, count in omitted.items()],
     )
 
 

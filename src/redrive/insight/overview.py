@@ -6,16 +6,18 @@ All queries are bounded and use one snapshot. If a tenant is given, other tenant
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
-from redrive.domain.gates import Breaker, GateKind
+from redrive.domain.gates import GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
+from redrive.insight.failures.records import DestinationFailures, FailureState
+from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.situation import (
     DestinationSummary,
     FailingDestination,
@@ -26,9 +28,7 @@ from redrive.insight.situation import (
 )
 from redrive.insight.stuck import STUCK_AFTER_US, find_stuck_delivery, handlers_without_worker
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import gates, pauses
-from redrive.ledger.limits.gates import GateView
-from redrive.ledger.limits.pauses import gate_of
+from redrive.ledger.limits import pauses
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import NONE, Count, DeadLetterCount, PauseView
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
@@ -40,15 +40,13 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 
 _SAMPLE: Final = 50
-"""Number of newest deliveries sampled to assess a destination's health."""
-_BACKLOG_SAMPLE: Final = 500
-"""Larger sample size, used when the newest deliveries have not been attempted yet."""
+"""Number of newest deliveries sampled for a destination's attempt duration and last success."""
 _HISTORY: Final = 3_000
 """Number of deliveries sampled for a history chart."""
-_MAX_ASSESSED: Final = 100
-"""Maximum number of destinations assessed. Those with the most dead and waiting deliveries come first."""
-_MAX_RECHECKED: Final = 2
-"""Number of worst destinations that are reassessed with the larger history sample."""
+_MAX_SAMPLED: Final = 50
+"""Number of destinations, worst first, whose attempts are sampled. Health does not depend on the sample."""
+_MAX_FAILURES: Final = 50
+"""Number of failure groups in a summary."""
 _MAX_INSPECTED: Final = 5_000
 """Above this many dead letters, unknown outcomes are not counted, because each dead letter must be inspected."""
 _MAX_COUNT: Final = 10_000
@@ -78,7 +76,7 @@ class Overview:
 
         def query(tx: Tx) -> list[FailingDestination]:
             now = ledger_now(tx, estimate)
-            snapshot = _Snapshot(tx, now, tenant, now - window_us, count_dead=_count_recent_dead)
+            snapshot = _Snapshot(tx, now, tenant, now - window_us)
             return [
                 FailingDestination(health.destination, health.name, health.since_at)
                 for health in snapshot.ranked(snapshot.known)
@@ -143,34 +141,40 @@ class Overview:
         return self._ledger.read_sync(query)
 
 
-def _count_dead(tx: Tx, filters: DeadLetterFilter) -> list[DeadLetterCount]:
-    from redrive.ledger.queries import search
+class _Block(NamedTuple):
+    """A destination's circuit breaker and rate-limiting state: a row of ``overview_blocked``."""
 
-    return search.count_dead(tx, filters)
-
-
-def _count_recent_dead(tx: Tx, filters: DeadLetterFilter) -> list[DeadLetterCount]:
-    """Count by ``since`` and ``tenant`` only. Static SQL spares ``redrive status`` the import of SQLAlchemy."""
-    return [DeadLetterCount(*row) for row in tx.rows(sql("overview_recent_dead"), (filters.since or 0, filters.tenant))]
+    breaker: int
+    breaker_since_at: int | None
+    breaker_until_at: int
+    blocked_at: int | None
+    blocked_until_at: int
+    blocked_why: str | None
 
 
 class _Snapshot:
-    def __init__(
-        self,
-        tx: Tx,
-        now: int,
-        tenant: str | None,
-        since: int,
-        only: str | None = None,
-        count_dead: Callable[[Tx, DeadLetterFilter], list[DeadLetterCount]] = _count_dead,
-    ) -> None:
-        """Read the destinations, limits, pauses and delivery counts that the overview page is computed from."""
+    def __init__(self, tx: Tx, now: int, tenant: str | None, since: int, only: str | None = None) -> None:
+        """Read the destinations, failures, pauses and delivery counts that the overview page is computed from."""
+        from redrive.ledger.queries import search
+
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
         self.rows = {row.destination_id: row for row in destinations_table.list_destinations(tx, tenant)}
         """The registered destinations, by ID."""
-        self.gates = {view.name: view for view in gates.list_gates(tx, now) if view.kind == GateKind.DESTINATION.label}
-        """Each destination's limits and circuit breaker state."""
+        if tenant is None:
+            blocked_rows = tx.rows(sql("overview_blocked"), (now,))
+        else:
+            blocked_rows = tx.rows(sql("overview_blocked_tenant"), (now, tenant))
+        self.blocks = {row[0]: _Block._make(row[1:]) for row in blocked_rows}
         self.pauses = pauses.list_active(tx, now)
+        self.paused = {pause.name: pause for pause in self.pauses if pause.kind == GateKind.DESTINATION.label}
+        self.failures = CurrentFailures(tx, now, tenant)
+        self.failed, self.is_assessed = self.failures.destinations()
+        """The failed backlog by destination, and whether all of it was examined."""
+        self.stored_assessed = False
+        """Whether a worker's snapshot completes ``failed`` for the tenant's registered destinations."""
+        if not self.is_assessed and tenant is not None and (stored := self.failures.stored_destinations()):
+            self.failed = self.failed | {name: failed for name, failed in stored[0].items() if name in self.rows}
+            self.stored_assessed = stored[1]
         owner_tenant = self.rows[only].tenant if only in self.rows else tenant
         self.live, self.is_truncated = self._count_all() if owner_tenant is None else self._count_tenant(owner_tenant)
         """The (waiting, running) counts by destination, and whether counting stopped early."""
@@ -180,7 +184,7 @@ class _Snapshot:
         self.newest: dict[str, int] = {}
         """The time of each destination's newest dead letter."""
         self.dead_letter_filter = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
-        for group in count_dead(tx, self.dead_letter_filter):
+        for group in search.count_dead(tx, self.dead_letter_filter):
             by_category = self.dead.setdefault(group.destination, {})
             by_category[group.category] = by_category.get(group.category, 0) + group.count
             self.newest[group.destination] = max(self.newest.get(group.destination, 0), group.newest_at)
@@ -209,14 +213,16 @@ class _Snapshot:
     @property
     def known(self) -> set[str]:
         """Destinations that are registered or have dead or unfinished deliveries."""
-        return {dst_id for dst_id, row in self.rows.items() if not row.removed} | self.dead.keys() | self.live.keys()
+        registered = {dst_id for dst_id, row in self.rows.items() if not row.removed}
+        in_backoff = {dst_id for dst_id, failed in self.failed.items() if failed.waiting}
+        return registered | in_backoff | self.dead.keys() | self.live.keys()
 
     def system_summary(self) -> SystemSummary:
         """Build the overview page's summary of the backlog, workers, pauses and unhealthy destinations."""
         from redrive.ledger.queries import search
 
         destination_summaries = self.destination_summaries(self.known)
-        problems = [health for health in destination_summaries if health.does or health.total]
+        problems = [health for health in destination_summaries if health.does or health.total or health.backoff]
         success_times = [
             health.answers.succeeded_at
             for health in destination_summaries
@@ -229,6 +235,11 @@ class _Snapshot:
         due, has_blocked, oldest_due_us, running, has_deliveries, unserved = self._summarize_work(global_backlog)
         # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
         may_be_stuck = due.count > 0 and (has_blocked or (oldest_due_us or 0) >= STUCK_AFTER_US)
+        stuck = find_stuck_delivery(self.tx, self.now, self.tenant) if may_be_stuck else None
+        failures = self.failures.report(_MAX_FAILURES)
+        stuck_tenants = [group.name for group in failures.groups if group.state is FailureState.STUCK]
+        if stuck is None and stuck_tenants:
+            stuck = find_stuck_delivery(self.tx, self.now, stuck_tenants[0], after_us=0)
         summary = SystemSummary(
             now_at=self.now,
             since_at=self.since,
@@ -245,7 +256,8 @@ class _Snapshot:
             standings=tuple(problems),
             others=len(self.known - {health.destination for health in problems} - {""}),
             pauses=tuple(pause for pause in self.pauses if self._is_relevant(pause)),
-            stuck=find_stuck_delivery(self.tx, self.now, self.tenant) if may_be_stuck else None,
+            stuck=stuck,
+            failures=failures,
             accepted_at=self._latest_enqueue_time(),
             delivered_at=max(success_times, default=None),
             unreleased=not live_workers and self._replay_running(),
@@ -336,60 +348,29 @@ class _Snapshot:
 
         The order is by health level (``does``), then by dead letters (``total``) plus waiting deliveries (``waits``).
         """
-        ordered_ids = sorted(
-            destination_ids,
-            key=lambda dst_id: (-sum(self.dead.get(dst_id, {}).values()), -self.live.get(dst_id, (0,))[0], dst_id),
+        results = [self._summarize_destination(destination) for destination in destination_ids]
+        # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
+        results.sort(
+            key=lambda health: (-min(health.does, HealthLevel.BREAKER), -health.total - health.waits, health.name)
         )
-        results = [
-            self._assess_destination(dst_id, assess=index < _MAX_ASSESSED) for index, dst_id in enumerate(ordered_ids)
-        ]
-        # A longer history can show that one of the worst has recovered, which moves another up.
-        rechecked: set[str] = set()
-        while True:
-            # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
-            results.sort(
-                key=lambda health: (-min(health.does, HealthLevel.BREAKER), -health.total - health.waits, health.name)
-            )
-            worst_ids = {health.destination for health in results[:_MAX_RECHECKED]} - rechecked
-            if not worst_ids:
-                return results
-            results = [self._recheck(health) if health.destination in worst_ids else health for health in results]
-            rechecked |= worst_ids
+        return [*map(self._add_sample, results[:_MAX_SAMPLED]), *results[_MAX_SAMPLED:]]
 
-    def _recheck(self, health: DestinationSummary) -> DestinationSummary:
-        """Reassess a failing destination with a larger sample, which includes the first failure and older retries."""
-        # Skip a destination that is not failing, or whose attempts were not sampled.
-        if health.does < HealthLevel.BREAKER or health.answers is None:
-            return health
-        return self._assess_destination(health.destination, assess=True, deliveries=_HISTORY)
-
-    def _assess_destination(self, destination: str, *, assess: bool, deliveries: int = _SAMPLE) -> DestinationSummary:
-        """Summarize one destination's health and backlog, sampling its recent attempts if ``assess`` is set."""
-        row, gate = self.rows.get(destination), self.gates.get(destination)
-        # Tenants can share an unregistered destination, so its attempts are hidden from a single tenant.
-        should_sample = assess and (self.tenant is None or row is not None)
+    def _summarize_destination(self, destination: str) -> DestinationSummary:
+        """Summarize one destination's health and backlog."""
+        row, failed = self.rows.get(destination), self.failed.get(destination)
         waiting, running = self.live.get(destination, (0, 0))
-        responses = (
-            destination_health.summarize_attempts(
-                destination_health.recent_attempts(self.tx, destination, deliveries, 0)
+        status, since, until, reason = self._classify_health(destination, row, failed)
+        responses = None
+        if failed is not None:
+            responses = ResponseSummary(
+                looked=0,
+                succeeded_at=failed.succeeded_at,
+                failing_since_at=failed.since_at if failed.state is FailureState.FAILING else None,
+                last_failure_at=failed.last_at,
+                category=failed.category,
+                status=failed.status,
+                workers=0,
             )
-            if should_sample
-            else None
-        )
-        if (
-            responses is not None
-            and waiting
-            and deliveries < _BACKLOG_SAMPLE
-            and responses.looked < destination_health.FAILURE_STREAK
-        ):
-            # The newest deliveries have not been attempted yet, so sample older ones too.
-            responses = destination_health.summarize_attempts(
-                destination_health.recent_attempts(self.tx, destination, _BACKLOG_SAMPLE, 0)
-            )
-        tested_at = None if row is None or responses is None else self._recovered_at(destination, responses)
-        status, since, until, reason = self._classify_health(
-            destination, row, gate, responses, has_recovered=tested_at is not None
-        )
         return DestinationSummary(
             destination=destination,
             name=row.name if row is not None else destination,
@@ -400,51 +381,49 @@ class _Snapshot:
             why=reason,
             changed_at=None if row is None else row.updated_at,
             answers=responses,
-            waits=waiting,
+            waits=max(waiting, failed.waiting) if failed is not None and self.is_truncated else waiting,
             running=running,
             more=self.is_truncated,
             dead=self.dead.get(destination, {}),
             newest_dead_at=self.newest.get(destination),
-            tested_at=tested_at,
+            tested_at=None if failed is None else failed.tested_at,
+            failure_state=None if failed is None else failed.state,
+            backoff=0 if failed is None else failed.waiting,
+            partial=failed is not None and failed.partial,
+            assessed=self.is_assessed or (self.stored_assessed and row is not None),
         )
 
-    def _recovered_at(self, destination: str, responses: ResponseSummary) -> int | None:
-        """Return the time of the last test, if it succeeded after the last failure and configuration change."""
-        if responses.failing_since_at is None or responses.last_failure_at is None:
-            return None
-        last_test = destinations_table.last_test(self.tx, destination, responses.last_failure_at)
-        if last_test is None or not last_test.works:
-            return None
-        later_changes = self.tx.rows(sql("audit_newest"), (destination, "destination.change", last_test.at))
-        return None if later_changes else last_test.at
+    def _add_sample(self, health: DestinationSummary) -> DestinationSummary:
+        """Add the duration, last success and workers of a destination's recent attempts to its summary."""
+        if self.tenant is not None and health.tenant is None:  # tenants can share an unregistered destination
+            return health
+        attempts = destination_health.recent_attempts(self.tx, health.destination, _SAMPLE, 0)
+        sample = destination_health.summarize_attempts(attempts)
+        if health.answers is None:
+            return replace(health, answers=replace(sample, failing_since_at=None))
+        succeeded_at = sample.succeeded_at or (None if health.tenant is None else health.answers.succeeded_at)
+        measured = {"looked": sample.looked, "workers": sample.workers, "succeeded_at": succeeded_at}
+        return replace(health, answers=replace(health.answers, **measured, most_us=sample.most_us))
 
     def _classify_health(
-        self,
-        destination: str,
-        row: DestinationRow | None,
-        gate: GateView | None,
-        responses: ResponseSummary | None,
-        *,
-        has_recovered: bool,
+        self, destination: str, row: DestinationRow | None, failed: DestinationFailures | None
     ) -> tuple[HealthLevel, int | None, int | None, str | None]:
         """Return a destination's health state, its start and end times, and its reason.
 
-        ``has_recovered`` means that a test succeeded. Earlier failures are then ignored, as is an open
-        circuit breaker, which the next delivery will close.
+        After a successful test, an open circuit breaker is ignored, because the next delivery will close it.
         """
-        if self.tenant is not None and row is None:  # possibly shared with other tenants, so hide its health
-            return HealthLevel.WORKS, None, None, None
         if row is not None and not row.enabled:
             return HealthLevel.DISABLED, row.disabled_at, row.probe_at, row.disabled_why
-        for pause in self.pauses:
-            if gate_of(pause) == (GateKind.DESTINATION, destination):
-                return HealthLevel.PAUSED, pause.paused_at, pause.until_at, f"{pause.actor}: {pause.reason}"
-        if not has_recovered and gate is not None and gate.breaker != Breaker.CLOSED.label:
-            return HealthLevel.BREAKER, gate.breaker_since_at, gate.breaker_until_at, None
-        if not has_recovered and responses is not None and responses.failing_since_at is not None:
-            return HealthLevel.FAILS, responses.failing_since_at, None, None
-        if gate is not None and gate.blocked_until_at is not None:
-            return HealthLevel.BLOCKED, gate.blocked_at, gate.blocked_until_at, gate.blocked_why
+        is_shared = self.tenant is not None and row is None  # so only the tenant's own failures are shown
+        if not is_shared and (pause := self.paused.get(destination)) is not None:
+            return HealthLevel.PAUSED, pause.paused_at, pause.until_at, f"{pause.actor}: {pause.reason}"
+        block = self.blocks.get(destination)
+        if block is not None and block.breaker and (failed is None or failed.tested_at is None):
+            return HealthLevel.BREAKER, block.breaker_since_at, block.breaker_until_at, None
+        if failed is not None and failed.state is FailureState.FAILING:
+            return HealthLevel.FAILS, failed.since_at, None, None
+        if block is not None and block.blocked_until_at > self.now:
+            return HealthLevel.BLOCKED, block.blocked_at, block.blocked_until_at, block.blocked_why
         return HealthLevel.WORKS, None, None, None
 
 

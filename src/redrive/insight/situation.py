@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from redrive.insight.destination_health import ResponseSummary
+from redrive.insight.failures.records import FailureReport, FailureState
 from redrive.insight.stuck import StuckDelivery
 from redrive.ledger.records import NONE, Count, PauseView, Record
 
@@ -23,7 +24,7 @@ class HealthLevel(enum.IntEnum):
     BREAKER = 4
     """The circuit breaker is not closed: only occasional trial deliveries are sent."""
     FAILS = 5
-    """Every recent attempt failed."""
+    """The destination has a failure group that is failing."""
 
     @property
     def label(self) -> str:
@@ -32,7 +33,7 @@ class HealthLevel(enum.IntEnum):
 
 
 class FailingDestination(NamedTuple):
-    """A destination whose recent attempts all failed, or whose circuit breaker has tripped."""
+    """A destination whose deliveries keep failing, or whose circuit breaker has tripped."""
 
     destination: str
     name: str
@@ -97,6 +98,14 @@ class DestinationSummary(Record):
     """Number of dead letters whose success was reported late. Also 0 if there are too many to inspect."""
     error_responses: int = 0
     """Number of those in ``in_doubt`` that received an error response and never lost a response."""
+    failure_state: FailureState | None = None
+    """The state of the destination's most urgent failure group, if it has any."""
+    backoff: int = 0
+    """Number of deliveries that are waiting or being retried after a failure."""
+    partial: bool = False
+    """Whether other deliveries succeeded while those of the most urgent group failed."""
+    assessed: bool = True
+    """False if only part of the backlog was examined, so that the destination may have failures that were not found."""
 
     @property
     def total(self) -> int:
@@ -124,7 +133,7 @@ class SystemSummary(Record):
     unserved: tuple[str, ...]
     """Handlers that no running worker has."""
     standings: tuple[DestinationSummary, ...]
-    """Destinations that are unhealthy or have dead letters, worst first."""
+    """Destinations that are unhealthy or have a failed backlog, worst first."""
     others: int
     """Number of destinations not in ``standings``."""
     pauses: tuple[PauseView, ...] = ()
@@ -141,6 +150,8 @@ class SystemSummary(Record):
     """Whether a replay has been started but no worker is running to process it."""
     startable: Count | None = None
     """Due deliveries that limits allow to start now. None in the view of one tenant."""
+    failures: FailureReport | None = None
+    """The most urgent current failures. ``Overview.system_summary`` always sets this."""
 
     @property
     def worst(self) -> DestinationSummary | None:

@@ -27,8 +27,10 @@ class StuckDelivery(Record):
     """The most important reason."""
 
 
-def find_stuck_delivery(tx: Tx, now: int, tenant: str | None = None) -> StuckDelivery | None:
-    """Return the oldest due delivery if it has waited for at least ``STUCK_AFTER_US``.
+def find_stuck_delivery(
+    tx: Tx, now: int, tenant: str | None = None, after_us: int = STUCK_AFTER_US
+) -> StuckDelivery | None:
+    """Return the oldest due delivery if it has waited for at least ``after_us`` microseconds.
 
     This includes deliveries that wait for an isolated process (``SOLO``). In a large backlog, only those expiring first
     are scanned.
@@ -39,7 +41,7 @@ def find_stuck_delivery(tx: Tx, now: int, tenant: str | None = None) -> StuckDel
         key=lambda group: group.at,
         default=None,
     )
-    if oldest is None or now - oldest.at < STUCK_AFTER_US:
+    if oldest is None or now - oldest.at < after_us:
         return None
     view, reasons = explain_delivery(tx, now, oldest.seq, ScopeFormatter(tx))
     return StuckDelivery(view.id, oldest.at, reasons[0])

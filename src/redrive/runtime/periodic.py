@@ -26,6 +26,7 @@ CLEANUP_INTERVAL_S: Final = 10.0
 AUTO_DISABLE_INTERVAL_S: Final = 10.0
 ENDPOINTS_TURN_S: Final = 5.0
 RECONCILE_INTERVAL_S: Final = 60.0
+FAILURES_INTERVAL_S: Final = 5.0
 REPLAY_INTERVAL_S: Final = 3.0
 RETENTION_INTERVAL_S: Final = 300.0
 RETENTION_TURN_S: Final = 3600.0
@@ -64,6 +65,7 @@ def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTa
         ),
         MaintenanceTask("reconciling held deliveries", RECONCILE_INTERVAL_S, in_thread(app.destinations.reconcile)),
         MaintenanceTask("running replays", REPLAY_INTERVAL_S, in_thread(partial(_advance_replays, app))),
+        MaintenanceTask("counting failures", FAILURES_INTERVAL_S, in_thread(partial(_count_failures, app))),
     ]
     if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):
         retain = in_thread(partial(_run_retention, app))
@@ -135,6 +137,13 @@ def finishing_endpoints(
         return more is not None and await more()
 
     return check
+
+
+def _count_failures(app: Application, stop: threading.Event) -> None:
+    """Store the current failures for readers, if the backlog is large."""
+    from redrive.insight.failures.snapshot import refresh_snapshot
+
+    refresh_snapshot(app.ledger, stop)
 
 
 def _advance_replays(app: Application, stop: threading.Event) -> None:

@@ -29,11 +29,17 @@ def metrics(session: CliSession, listen: Listen = None) -> int | None:
     """Print Prometheus metrics, or serve them with --listen.
 
     Metrics come from the ledger, so one exporter covers all workers. The endpoint has no authentication and exposes
-    destination and tenant names: allow only Prometheus to reach it.
+    destination and tenant names: allow only Prometheus to reach it. With -o json, each metric is printed with its
+    samples.
 
     Example: redrive metrics --listen 127.0.0.1:9464
     """
     app = session.app()
+    if listen is None and not session.out.is_table:
+        from redrive.insight.metrics import parse_metrics
+
+        session.out.records(parse_metrics(app.metrics()))
+        return 0
     if listen is None:
         session.out.raw(app.metrics().rstrip("\n"))
         return 0

@@ -9,10 +9,19 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.explain import explain_failing, explain_status, pause_text
+from redrive.cli.explain import (
+    explain_failures,
+    explain_status,
+    failure_backlog,
+    failure_caveats,
+    failure_state,
+    pause_text,
+)
 from redrive.cli.output import format_ago, format_count, format_time, format_utc, plural
 from redrive.cli.session import CliSession
+from redrive.errors import NotFound
 from redrive.insight import capacity
+from redrive.insight.failures.records import FailureReport, FailureState
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
 from redrive.ledger.records import StatusView, format_span
@@ -25,10 +34,12 @@ Due = Annotated[
 Fail = Annotated[
     bool,
     typer.Option(
-        "--fail", help="Exit with 5 if deliveries are stopped, failing, held or overloaded, or dead letters are open"
+        "--fail",
+        help="Exit with 5 if deliveries are stopped, failing, stuck, held or overloaded, or dead letters are open",
     ),
 ]
 _HEALTHY_PREFIXES = ("working", "on time", "idle", "empty")
+_LISTED_FAILURES = 20
 _STATE_ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 
 
@@ -40,7 +51,7 @@ def register(app: typer.Typer) -> None:
 def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | None:
     """Show overall health, delivery counts, queues and workers.
 
-    The first line names the most serious problem and suggests a next step.
+    The first line names the most serious problem and suggests a next step. Current failures are listed below it.
 
     For autoscaling, use --due -o json, which prints one line. Workers are needed while due + expired_leases is above 0,
     and again at next_due_at. The number of slots that they can use is startable + leased. Deliveries blocked by a
@@ -57,8 +68,11 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     blocks = session.backend().insight.describe_blocks(view.closed, view.now_at)
     names = session.operations.destination_names()
     explanation = explain_status(view, names, blocks)
-    if explanation.startswith(_HEALTHY_PREFIXES) and (failing := session.backend().insight.failing_destinations()):
-        explanation = explain_failing(failing, view, names)
+    failures = _read_failures(session, view)
+    if failures.active and explanation.startswith(_HEALTHY_PREFIXES):
+        explanation = explain_failures(failures, view)
+    elif any(group.state is FailureState.RECOVERED and group.waiting for group in failures.groups):
+        explanation = explanation.replace("| nothing to do", "| recover the backlog: redrive failures")
     is_healthy = explanation.startswith(_HEALTHY_PREFIXES) and not view.dead_letters_open.count
     queues = session.app().queue_status() if session.api_client is None else []
     troubled_queue = next((queue for queue in queues if queue.problem), None)
@@ -69,11 +83,12 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
         rules = session.backend().retention
         retention_json = {"rules": None if rules is None else rules.as_dict(), **retention.as_dict()}
         queues_json = {"queues": [queue.as_dict() for queue in queues]} if queues else {}
-        session.out.document({**view.as_dict(), "retention": retention_json, **queues_json, "explanation": explanation})
+        additions = {"retention": retention_json, **queues_json, "failures": failures.as_dict()}
+        session.out.document({**view.as_dict(), **additions, "explanation": explanation})
         return exit_status
     output = session.out
     output.line(explanation, style="bold")
-    facts = [*_status_rows(session, view, blocks), *_retention_rows(session, view, retention)]
+    facts = [*_status_rows(session, view, blocks), *_failure_rows(failures), *_retention_rows(session, view, retention)]
     output.print_fields([*facts, *(("queue", queue.summary) for queue in queues)])
     if view.workers:
         rows = [
@@ -95,6 +110,30 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     if view.wal_defect and output.verbosity > 0:
         output.note(f"note: {view.wal_defect}")
     return exit_status
+
+
+def _read_failures(session: CliSession, view: StatusView) -> FailureReport:
+    try:
+        return session.backend().failures.list(limit=_LISTED_FAILURES)
+    except NotFound:  # the API server runs an earlier release
+        return FailureReport(view.now_at, view.now_at, complete=False, total=0, totals=(), groups=())
+
+
+def _failure_rows(report: FailureReport) -> list[tuple[str, str]]:
+    """Return a (label, text) row for each failure group, except those that retries will probably resolve."""
+    rows = [
+        (
+            "failure",
+            f"{group.subject} {group.cause} ({failure_state(group)}): {failure_backlog(group)}, "
+            f"first seen {format_ago(group.first_seen_at, report.now_at)}; redrive failures {group.id}",
+        )
+        for group in report.groups
+        if group.state is not FailureState.RETRYING
+    ]
+    unlisted = sum(total.groups for total in report.totals if total.state is not FailureState.RETRYING) - len(rows)
+    if unlisted:
+        rows.append(("failure", f"and {unlisted:,} more: redrive failures"))
+    return rows + [("failures", caveat) for caveat in failure_caveats(report)]
 
 
 def _print_due(session: CliSession, view: DueView) -> None:

@@ -60,16 +60,16 @@ FROM (
 CROSS JOIN attempt a ON a.seq = d.seq
 WHERE a.ended_at >= ?3 AND a.flags & 128 = 0
 
--- name: overview_recent_dead
--- Counts of the open dead letters since a time. Keys follow time to within ten minutes, so the scan starts after the
--- newest dead letter that is older than that. $1 since $2 tenant, or NULL for all
-SELECT destination, cause, category, count(*), min(died_at), max(died_at)
-FROM {schema}.dead_letter
-WHERE dead_letter > coalesce(
-    (SELECT dead_letter FROM {schema}.dead_letter WHERE died_at < $1::bigint - 600000000 ORDER BY dead_letter DESC LIMIT 1), -1
-  )
-  AND state = 'open' AND died_at >= $1::bigint AND ($2::text IS NULL OR tenant = $2::text)
-GROUP BY destination, cause, category
+-- name: overview_blocked
+-- Destinations that are rate limiting us or whose circuit breaker is not closed. $1 now
+SELECT name, breaker, breaker_since, breaker_until, blocked_at, blocked_until, blocked_why FROM {schema}.gate
+WHERE kind = 2 AND (breaker <> 0 OR blocked_until > $1::bigint)
+
+-- name: overview_blocked_tenant
+-- Like overview_blocked, for a tenant's registered destinations. $1 now $2 tenant
+SELECT g.name, g.breaker, g.breaker_since, g.breaker_until, g.blocked_at, g.blocked_until, g.blocked_why
+FROM {schema}.destination x CROSS JOIN {schema}.gate g
+WHERE x.tenant = $2::text AND g.kind = 2 AND g.name = x.destination_id AND (g.breaker <> 0 OR g.blocked_until > $1::bigint)
 
 -- name: overview_went_out
 -- Release time and state of a replay's latest items. $1 redrive $2 the replay's cursor $3 limit

@@ -1,0 +1,105 @@
+"""``failures``: list current failures, or show one."""
+
+from __future__ import annotations
+
+import shlex
+from typing import Annotated, Any
+
+import typer
+
+from redrive.cli.command import command
+from redrive.cli.explain import failure_backlog, failure_caveats, failure_state
+from redrive.cli.output import OutputMode, format_ago, format_time
+from redrive.cli.session import CliSession
+from redrive.insight.failures.records import FailureGroup, FailureReport, FailureState
+
+FailureId = Annotated[str | None, typer.Argument(help="Show this failure group (flr_...) in detail", metavar="[ID]")]
+Tenant = Annotated[str | None, typer.Option("--tenant", help="Count only this tenant's deliveries", metavar="NAME")]
+Limit = Annotated[int, typer.Option("--limit", help="Maximum number of groups to list, up to 1,000", metavar="N")]
+
+
+def register(app: typer.Typer) -> None:
+    """Add this module's command to the top-level ``redrive`` command group."""
+    command(app, "failures")(failures)
+
+
+def failures(session: CliSession, failure: FailureId = None, tenant: Tenant = None, limit: Limit = 50) -> int | None:
+    """List current failures by handler, destination or tenant, and by cause.
+
+    A group covers deliveries in backoff and dead letters, and is listed until none remain. With an ID, the command
+    shows one group and the commands that recover or pause it.
+
+    Example: redrive failures --tenant acme
+    """
+    service, output = session.backend().failures, session.out
+    if failure is not None:
+        group = service.get(failure, tenant=tenant)
+        if output.is_table:
+            output.print_fields(_details(group, session.backend().ledger.estimate()))
+        else:
+            output.document(_group_json(group))
+        return 0
+    report = service.list(tenant=tenant, limit=limit)
+    if output.is_table:
+        _print_table(session, report)
+    else:
+        summary = {name: value for name, value in report.as_dict().items() if name != "groups"}
+        output.records(map(_group_json, report.groups), summary)
+    if output.mode is not OutputMode.JSON:
+        for caveat in failure_caveats(report):
+            output.warn(caveat)
+        if report.total > len(report.groups):
+            output.note(f"showing {len(report.groups):,} of {report.total:,} groups; use --limit or --tenant for more")
+    return 0
+
+
+def _group_json(group: FailureGroup) -> dict[str, Any]:
+    return {**group.as_dict(), "recover_command": group.recover_command, "pause_command": group.pause_command}
+
+
+def _print_table(session: CliSession, report: FailureReport) -> None:
+    if not report.groups:
+        session.out.line("no current failures" if report.complete else "no failures in the examined deliveries")
+        return
+    rows = [
+        (
+            group.id,
+            failure_state(group),
+            f"{group.subject} {group.cause}",
+            *(f"{count:,}{'+' * group.more}" for count in (group.waiting, group.dead, group.tenant_count)),
+            format_ago(group.first_seen_at, report.now_at),
+            format_ago(group.last_seen_at, report.now_at),
+            group.trend,
+        )
+        for group in report.groups
+    ]
+    head = ("ID", "STATE", "FAILURE", "WAITING", "DEAD", "TENANTS", "FIRST SEEN", "LAST SEEN", "TREND")
+    session.out.table(head, rows, right=("WAITING", "DEAD", "TENANTS"))
+    tenant_option = "" if session.selected_tenant is None else f" --tenant {shlex.quote(session.selected_tenant)}"
+    session.out.note(f"for details and next steps, run: redrive failures {report.groups[0].id}{tenant_option}")
+
+
+def _details(group: FailureGroup, now: int) -> list[tuple[str, str]]:
+    """Return the (label, text) rows of one group, ending with the commands to run next."""
+    tenants = ", ".join(f"{tenant.tenant} ({tenant.count:,})" for tenant in group.top_tenants)
+    unlisted = group.tenant_count - len(group.top_tenants)
+    series = " ".join(map(str, group.series))
+    is_stuck = group.state is FailureState.STUCK
+    rows = {
+        "failure": f"{group.subject} {group.cause}",
+        "id": group.id,
+        "state": failure_state(group) + ("; other deliveries succeeded meanwhile" if group.partial else ""),
+        "message": group.message,
+        "backlog": failure_backlog(group),
+        "tenants": f"{tenants} and {unlisted:,} more" if unlisted else tenants,
+        "first seen": format_time(group.first_seen_at, now),
+        "last seen": None if is_stuck else format_time(group.last_seen_at, now),
+        "last success": None if group.succeeded_at is None else format_time(group.succeeded_at, now),
+        "test passed": None if group.tested_at is None else format_time(group.tested_at, now),
+        "trend": series and f"{group.trend}; newly failed per 5 minutes: {series}",
+        "example": group.example,
+        "explain": f"redrive why --tenant {shlex.quote(group.name)}" if is_stuck else None,
+        "recover" if group.can_recover else "after the fix": group.recover_command,
+        "resume" if group.paused else "pause": group.pause_command if group.paused or not is_stuck else None,
+    }
+    return [(label, text) for label, text in rows.items() if text]

@@ -1,0 +1,185 @@
+"""The rules that combine failed deliveries into groups, and give each group its state. There is no I/O."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.outcome import Category
+from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.insight.failures.records import FailureKind, FailureState, FailureTrend
+from redrive.ledger.stats.failures import FailureCount
+
+MIN_DELIVERIES: Final = 5
+"""Number of failed deliveries from which a failure is not an isolated one."""
+PERSISTENT_US: Final = 30 * SECOND
+"""Time after which a delivery that has failed repeatedly is no longer expected to succeed by itself."""
+_FEW_REPEATED: Final = 2
+_PERSISTENT_FEW_US: Final = 5 * MINUTE
+"""The same time if at most ``_FEW_REPEATED`` deliveries keep failing while others succeed, which may be chance."""
+_MIN_HANDLERS: Final = 3
+_MIN_SHARE: Final = 0.25
+"""A tenant gets its own group if it has this share of one cause's deliveries in each of ``_MIN_HANDLERS`` handlers."""
+_REQUESTED_WAITS: Final = frozenset(
+    {Category.HTTP_429, Category.RETRY_REQUESTED, Category.THROTTLED, Category.SHUTDOWN}
+)
+_REQUESTED_WAIT_US: Final = HOUR
+"""Time for which waiting at the request of a receiver or handler is normal."""
+_QUIET_INTERVALS: Final = 20
+_QUIET_RANGE_US: Final = (MINUTE, 3 * HOUR)
+"""A partial failure has ended after ``_QUIET_INTERVALS`` of its mean intervals without a failure, within this range."""
+
+
+class GroupKey(NamedTuple):
+    """The subject and cause of a group."""
+
+    kind: FailureKind
+    subject: str
+    category: str
+    status: int | None = None
+    error: str | None = None
+    location: str | None = None
+
+
+class Backlog:
+    """The sum of several counts."""
+
+    __slots__ = ("counts", "dead", "failed", "first_at", "last_at", "repeated", "repeated_since_at", "seq", "waiting")
+
+    def __init__(self, counts: Sequence[FailureCount]) -> None:
+        self.counts = counts
+        self.waiting = sum(count.waiting for count in counts)
+        self.dead = sum(count.dead for count in counts)
+        self.failed = self.waiting + self.dead - sum(count.postponed for count in counts)
+        self.first_at = min(count.first_at for count in counts)
+        self.last_at = max(count.last_at for count in counts)
+        self.repeated = sum(count.repeated for count in counts)
+        self.repeated_since_at = min((at for count in counts if (at := count.repeated_since_at)), default=None)
+        self.seq = max(count.newest_seq for count in counts)
+
+
+class Group:
+    """A group's deliveries, and the evidence about its state."""
+
+    def __init__(self, key: GroupKey, counts: Sequence[FailureCount], own: Sequence[FailureCount] = ()) -> None:
+        self.key = key
+        self.backlog = Backlog(counts)
+        """The deliveries that the group's filters select."""
+        self.own = Backlog(own) if 0 < len(own) < len(counts) else self.backlog
+        """Those that no tenant group explains. They determine the state."""
+        self.handlers = {count.handler for count in counts}
+        self.succeeded_at: int | None = None
+        self.tested_at: int | None = None
+        self.partial = False
+        self.state = FailureState.RETRYING
+
+
+def build_groups(counts: Iterable[FailureCount]) -> list[Group]:
+    """Group webhooks by destination and cause, and jobs by handler and cause or, where that explains them, by tenant.
+
+    Each group contains everything that its filters select. A handler group therefore includes the deliveries of a
+    tenant group with the same cause, and is dropped if it has no others.
+    """
+    members: dict[GroupKey, list[FailureCount]] = defaultdict(list)
+    for count in counts:
+        if count.handler == WEBHOOK:
+            key = GroupKey(FailureKind.DESTINATION, count.destination, count.category, count.status)
+        else:
+            key = GroupKey(FailureKind.HANDLER, count.handler, count.category, None, count.error, count.location)
+        members[key].append(count)
+    for key in [key for key in members if key.status is not None]:
+        if (without_status := key._replace(status=None)) in members:  # no filter selects a missing status
+            members[without_status] += members.pop(key)
+    tenant_members: dict[tuple[str, str, str | None], list[FailureCount]] = {
+        cause: [] for cause in _tenant_causes(members)
+    }
+    groups = []
+    for key, group_counts in members.items():
+        own = []
+        for count in group_counts:
+            explained = tenant_members.get((count.tenant, count.category, count.error))
+            if explained is not None:
+                explained.append(count)
+            if explained is None or key.kind is FailureKind.DESTINATION:
+                own.append(count)
+        if own:
+            groups.append(Group(key, group_counts, own))
+    groups += [
+        Group(GroupKey(FailureKind.TENANT, tenant, category, None, error), group_counts)
+        for (tenant, category, error), group_counts in tenant_members.items()
+    ]
+    return [group for group in groups if group.own.failed]
+
+
+def _tenant_causes(members: dict[GroupKey, list[FailureCount]]) -> list[tuple[str, str, str | None]]:
+    """Return each (tenant, category, exception class) that accounts for much of the failures of several handlers."""
+    handlers: dict[tuple[str, str, str | None], set[str]] = defaultdict(set)
+    for key, counts in members.items():
+        if key.kind is FailureKind.HANDLER:
+            sizes = count_by_tenant(counts)
+            threshold = _MIN_SHARE * sizes.total()
+            for tenant, size in sizes.items():
+                if size >= threshold and tenant != "default":
+                    handlers[tenant, key.category, key.error].add(key.subject)
+    return [cause for cause, names in handlers.items() if len(names) >= _MIN_HANDLERS]
+
+
+def count_by_tenant(counts: Iterable[FailureCount]) -> Counter[str]:
+    """Return the number of waiting and dead deliveries of each tenant."""
+    sizes = Counter[str]()
+    for count in counts:
+        sizes[count.tenant] += count.waiting + count.dead
+    return sizes
+
+
+def assign_states(groups: Sequence[Group], now: int) -> None:
+    """Set each group's state from its backlog and its evidence of successes."""
+    unbroken = Counter[tuple[str, str]]()  # a subject's failures since its last success, whatever their causes
+    for group in groups:
+        if (group.succeeded_at or 0) < group.own.first_at and group.key.category not in _REQUESTED_WAITS:
+            unbroken[group.key[:2]] += group.own.failed
+    for group in groups:
+        group.state = _state(group, now, is_outage=unbroken[group.key[:2]] >= MIN_DELIVERIES)
+
+
+def _state(group: Group, now: int, *, is_outage: bool) -> FailureState:
+    backlog = group.own
+    if group.key.category in _REQUESTED_WAITS:
+        is_serious = now - backlog.first_at >= _REQUESTED_WAIT_US and not group.partial
+    else:
+        is_few = group.partial and backlog.repeated <= _FEW_REPEATED
+        repeated_us = now - (backlog.repeated_since_at or now)
+        is_serious = (
+            repeated_us >= (_PERSISTENT_FEW_US if is_few else PERSISTENT_US)
+            or (backlog.failed >= MIN_DELIVERIES and not group.partial)
+            or (is_outage and (group.succeeded_at or 0) < backlog.first_at)
+        )
+    is_serious |= backlog.dead >= MIN_DELIVERIES
+    if (is_serious or backlog.dead) and _has_recovered(group, now):
+        return FailureState.RECOVERED
+    if backlog.waiting:
+        return FailureState.FAILING if is_serious else FailureState.RETRYING
+    return FailureState.FAILING if is_serious and now - backlog.last_at < DAY else FailureState.INACTIVE
+
+
+def _has_recovered(group: Group, now: int) -> bool:
+    """Return whether the cause seems fixed. After a partial failure, a success alone does not show that."""
+    backlog = group.own
+    if group.tested_at is not None:
+        return True
+    if (group.succeeded_at or 0) <= backlog.last_at:
+        return False
+    shortest_us, longest_us = _QUIET_RANGE_US
+    quiet_us = _QUIET_INTERVALS * (backlog.last_at - backlog.first_at) // backlog.failed
+    return not group.partial or now - backlog.last_at >= min(max(quiet_us, shortest_us), longest_us)
+
+
+def trend_of(series: Sequence[int]) -> FailureTrend:
+    """Compare the last two buckets with the two before. A change within two standard deviations is steady."""
+    recent, earlier = sum(series[-2:]), sum(series[-4:-2])
+    if abs(recent - earlier) <= max(2 * math.sqrt(recent + earlier), earlier / 4):
+        return FailureTrend.STEADY
+    return FailureTrend.RISING if recent > earlier else FailureTrend.FALLING

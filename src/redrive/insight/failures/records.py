@@ -1,0 +1,200 @@
+"""Records that describe current failures."""
+
+from __future__ import annotations
+
+import enum
+import shlex
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from redrive.domain.gates import Gate, GateKind
+from redrive.ledger.records import Record
+from redrive.ledger.stats.stuck_tenants import StuckReason
+
+
+class FailureKind(enum.StrEnum):
+    """The subject of a failure group."""
+
+    DESTINATION = "destination"
+    """Webhooks to one destination."""
+    HANDLER = "handler"
+    """Jobs of one handler."""
+    TENANT = "tenant"
+    """One tenant's deliveries, which fail in several handlers or do not start."""
+
+
+class FailureState(enum.StrEnum):
+    """The state of a failure group, from the most urgent to the least."""
+
+    FAILING = "failing"
+    """Deliveries keep failing."""
+    STUCK = "stuck"
+    """A tenant's due deliveries do not start."""
+    RECOVERED = "recovered"
+    """Deliveries succeed again or a test passed, and a backlog remains."""
+    INACTIVE = "inactive"
+    """Only dead letters remain. They are few or over a day old, and nothing shows that the cause is fixed."""
+    RETRYING = "retrying"
+    """The failures are few or recent, and retries will probably succeed."""
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the failure is still happening, and needs attention."""
+        return self in (FailureState.FAILING, FailureState.STUCK)
+
+
+class FailureTrend(enum.StrEnum):
+    """The number of newly failed deliveries in the last ten minutes, compared with the ten minutes before."""
+
+    RISING = "rising"
+    STEADY = "steady"
+    FALLING = "falling"
+
+
+@dataclass(frozen=True, slots=True)
+class AffectedTenant(Record):
+    """A tenant's number of deliveries in a failure group."""
+
+    tenant: str
+    count: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailureGroup(Record):
+    """The waiting deliveries and open dead letters of one destination, handler or tenant that have the same cause."""
+
+    id: str
+    """An ID (``flr_...``) that depends only on the subject and the cause."""
+    kind: FailureKind
+    name: str
+    """The name of the destination, handler or tenant."""
+    cause: str
+    """The cause in words, such as ``returned 503``. The wording may change between releases."""
+    state: FailureState
+    handler: str | None
+    destination: str | None
+    """The destination's ID, in a destination group."""
+    tenant: str | None
+    """The tenant, in a destination or tenant group."""
+    category: str | None = None
+    """The category of the last outcome. None if the group is stuck."""
+    status: int | None = None
+    error: str | None = None
+    location: str | None = None
+    message: str | None = None
+    """The example's redacted exception message, if it was stored."""
+    stuck_reason: StuckReason | None = None
+    waiting: int
+    """Number of deliveries that are in backoff or being retried. In a stuck group, the number that are due."""
+    dead: int = 0
+    more: bool = False
+    """Whether the counts are lower bounds."""
+    first_seen_at: int
+    """The first failure among the group's remaining deliveries."""
+    last_seen_at: int
+    tenant_count: int
+    top_tenants: tuple[AffectedTenant, ...]
+    """The five tenants with the most deliveries."""
+    handler_count: int
+    trend: FailureTrend = FailureTrend.STEADY
+    series: tuple[int, ...] = ()
+    """Number of the group's deliveries that first failed in each five minutes of the last hour, oldest first."""
+    example: str
+    """The ID of the newest delivery. In a stuck group, a hanging or overdue delivery."""
+    partial: bool = False
+    """Whether other deliveries succeeded while these failed."""
+    succeeded_at: int | None = None
+    """The subject's last known success."""
+    tested_at: int | None = None
+    """The time of a test that the destination passed after the last failure."""
+    new_version: str | None = None
+    """A running application version that started after the workers on which these jobs last failed."""
+    can_recover: bool = False
+    """Whether the cause may be fixed, because the group has recovered or there is a new version."""
+    paused: bool = False
+    filters: dict[str, str | int]
+    """The search filters that select the group's deliveries. In a stuck group, they select the whole tenant."""
+
+    @property
+    def subject(self) -> str:
+        """The subject in words: ``handler mail``, or ``destination crm of tenant acme``."""
+        has_owner = self.kind is FailureKind.DESTINATION and self.tenant != "default"
+        return f"{self.kind} {self.name}" + (f" of tenant {self.tenant}" if has_owner else "")
+
+    @property
+    def gate(self) -> Gate:
+        """The limit scope that pauses the group."""
+        return Gate(GateKind[self.kind.name], self.destination or self.name)
+
+    @property
+    def recover_command(self) -> str | None:
+        """The command that retries and replays the group's deliveries. None if the group is stuck."""
+        if self.state is FailureState.STUCK:
+            return None
+        options = (f"--{name} {shlex.quote(str(value))}" for name, value in self.filters.items())
+        return f"redrive recover {' '.join(options)}"
+
+    @property
+    def pause_command(self) -> str:
+        """The command that pauses the group's destination, handler or tenant, or resumes it if it is paused."""
+        scope = f"--{self.kind} {shlex.quote(self.gate.name)}"
+        return (
+            f"redrive resume {scope} --reason fixed"
+            if self.paused
+            else f"redrive pause {scope} --age stop --reason failing"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class FailureTotal(Record):
+    """The number of failure groups of one kind in one state."""
+
+    kind: FailureKind
+    state: FailureState
+    groups: int
+
+
+@dataclass(frozen=True, slots=True)
+class FailureReport(Record):
+    """The current failures of one tenant or of all."""
+
+    now_at: int
+    as_of_at: int
+    """When the failures were counted. With a large backlog, this is before ``now_at``."""
+    complete: bool
+    """Whether the whole backlog was examined. If not, groups may be missing and counts are lower bounds."""
+    total: int
+    """Number of groups found, including those that ``groups`` omits."""
+    totals: tuple[FailureTotal, ...]
+    groups: tuple[FailureGroup, ...]
+    """The most urgent groups first. Within a state, the kinds take turns, each with its largest groups first."""
+
+    @property
+    def active(self) -> int:
+        """Number of groups that are failing or stuck."""
+        return sum(total.groups for total in self.totals if total.state.is_active)
+
+
+class DestinationFailures(NamedTuple):
+    """A destination's failed backlog, with the state and cause of its most urgent group."""
+
+    state: FailureState
+    waiting: int
+    since_at: int
+    last_at: int
+    category: str
+    status: int | None
+    succeeded_at: int | None
+    tested_at: int | None
+    partial: bool
+
+
+class DeadLetterTotal(NamedTuple):
+    """The open dead letters of one handler, tenant or destination. Names that do not apply are empty."""
+
+    by: str
+    handler: str
+    tenant: str
+    destination: str
+    letters: int
+    oldest_at: int

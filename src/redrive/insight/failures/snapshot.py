@@ -1,0 +1,200 @@
+"""Access to the current failures at any backlog size.
+
+A small backlog is surveyed by each reader. For a large one, a worker stores a snapshot, which readers use until it
+expires. Without one, they get a survey of part of the backlog, marked as incomplete.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import fields, replace
+from functools import cached_property
+from typing import Any, Final, TypeVar
+
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.units import SECOND
+from redrive.insight.failures.records import (
+    AffectedTenant,
+    DeadLetterTotal,
+    DestinationFailures,
+    FailureGroup,
+    FailureKind,
+    FailureReport,
+    FailureState,
+    FailureTotal,
+    FailureTrend,
+)
+from redrive.insight.failures.survey import FailureSurvey, ScanLimits, survey_failures
+from redrive.ledger.base import Ledger
+from redrive.ledger.limits import pauses
+from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.stats.stuck_tenants import StuckReason
+from redrive.ledger.tx import Tx
+
+T = TypeVar("T")
+LIVE_LIMITS = ScanLimits(failed=2_000, scanned=20_000, groups=500, suspects=50)
+TENANT_LIMITS = ScanLimits(failed=5_000, scanned=20_000, groups=500, suspects=1)
+WORKER_LIMITS = ScanLimits(failed=1_000_000, scanned=5_000_000, groups=100_000, suspects=20_000)
+INTERVAL_S: Final = 10.0
+"""Shortest time between two snapshots."""
+_DUTY_CYCLE: Final = 0.15
+"""Largest share of the time that is spent on computing snapshots."""
+_GRACE_US: Final = 60 * SECOND
+"""Time for which a snapshot stays valid after the next one should have been stored."""
+_LONGEST_RUN_US: Final = 60 * SECOND
+"""Time for which other workers wait for a snapshot that is being computed."""
+_JOB: Final = "failures"
+_REPORT, _DESTINATIONS, _DEAD_LETTERS = "report.1", "destinations.1", "dead_letters.1"
+"""The parts of a snapshot. Change the number with the format, since two releases can run side by side."""
+_STATES: Final = {state.value: state for state in FailureState}
+
+
+class CurrentFailures:
+    """The current failures as one transaction sees them. The view of one tenant reads only that tenant's deliveries.
+
+    ``visible`` keeps the seqs that the caller may see, if that is not all of them.
+    """
+
+    def __init__(
+        self,
+        tx: Tx,
+        now: int,
+        tenant: str | None = None,
+        visible: Callable[[Tx, Sequence[int]], list[int]] | None = None,
+    ) -> None:
+        self._tx, self._now, self._tenant, self._visible = tx, now, tenant, visible
+
+    @cached_property
+    def _live(self) -> FailureSurvey:
+        prefer_index_scans(self._tx)
+        limits = LIVE_LIMITS if self._tenant is None else TENANT_LIMITS
+        return survey_failures(lambda query: query(self._tx), self._now, limits, self._tenant, self._visible)
+
+    def _stored(self, part: str) -> Any:
+        return self._read_part(part) if self._tenant is None and self._visible is None else None
+
+    def _read_part(self, part: str) -> Any:
+        rows = self._tx.rows(sql("failure_snapshot_read"), (part, self._now))
+        return json.loads(rows[0][0]) if rows else None
+
+    def report(self, limit: int) -> FailureReport:
+        """Return the ``limit`` most urgent groups. Their pauses are current, even in a snapshot."""
+        stored = self._stored(_REPORT)
+        report = self._live.report if stored is None else _decode_report(stored, limit)
+        groups = report.groups[:limit]
+        paused = set(map(pauses.gate_of, pauses.list_active(self._tx, self._now))) if groups else set()
+        groups = tuple(
+            replace(group, paused=True) if paused and _is_paused(group, paused) else group for group in groups
+        )
+        return replace(report, now_at=self._now, groups=groups)
+
+    def destinations(self) -> tuple[dict[str, DestinationFailures], bool]:
+        """Return the failures of each destination, and whether a destination without an entry is known to have none."""
+        stored = self.stored_destinations() if self._tenant is None and self._visible is None else None
+        return stored or (self._live.destinations, self._live.report.complete)
+
+    def stored_destinations(self) -> tuple[dict[str, DestinationFailures], bool] | None:
+        """Return :meth:`destinations` for all tenants from the snapshot, or None if there is no valid snapshot."""
+        if (stored := self._read_part(_DESTINATIONS)) is None:
+            return None
+        rows, complete = stored
+        return {name: DestinationFailures(_STATES[row[0]], *row[1:]) for name, row in rows.items()}, complete
+
+    def dead_letters(self) -> tuple[list[DeadLetterTotal], dict[str, int]]:
+        """Return the dead-letter totals by handler, tenant and destination, and the number of each that is omitted."""
+        if (stored := self._stored(_DEAD_LETTERS)) is None:
+            return self._live.dead_letters, self._live.omitted
+        return list(map(DeadLetterTotal._make, stored[0])), stored[1]
+
+
+def _is_paused(group: FailureGroup, paused: set[Gate]) -> bool:
+    return not paused.isdisjoint((Gate(GateKind.ALL), group.gate, Gate(GateKind.TENANT, group.tenant or "")))
+
+
+class _Stopped(Exception):
+    """The worker is shutting down."""
+
+
+def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> None:
+    """Store a snapshot if the backlog is too large for readers to survey, and delete it otherwise.
+
+    One worker at a time does this, in short transactions, so that it holds no old database snapshot.
+    """
+    threshold = min(LIVE_LIMITS)
+    if not ledger.peek_sync(lambda tx: tx.rows(sql("failure_snapshot_needed"), (threshold,)))[0][0]:
+        return
+    if not try_acquire_turn(ledger, _JOB, INTERVAL_S):
+        return
+
+    def read(query: Callable[[Tx], T]) -> T:
+        def run(tx: Tx) -> T:
+            prefer_index_scans(tx)
+            return query(tx)
+
+        if stop.is_set():
+            raise _Stopped
+        return ledger.read_sync(run)
+
+    def postpone(tx: Tx, now: int, by_us: int) -> None:
+        tx.run(sql("failure_snapshot_postpone"), (_JOB, now + by_us - int(INTERVAL_S * SECOND)))
+
+    def store(tx: Tx, now: int) -> None:
+        expires_at = now + rest_us + duration_us + _GRACE_US
+        tx.many(sql("failure_snapshot_write"), [(part, as_of, expires_at, body) for part, body in parts.items()])
+        postpone(tx, now, rest_us)
+
+    estimate = ledger.estimate()
+    try:
+        as_of = read(lambda tx: ledger_now(tx, estimate))
+        if survey_failures(read, as_of, LIVE_LIMITS).report.complete:
+            if read(lambda tx: tx.rows(sql("failure_snapshot_any"))):
+                ledger.transact_sync(lambda tx, now: tx.run(sql("failure_snapshot_delete")), "maintenance")
+            return
+        ledger.transact_sync(lambda tx, now: postpone(tx, now, _LONGEST_RUN_US), "maintenance")
+        started = time.monotonic()
+        parts = _encode(survey_failures(read, as_of, WORKER_LIMITS))
+    except _Stopped:
+        ledger.transact_sync(lambda tx, now: postpone(tx, now, 0), "maintenance")
+        return
+    duration_us = int((time.monotonic() - started) * SECOND)
+    rest_us = max(int(INTERVAL_S * SECOND), int(duration_us / _DUTY_CYCLE)) - duration_us
+    ledger.transact_sync(store, "maintenance")
+
+
+def _encode(survey: FailureSurvey) -> dict[str, str]:
+    parts = {
+        _REPORT: survey.report,
+        _DESTINATIONS: (survey.destinations, survey.report.complete),
+        _DEAD_LETTERS: (survey.dead_letters, survey.omitted),
+    }
+    return {part: json.dumps(value, separators=(",", ":"), default=_record_fields) for part, value in parts.items()}
+
+
+def _record_fields(record: Any) -> dict[str, Any]:
+    return {field.name: getattr(record, field.name) for field in fields(record)}
+
+
+def _decode_report(stored: dict[str, Any], limit: int) -> FailureReport:
+    def decode_group(group: dict[str, Any]) -> FailureGroup:
+        group.update(
+            kind=FailureKind(group["kind"]),
+            state=FailureState(group["state"]),
+            trend=FailureTrend(group["trend"]),
+            stuck_reason=group["stuck_reason"] and StuckReason(group["stuck_reason"]),
+            top_tenants=tuple(AffectedTenant(**tenant) for tenant in group["top_tenants"]),
+            series=tuple(group["series"]),
+        )
+        return FailureGroup(**group)
+
+    stored.update(
+        groups=tuple(map(decode_group, stored["groups"][:limit])),
+        totals=tuple(
+            FailureTotal(FailureKind(total["kind"]), FailureState(total["state"]), total["groups"])
+            for total in stored["totals"]
+        ),
+    )
+    return FailureReport(**stored)

@@ -1,0 +1,325 @@
+"""Computation of the current failures from the ledger, within limits on how much is read."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache, partial
+from itertools import chain, islice
+from typing import Final, NamedTuple, Protocol, TypeVar
+
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.identity import derive_id
+from redrive.insight.explanation import describe_failure
+from redrive.insight.failures.grouping import Group, assign_states, build_groups, count_by_tenant, trend_of
+from redrive.insight.failures.records import (
+    AffectedTenant,
+    DeadLetterTotal,
+    DestinationFailures,
+    FailureGroup,
+    FailureKind,
+    FailureReport,
+    FailureState,
+    FailureTotal,
+)
+from redrive.ledger.records import ABSENT
+from redrive.ledger.stats import failures, stuck_tenants
+from redrive.ledger.stats.failures import FailureCount
+from redrive.ledger.stats.stuck_tenants import StuckReason, StuckTenant
+from redrive.ledger.tx import Tx
+
+T = TypeVar("T")
+MAX_GROUPS: Final = 1_000
+"""Maximum number of groups in a report."""
+MAX_DEAD_LETTER_TOTALS: Final = 100
+"""Maximum number of handlers, of tenants and of destinations whose dead letters are totalled separately."""
+_TOP_TENANTS: Final = 5
+_DELIVERY_BATCH: Final = 10_000
+_GROUP_BATCH: Final = 500
+_URGENCY: Final = {state: 0 if state.is_active else rank for rank, state in enumerate(FailureState)}
+_STUCK_TEXT: Final = {
+    StuckReason.PAUSED: "is paused with no end time",
+    StuckReason.CONCURRENCY: "has filled its concurrency limit with attempts that do not finish",
+    StuckReason.RATE: "has a rate limit that allows at most one attempt a minute",
+    StuckReason.HANGING: "has running attempts that do not finish, and starts no others",
+}
+
+
+class ScanLimits(NamedTuple):
+    """The limits of one survey. If one is reached, the report is not complete."""
+
+    failed: int
+    """Number of failed waiting deliveries, and of dead letters, to count."""
+    scanned: int
+    """Number of waiting deliveries to scan, which include jobs that are scheduled for later."""
+    groups: int
+    """Number of groups for which successes are looked up."""
+    suspects: int
+    """Number of tenants to check for being stuck."""
+
+
+class Reader(Protocol):
+    """A function that runs a query in a read transaction, either the caller's or a new one."""
+
+    def __call__(self, query: Callable[[Tx], T], /) -> T: ...
+
+
+class FailureSurvey(NamedTuple):
+    """The current failures, with the summaries for destination health and for metrics."""
+
+    report: FailureReport
+    destinations: dict[str, DestinationFailures]
+    """Every destination with a failed backlog. The empty name stands for jobs without a destination."""
+    dead_letters: list[DeadLetterTotal]
+    omitted: dict[str, int]
+    """Number of handlers, tenants and destinations that ``dead_letters`` omits."""
+
+
+def survey_failures(
+    read: Reader,
+    now: int,
+    limits: ScanLimits,
+    tenant: str | None = None,
+    visible: Callable[[Tx, Sequence[int]], list[int]] | None = None,
+) -> FailureSurvey:
+    """Find the current failures of one tenant, or of all.
+
+    ``visible`` keeps the seqs that the caller may see. If it is given, stuck tenants are not reported.
+    """
+    seqs, complete = read(lambda tx: failures.find_backlog(tx, now, tenant, limits.failed, limits.scanned))
+    counts: list[FailureCount] = []
+    for batch in _batches(seqs, _DELIVERY_BATCH):
+        visible_seqs = batch if visible is None else read(partial(lambda tx, part: visible(tx, part), part=batch))
+        counts += read(partial(failures.count_failures, now=now, seqs=visible_seqs))
+    is_truncated = not complete
+    groups = sorted(
+        build_groups(counts), key=lambda group: (group.key.kind is FailureKind.DESTINATION, -group.own.failed)
+    )
+    _add_evidence(read, groups[: limits.groups], tenant)
+    assign_states(groups, now)
+    suspects = [] if visible else read(lambda tx: stuck_tenants.find_suspects(tx, now, tenant, limits.suspects + 1))
+    stuck: list[StuckTenant] = []
+    for suspect_batch in _batches(suspects[: limits.suspects], _GROUP_BATCH):
+        stuck += read(partial(stuck_tenants.confirm_stuck, now=now, suspects=suspect_batch))
+    complete &= len(groups) <= limits.groups and len(suspects) <= limits.suspects
+    ranked = _rank([*groups, *stuck])
+    totals = Counter(map(_kind_and_state, ranked))
+    records = read(lambda tx: _describe(tx, now, ranked[:MAX_GROUPS], tenant, more=is_truncated))
+    report = FailureReport(
+        now, now, complete, len(ranked), tuple(FailureTotal(*key, size) for key, size in totals.items()), records
+    )
+    return FailureSurvey(report, _by_destination(groups), *read(partial(_total_dead_letters, counts=counts)))
+
+
+def _batches(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+    return (items[start : start + size] for start in range(0, len(items), size))
+
+
+def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> None:
+    """Look up each group's last success and passed test, and whether other deliveries succeeded while it failed."""
+    if not groups:
+        return
+    last_success: dict[tuple[str, str], int] = defaultdict(int)
+    for success in read(partial(failures.recent_successes, tenant=tenant)):
+        is_webhook = success.handler == WEBHOOK
+        subject = (
+            (FailureKind.DESTINATION, success.destination) if is_webhook else (FailureKind.HANDLER, success.handler)
+        )
+        last_success[subject] = max(last_success[subject], success.at)
+
+    def look_up(tx: Tx, batch: Sequence[Group]) -> None:
+        destinations = {group.key.subject for group in batch if group.key.kind is FailureKind.DESTINATION}
+        evidence = failures.destination_successes(tx, destinations) if destinations else {}
+        for group in batch:
+            kind, name = group.key[:2]
+            times = [last_success[kind, name]]
+            if kind is FailureKind.DESTINATION:
+                succeeded_at, tested_at = evidence[name]
+                times.append(succeeded_at or 0)
+                group.tested_at = tested_at if (tested_at or 0) > group.own.last_at else None
+            elif kind is FailureKind.TENANT:
+                times += [
+                    success.at for success in failures.recent_successes(tx, name) if success.handler in group.handlers
+                ]
+            group.succeeded_at = max(times) or None
+            group.partial = max(times) >= group.own.first_at and _succeeded_meanwhile(tx, group, tenant)
+
+    for batch in _batches(groups, _GROUP_BATCH):
+        read(partial(look_up, batch=batch))
+
+
+def _succeeded_meanwhile(tx: Tx, group: Group, tenant: str | None) -> bool:
+    kind, name = group.key[:2]
+    period = (group.own.seq, group.own.first_at, group.own.last_at)
+    if kind is FailureKind.DESTINATION:
+        handlers = failures.handlers_succeeding_near(tx, "destination", name, *period)
+    elif kind is FailureKind.TENANT or tenant is not None:
+        handlers = failures.handlers_succeeding_near(tx, "tenant", tenant or name, *period)
+    else:
+        handlers = failures.handlers_succeeding_near(tx, "handler", name, *period)
+    return not handlers.isdisjoint(group.handlers)
+
+
+def _kind_and_state(group: Group | StuckTenant) -> tuple[FailureKind, FailureState]:
+    return (group.key.kind, group.state) if isinstance(group, Group) else (FailureKind.TENANT, FailureState.STUCK)
+
+
+def _rank(groups: Sequence[Group | StuckTenant]) -> list[Group | StuckTenant]:
+    """Order groups by urgency. The kinds take turns, so that many failing destinations do not hide one handler."""
+
+    def by_size(group: Group | StuckTenant) -> tuple[int, int]:
+        return (-group.own.failed, -group.own.seq) if isinstance(group, Group) else (-group.due.count, -group.seq)
+
+    turns = Counter[tuple[FailureKind, FailureState]]()
+
+    def by_turn(group: Group | StuckTenant) -> tuple[int, int]:
+        queue = _kind_and_state(group)
+        turns[queue] += 1
+        return _URGENCY[queue[1]], turns[queue]
+
+    return sorted(sorted(groups, key=by_size), key=by_turn)
+
+
+def _describe(
+    tx: Tx, now: int, ranked: Sequence[Group | StuckTenant], tenant: str | None, *, more: bool
+) -> tuple[FailureGroup, ...]:
+    """Build the public records, with names, examples and application versions."""
+    groups = [group for group in ranked if isinstance(group, Group)]
+    examples = failures.load_examples(
+        tx, {group.own.seq if isinstance(group, Group) else group.seq for group in ranked}
+    )
+    names = failures.destination_names(
+        tx, {group.key.subject for group in groups if group.key.kind is FailureKind.DESTINATION}
+    )
+    workers = failures.versioned_workers(tx, now) if groups else []
+    version_of = cache(partial(failures.worker_version, tx))
+
+    def new_version(group: Group) -> str | None:
+        failed_on = max(count.newest_worker or 0 for count in group.own.counts)
+        newest = next((worker for worker in workers if not worker.handlers.isdisjoint(group.handlers)), None)
+        is_new = newest is not None and newest.number > failed_on > 0 and newest.version != version_of(failed_on)
+        return newest.version if newest is not None and is_new else None
+
+    def describe(group: Group) -> FailureGroup:
+        (kind, subject, category, status, error, location), backlog = group.key, group.backlog
+        is_webhook = kind is FailureKind.DESTINATION
+        tenants = count_by_tenant(backlog.counts)
+        series = tuple(map(sum, zip(*(count.series for count in backlog.counts), strict=True)))
+        example, message = examples.get(group.own.seq, ("", None))
+        version = None if is_webhook else new_version(group)
+        cause = f"raised {error}" if error else describe_failure(category, status)
+        return FailureGroup(
+            id=_group_id(*group.key),
+            kind=kind,
+            name=names[subject][1] if is_webhook and subject in names else subject,
+            cause=f"{cause} at {location}" if location else cause,
+            state=group.state,
+            handler=None if kind is FailureKind.TENANT else backlog.counts[0].handler,
+            destination=subject if is_webhook else None,
+            tenant=None if kind is FailureKind.HANDLER else backlog.counts[0].tenant,
+            category=category,
+            status=status,
+            error=error,
+            location=location,
+            message=message,
+            waiting=backlog.waiting,
+            dead=backlog.dead,
+            more=more,
+            first_seen_at=backlog.first_at,
+            last_seen_at=backlog.last_at,
+            tenant_count=len(tenants),
+            top_tenants=tuple(AffectedTenant(*item) for item in tenants.most_common(_TOP_TENANTS)),
+            handler_count=len(group.handlers),
+            trend=trend_of(series),
+            series=series,
+            example=example,
+            partial=group.partial,
+            succeeded_at=group.succeeded_at,
+            tested_at=group.tested_at,
+            new_version=version,
+            can_recover=group.state is FailureState.RECOVERED or version is not None,
+            filters=_filters(group) | ({} if tenant is None else {"tenant": tenant}),
+        )
+
+    def describe_stuck(stuck: StuckTenant) -> FailureGroup:
+        return FailureGroup(
+            id=_group_id(FailureKind.TENANT, stuck.tenant, FailureState.STUCK),
+            kind=FailureKind.TENANT,
+            name=stuck.tenant,
+            cause=_STUCK_TEXT[stuck.reason],
+            state=FailureState.STUCK,
+            handler=None,
+            destination=None,
+            tenant=stuck.tenant,
+            stuck_reason=stuck.reason,
+            waiting=stuck.due.count,
+            more=stuck.due.more,
+            first_seen_at=stuck.since_at,
+            last_seen_at=now,
+            tenant_count=1,
+            top_tenants=(AffectedTenant(stuck.tenant, stuck.due.count),),
+            handler_count=stuck.handlers,
+            example=examples.get(stuck.seq, ("", None))[0],
+            filters={"tenant": stuck.tenant},
+        )
+
+    return tuple(describe(group) if isinstance(group, Group) else describe_stuck(group) for group in ranked)
+
+
+def _group_id(*parts: str | int | None) -> str:
+    return "flr_" + derive_id("failure", *(str(part or "") for part in parts))[:8].hex()
+
+
+def _filters(group: Group) -> dict[str, str | int]:
+    kind, subject, category, status, error, location = group.key
+    if kind is FailureKind.DESTINATION:
+        status_filter = {} if status is None else {"status": status}
+        return {"handler": WEBHOOK, "destination": subject, "category": category, **status_filter}
+    if kind is FailureKind.TENANT:
+        return {"tenant": subject, "category": category, "error": error or ABSENT}
+    return {"handler": subject, "category": category, "error": error or ABSENT, "location": location or ABSENT}
+
+
+def _by_destination(groups: Sequence[Group]) -> dict[str, DestinationFailures]:
+    """Summarize the groups of each destination, including the destinations that jobs name."""
+    summaries: dict[str, DestinationFailures] = {}
+    for group in sorted(groups, key=lambda group: (_URGENCY[group.state], -group.own.failed)):
+        is_tenant_group = group.key.kind is FailureKind.TENANT
+        for count in group.own.counts:
+            if is_tenant_group and count.handler == WEBHOOK:  # these also have a destination group
+                continue
+            waiting, since_at, last_at = count.waiting - count.postponed, count.first_at, count.last_at
+            if (summary := summaries.get(count.destination)) is None:
+                evidence = (count.category, count.status, group.succeeded_at, group.tested_at, group.partial)
+                summaries[count.destination] = DestinationFailures(group.state, waiting, since_at, last_at, *evidence)
+            else:
+                since_at = min(since_at, summary.since_at) if group.state is summary.state else summary.since_at
+                summaries[count.destination] = DestinationFailures(
+                    summary.state, summary.waiting + waiting, since_at, max(last_at, summary.last_at), *summary[4:]
+                )
+    return summaries
+
+
+def _total_dead_letters(tx: Tx, counts: Sequence[FailureCount]) -> tuple[list[DeadLetterTotal], dict[str, int]]:
+    """Total the dead letters by handler, tenant and destination, and count the names that are omitted.
+
+    The largest, the oldest and the most recently failed take turns, so that large totals do not hide a small one.
+    """
+    totals, omitted = [], {}
+    dead_counts = [(count, at) for count in counts if (at := count.oldest_dead_at) is not None]
+    for by in ("handler", "tenant", "destination"):
+        sums: dict[str, tuple[int, int, int]] = {}
+        for count, at in dead_counts:
+            if name := getattr(count, by):
+                letters, oldest_at, last_at = sums.get(name, (0, at, 0))
+                sums[name] = (letters + count.dead, min(oldest_at, at), max(last_at, count.last_at))
+        scores = {name: (-letters, oldest_at, -last_at) for name, (letters, oldest_at, last_at) in sums.items()}
+        orders = [[name for _, name in sorted((score[i], name) for name, score in scores.items())] for i in range(3)]
+        chosen = list(islice(dict.fromkeys(chain.from_iterable(zip(*orders, strict=True))), MAX_DEAD_LETTER_TOTALS))
+        registered = failures.destination_names(tx, chosen) if by == "destination" else {}
+        for name in chosen:
+            owner, label = registered.get(name, ("", name))
+            labels = {"handler": "", "tenant": owner, "destination": "", by: label}
+            totals.append(DeadLetterTotal(by, **labels, letters=sums[name][0], oldest_at=sums[name][1]))
+        omitted[by] = len(sums) - len(chosen)
+    return totals, omitted

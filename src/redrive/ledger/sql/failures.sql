@@ -1,0 +1,399 @@
+-- Current failures: the failed backlog, the successes that show a recovery, stuck tenants and the stored snapshot.
+-- claim.sql defines routes, shares, flows, lanes and stages.
+
+-- name: failures_waiting (postgres)
+-- Scan the running deliveries, the retry and replay lanes, and the deliveries outside the ready queue. Returns the
+-- number scanned, and the seqs of those with an earlier outcome. Leases last at most an hour.
+-- $1 JSON array of routes $2 lowest share $3 highest share $4 cap $5 now
+WITH r (route) AS MATERIALIZED (SELECT value::bigint FROM json_array_elements_text($1::text::json))
+SELECT count(*), string_agg(seq::text, ',') FILTER (WHERE last_category IS NOT NULL) FROM (
+  SELECT seq, last_category FROM (
+    SELECT seq, last_category, disposition, share FROM {schema}.delivery_state
+    WHERE disposition <= 1 AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) <= $5::bigint + 3600000000
+    ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $4::bigint
+  ) AS expiring WHERE disposition = 1 AND share BETWEEN $2::bigint AND $3::bigint
+  UNION ALL
+  SELECT s.* FROM r CROSS JOIN (VALUES (1::smallint), (2::smallint)) l (lane) CROSS JOIN LATERAL (
+    SELECT seq, last_category FROM {schema}.delivery_state
+    WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = r.route AND lane = l.lane
+      AND share BETWEEN $2::bigint AND $3::bigint
+    ORDER BY share, flow, priority LIMIT $4::bigint
+  ) s
+  UNION ALL
+  SELECT s.* FROM r CROSS JOIN LATERAL (
+    SELECT seq, last_category FROM {schema}.delivery_state
+    WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = r.route AND share BETWEEN $2::bigint AND $3::bigint
+    ORDER BY share, flow LIMIT $4::bigint
+  ) s
+  LIMIT $4::bigint
+) AS scanned
+
+-- name: failures_waiting (sqlite)
+SELECT count(*), group_concat(seq) FILTER (WHERE last_category IS NOT NULL) FROM (
+  SELECT seq, last_category FROM delivery_state INDEXED BY delivery_state_leased
+  WHERE disposition = 1 AND leased_until <= ?5 + 3600000000 AND share BETWEEN ?2 AND ?3
+  UNION ALL
+  SELECT s.seq, s.last_category FROM json_each(?1) r CROSS JOIN delivery_state s INDEXED BY delivery_state_fair
+  WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = r.value AND s.lane IN (1, 2)
+    AND s.share BETWEEN ?2 AND ?3
+  UNION ALL
+  SELECT s.seq, s.last_category FROM json_each(?1) r CROSS JOIN delivery_state s INDEXED BY delivery_state_aside
+  WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route = r.value AND s.share BETWEEN ?2 AND ?3
+  LIMIT ?4
+)
+
+-- name: failures_dead (postgres)
+-- The seqs of open dead letters, tenant by tenant. $1 cap
+SELECT string_agg(seq::text, ',') FROM (
+  SELECT seq FROM {schema}.dead_letter WHERE state = 'open' ORDER BY tenant, dead_letter LIMIT $1::bigint
+) AS letters
+
+-- name: failures_dead (sqlite)
+SELECT group_concat(seq) FROM (SELECT seq FROM dead_letter INDEXED BY dead_letter_by_tenant WHERE state = 'open' LIMIT ?1)
+
+-- name: failures_dead_tenant (postgres)
+-- The seqs of a tenant's newest open dead letters. $1 cap $2 tenant
+SELECT string_agg(seq::text, ',') FROM (
+  SELECT seq FROM {schema}.dead_letter
+  WHERE state = 'open' AND (tenant, dead_letter) >= ($2::text, -1)
+    AND (tenant, dead_letter) <= ($2::text, 9223372036854775807)
+  ORDER BY tenant DESC, dead_letter DESC LIMIT $1::bigint
+) AS letters
+
+-- name: failures_dead_tenant (sqlite)
+SELECT group_concat(seq) FROM (
+  SELECT seq FROM dead_letter INDEXED BY dead_letter_by_tenant WHERE state = 'open' AND tenant = ?2
+  ORDER BY dead_letter DESC LIMIT ?1
+)
+
+-- name: failures_newest
+-- The seqs of the newest deliveries. $1 cap
+SELECT seq FROM {schema}.delivery_state ORDER BY seq DESC LIMIT $1::bigint
+
+-- name: failures_newest_tenant (postgres)
+-- The seqs of a tenant's newest deliveries. $1 cap $2 tenant
+SELECT seq FROM {schema}.delivery
+WHERE (tenant, seq) >= ($2::text, -1) AND (tenant, seq) <= ($2::text, 9223372036854775807)
+ORDER BY tenant DESC, seq DESC LIMIT $1::bigint
+
+-- name: failures_newest_tenant (sqlite)
+SELECT seq FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?2 ORDER BY seq DESC LIMIT ?1
+
+-- name: failures_replayed (postgres)
+-- The seqs that the newest replays sent last. $1 replays $2 deliveries of each
+SELECT i.seq FROM (SELECT redrive, reached FROM {schema}.redrive ORDER BY redrive DESC LIMIT $1::bigint) AS r
+CROSS JOIN LATERAL (
+  SELECT seq FROM {schema}.redrive_item WHERE redrive = r.redrive AND dead_letter <= r.reached
+  ORDER BY dead_letter DESC LIMIT $2::bigint
+) AS i
+
+-- name: failures_replayed (sqlite)
+SELECT i.value FROM (SELECT redrive, reached FROM redrive ORDER BY redrive DESC LIMIT ?1) AS r
+CROSS JOIN json_each((
+  SELECT json_group_array(seq) FROM (
+    SELECT seq FROM redrive_item WHERE redrive = r.redrive AND dead_letter <= r.reached ORDER BY dead_letter DESC LIMIT ?2
+  )
+)) AS i
+
+-- name: failures_count (postgres)
+-- Count the given deliveries that are waiting after a failure or are open dead letters, as failures.FailureCount.
+-- Flag 128 marks a snooze. A running attempt (disposition 1) is included in s.attempt, but has not failed.
+-- $1 JSON array of seqs $2 now $3 width of a time bucket $4 failures from which a delivery counts as repeated
+WITH failed AS MATERIALIZED (
+  SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
+         CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at,
+         coalesce((SELECT f.ended_at FROM {schema}.attempt f WHERE f.seq = s.seq AND f.category = a.category
+                   ORDER BY f.fence LIMIT 1), l.died_at, d.first_due_at) AS first_at,
+         CASE WHEN s.disposition <= 1 AND s.last_category = 'own_fault' THEN $2::bigint
+              ELSE coalesce(a.ended_at, l.died_at, d.first_due_at) END AS last_at,
+         s.disposition <= 1 AND (a.flags & 128 <> 0 OR (s.attempt <= s.disposition AND s.generation = 0
+           AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
+         s.disposition <= 1 AND (s.attempt - s.disposition >= $4::integer OR s.own_faults >= $4::integer
+                                 OR s.generation > 0) AS is_repeated
+  FROM json_array_elements_text($1::text::json) AS j (seq)
+  CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint OFFSET 0) s
+  LEFT JOIN LATERAL (SELECT l.category, l.died_at FROM {schema}.dead_letter l
+                     WHERE s.disposition = 4 AND l.seq = s.seq AND l.generation = s.generation
+                       AND l.state || '' = 'open' OFFSET 0) l ON true
+  CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant, d.first_due_at FROM {schema}.delivery d
+                      WHERE d.seq = s.seq OFFSET 0) d
+  LEFT JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = s.seq ORDER BY a.fence DESC LIMIT 1) a ON true
+  WHERE (s.disposition <= 1 AND s.last_category IS NOT NULL) OR l.died_at IS NOT NULL
+)
+SELECT handler, destination, tenant, category, status, error, location,
+       count(*) - count(died_at), count(died_at), count(*) FILTER (WHERE is_postponed), min(first_at), max(last_at),
+       count(*) FILTER (WHERE is_repeated), min(first_at) FILTER (WHERE is_repeated), min(died_at), max(seq), max(worker),
+       count(*) FILTER (WHERE age = 11), count(*) FILTER (WHERE age = 10), count(*) FILTER (WHERE age = 9),
+       count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
+       count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
+       count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0)
+FROM (SELECT *, ($2::bigint - first_at) / $3::bigint AS age FROM failed) AS aged
+GROUP BY handler, destination, tenant, category, status, error, location
+
+-- name: failures_count (sqlite)
+WITH failed AS MATERIALIZED (
+  SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
+         CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at,
+         coalesce((SELECT f.ended_at FROM attempt f WHERE f.seq = s.seq AND f.category = a.category
+                   ORDER BY f.fence LIMIT 1), l.died_at, d.first_due_at) AS first_at,
+         CASE WHEN s.disposition <= 1 AND s.last_category = 'own_fault' THEN ?2
+              ELSE coalesce(a.ended_at, l.died_at, d.first_due_at) END AS last_at,
+         s.disposition <= 1 AND (a.flags & 128 <> 0 OR (s.attempt <= s.disposition AND s.generation = 0
+           AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
+         s.disposition <= 1 AND (s.attempt - s.disposition >= ?4 OR s.own_faults >= ?4
+                                 OR s.generation > 0) AS is_repeated
+  FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value
+  LEFT JOIN dead_letter l ON s.disposition = 4 AND l.seq = s.seq AND l.generation = s.generation AND +l.state = 'open'
+  CROSS JOIN delivery d ON d.seq = s.seq
+  LEFT JOIN attempt a ON a.seq = s.seq AND a.fence = (SELECT max(fence) FROM attempt WHERE seq = s.seq)
+  WHERE (s.disposition <= 1 AND s.last_category IS NOT NULL) OR l.died_at IS NOT NULL
+)
+SELECT handler, destination, tenant, category, status, error, location,
+       count(*) - count(died_at), count(died_at), count(*) FILTER (WHERE is_postponed), min(first_at), max(last_at),
+       count(*) FILTER (WHERE is_repeated), min(first_at) FILTER (WHERE is_repeated), min(died_at), max(seq), max(worker),
+       count(*) FILTER (WHERE age = 11), count(*) FILTER (WHERE age = 10), count(*) FILTER (WHERE age = 9),
+       count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
+       count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
+       count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0)
+FROM (SELECT *, (?2 - first_at) / ?3 AS age FROM failed) AS aged
+GROUP BY handler, destination, tenant, category, status, error, location
+
+-- name: failures_examples (postgres)
+-- The ID and last exception message of each delivery. $1 JSON array of seqs
+SELECT d.seq, d.delivery_id, (SELECT a.message FROM {schema}.attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1)
+FROM json_array_elements_text($1::text::json) AS j (seq)
+CROSS JOIN LATERAL (SELECT d.seq, d.delivery_id FROM {schema}.delivery d WHERE d.seq = j.seq::bigint OFFSET 0) d
+
+-- name: failures_examples (sqlite)
+SELECT d.seq, d.delivery_id, (SELECT a.message FROM attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1)
+FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
+
+-- name: failures_destination_names (postgres)
+-- The tenant and name of each registered destination. $1 JSON array of destination IDs
+SELECT x.* FROM json_array_elements_text($1::text::json) AS j (id)
+CROSS JOIN LATERAL (SELECT destination_id, tenant, name FROM {schema}.destination WHERE destination_id = j.id OFFSET 0) x
+
+-- name: failures_destination_names (sqlite)
+SELECT x.destination_id, x.tenant, x.name FROM json_each(?1) j CROSS JOIN destination x ON x.destination_id = j.value
+
+-- name: failures_successes (postgres)
+-- The last success among the given deliveries, by handler, destination and tenant. $1 JSON array of seqs
+SELECT d.handler, d.destination, d.tenant, max(a.ended_at)
+FROM json_array_elements_text($1::text::json) AS j (seq)
+CROSS JOIN LATERAL (SELECT a.seq, a.ended_at FROM {schema}.attempt a
+                    WHERE a.seq = j.seq::bigint AND a.outcome IN ('delivered', 'no_op') OFFSET 0) a
+CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = a.seq OFFSET 0) d
+GROUP BY d.handler, d.destination, d.tenant
+
+-- name: failures_successes (sqlite)
+SELECT d.handler, d.destination, d.tenant, max(a.ended_at)
+FROM json_each(?1) j CROSS JOIN attempt a ON a.seq = j.value CROSS JOIN delivery d ON d.seq = a.seq
+WHERE a.outcome IN ('delivered', 'no_op')
+GROUP BY d.handler, d.destination, d.tenant
+
+-- name: failures_reported_successes
+-- When workers last reported a success, by handler and destination.
+SELECT handler, destination, max(counted_at) FROM {schema}.work_counter
+WHERE counter = 'attempts' AND (substr(detail, 1, 10) = 'delivered ' OR substr(detail, 1, 6) = 'no_op ')
+GROUP BY handler, destination
+
+-- name: failures_destination_successes (postgres)
+-- Each destination's last success among its newest deliveries, and its last test unless it was changed afterwards.
+-- $1 JSON array of destination IDs $2 deliveries of each
+SELECT j.id,
+       (SELECT max((SELECT a.ended_at FROM {schema}.delivery_state s JOIN {schema}.attempt a ON a.seq = s.seq AND a.fence = s.fence
+                    WHERE s.seq = n.seq AND s.disposition IN (2, 3)))
+        FROM (SELECT seq FROM {schema}.delivery
+              WHERE (destination, seq) >= (j.id, -1) AND (destination, seq) <= (j.id, 9223372036854775807)
+              ORDER BY destination DESC, seq DESC LIMIT $2::bigint) AS n),
+       t.at, t.after
+FROM json_array_elements_text($1::text::json) AS j (id)
+LEFT JOIN LATERAL (
+  SELECT at, after, action FROM {schema}.audit
+  WHERE (target, audit) >= (j.id, -1) AND (target, audit) <= (j.id, 9223372036854775807)
+    AND action IN ('destination.tested', 'destination.change')
+  ORDER BY target DESC, audit DESC LIMIT 1
+) t ON t.action = 'destination.tested'
+
+-- name: failures_destination_successes (sqlite)
+SELECT j.value,
+       (SELECT max((SELECT a.ended_at FROM delivery_state s JOIN attempt a ON a.seq = s.seq AND a.fence = s.fence
+                    WHERE s.seq = n.seq AND s.disposition IN (2, 3)))
+        FROM (SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = j.value
+              ORDER BY seq DESC LIMIT ?2) AS n),
+       t.at, t.after
+FROM json_each(?1) j
+LEFT JOIN audit t ON t.action = 'destination.tested' AND t.audit = (
+  SELECT audit FROM audit INDEXED BY audit_by_target
+  WHERE target = j.value AND action IN ('destination.tested', 'destination.change') ORDER BY audit DESC LIMIT 1
+)
+
+-- name: failures_nearby_handler
+-- The handler, if it succeeded within a period among the deliveries on both sides of a seq.
+-- $1 handler $2 seq $3 deliveries on each side $4 since $5 until
+SELECT n.handler FROM {schema}.delivery n
+WHERE n.seq BETWEEN $2::bigint - $3::bigint AND $2::bigint + $3::bigint AND n.handler = $1::text
+  AND (SELECT a.ended_at FROM {schema}.delivery_state s JOIN {schema}.attempt a ON a.seq = s.seq AND a.fence = s.fence
+       WHERE s.seq = n.seq AND s.disposition IN (2, 3)) BETWEEN $4::bigint AND $5::bigint
+LIMIT 1
+
+-- name: failures_nearby_destination (postgres)
+-- The handlers that succeeded within a period, among a destination's deliveries on both sides of a seq.
+-- $1 destination $2 seq $3 deliveries on each side $4 since $5 until
+SELECT DISTINCT n.handler FROM (
+  (SELECT seq, handler FROM {schema}.delivery
+   WHERE (destination, seq) >= ($1::text, -1) AND (destination, seq) <= ($1::text, $2::bigint)
+   ORDER BY destination DESC, seq DESC LIMIT $3::bigint)
+  UNION ALL
+  (SELECT seq, handler FROM {schema}.delivery
+   WHERE (destination, seq) > ($1::text, $2::bigint) AND (destination, seq) <= ($1::text, 9223372036854775807)
+   ORDER BY destination, seq LIMIT $3::bigint)
+) AS n
+WHERE (SELECT a.ended_at FROM {schema}.delivery_state s JOIN {schema}.attempt a ON a.seq = s.seq AND a.fence = s.fence
+       WHERE s.seq = n.seq AND s.disposition IN (2, 3)) BETWEEN $4::bigint AND $5::bigint
+
+-- name: failures_nearby_destination (sqlite)
+SELECT DISTINCT n.handler FROM (
+  SELECT * FROM (SELECT seq, handler FROM delivery INDEXED BY delivery_by_destination
+                 WHERE destination = ?1 AND seq <= ?2 ORDER BY seq DESC LIMIT ?3)
+  UNION ALL
+  SELECT * FROM (SELECT seq, handler FROM delivery INDEXED BY delivery_by_destination
+                 WHERE destination = ?1 AND seq > ?2 ORDER BY seq LIMIT ?3)
+) AS n
+WHERE (SELECT a.ended_at FROM delivery_state s JOIN attempt a ON a.seq = s.seq AND a.fence = s.fence
+       WHERE s.seq = n.seq AND s.disposition IN (2, 3)) BETWEEN ?4 AND ?5
+
+-- name: failures_nearby_tenant (postgres)
+-- The handlers that succeeded within a period, among a tenant's deliveries on both sides of a seq.
+-- $1 tenant $2 seq $3 deliveries on each side $4 since $5 until
+SELECT DISTINCT n.handler FROM (
+  (SELECT seq, handler FROM {schema}.delivery
+   WHERE (tenant, seq) >= ($1::text, -1) AND (tenant, seq) <= ($1::text, $2::bigint)
+   ORDER BY tenant DESC, seq DESC LIMIT $3::bigint)
+  UNION ALL
+  (SELECT seq, handler FROM {schema}.delivery
+   WHERE (tenant, seq) > ($1::text, $2::bigint) AND (tenant, seq) <= ($1::text, 9223372036854775807)
+   ORDER BY tenant, seq LIMIT $3::bigint)
+) AS n
+WHERE (SELECT a.ended_at FROM {schema}.delivery_state s JOIN {schema}.attempt a ON a.seq = s.seq AND a.fence = s.fence
+       WHERE s.seq = n.seq AND s.disposition IN (2, 3)) BETWEEN $4::bigint AND $5::bigint
+
+-- name: failures_nearby_tenant (sqlite)
+SELECT DISTINCT n.handler FROM (
+  SELECT * FROM (SELECT seq, handler FROM delivery INDEXED BY delivery_by_tenant
+                 WHERE tenant = ?1 AND seq <= ?2 ORDER BY seq DESC LIMIT ?3)
+  UNION ALL
+  SELECT * FROM (SELECT seq, handler FROM delivery INDEXED BY delivery_by_tenant
+                 WHERE tenant = ?1 AND seq > ?2 ORDER BY seq LIMIT ?3)
+) AS n
+WHERE (SELECT a.ended_at FROM delivery_state s JOIN attempt a ON a.seq = s.seq AND a.fence = s.fence
+       WHERE s.seq = n.seq AND s.disposition IN (2, 3)) BETWEEN ?4 AND ?5
+
+-- name: failures_versions
+-- The running workers that report an application version, newest first. $1 seen since $2 cap
+SELECT worker, app_version, routes FROM {schema}.worker
+WHERE stopped_at IS NULL AND seen_at >= $1::bigint AND app_version IS NOT NULL ORDER BY worker DESC LIMIT $2::bigint
+
+-- name: failures_worker_version
+-- $1 worker
+SELECT app_version FROM {schema}.worker WHERE worker = $1::integer
+
+-- name: failures_closed_tenants
+-- Tenants that are paused until resumed, or whose slow rate limit has no token, and the nanoseconds per token.
+-- $1 now $2 shortest interval in nanoseconds $3 tenant, or null for all $4 cap
+SELECT name, pause IS NOT NULL AND paused_until = 9223372036854775807, interval_ns FROM {schema}.gate
+WHERE kind = 3 AND ($3::text IS NULL OR name = $3::text)
+  AND ((pause IS NOT NULL AND paused_until = 9223372036854775807)
+       OR (interval_ns >= $2::bigint AND (tat_ns - $1::bigint * 1000 - 1) / interval_ns + 1 >= burst
+           AND tat_ns > $1::bigint * 1000))
+ORDER BY name LIMIT $4::bigint
+
+-- name: failures_busy_tenants (postgres)
+-- Tenants whose running attempts all started before a time, with the last start and the lowest seq.
+-- $1 now $2 started before $3 lowest share $4 highest share $5 rows to scan
+SELECT (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = busy.seq), started_at, seq FROM (
+  SELECT max(started_at) AS started_at, min(seq) AS seq FROM (
+    SELECT seq, share, disposition, started_at FROM {schema}.delivery_state
+    WHERE disposition <= 1 AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END)
+      BETWEEN $1::bigint AND $1::bigint + 3600000000
+    ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $5::bigint
+  ) AS expiring WHERE disposition = 1 AND share BETWEEN $3::bigint AND $4::bigint
+  GROUP BY share HAVING max(started_at) <= $2::bigint
+) AS busy ORDER BY started_at
+
+-- name: failures_busy_tenants (sqlite)
+SELECT (SELECT d.tenant FROM delivery d WHERE d.seq = busy.seq), started_at, seq FROM (
+  SELECT max(started_at) AS started_at, min(seq) AS seq FROM (
+    SELECT seq, share, started_at FROM delivery_state INDEXED BY delivery_state_leased
+    WHERE disposition = 1 AND leased_until >= ?1 AND share BETWEEN ?3 AND ?4 LIMIT ?5
+  ) GROUP BY share HAVING max(started_at) <= ?2
+) AS busy ORDER BY started_at
+
+-- name: failures_usual_duration (postgres)
+-- The longest successful attempt among a tenant's deliveries before a seq. $1 tenant $2 seq $3 deliveries
+SELECT max((SELECT max(a.duration) FROM {schema}.attempt a WHERE a.seq = n.seq AND a.outcome IN ('delivered', 'no_op')))
+FROM (SELECT seq FROM {schema}.delivery WHERE (tenant, seq) >= ($1::text, -1) AND (tenant, seq) < ($1::text, $2::bigint)
+      ORDER BY tenant DESC, seq DESC LIMIT $3::bigint) AS n
+
+-- name: failures_usual_duration (sqlite)
+SELECT max((SELECT max(a.duration) FROM attempt a WHERE a.seq = n.seq AND a.outcome IN ('delivered', 'no_op')))
+FROM (SELECT seq FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?1 AND seq < ?2 ORDER BY seq DESC LIMIT ?3) AS n
+
+-- name: failures_due (postgres)
+-- A tenant's due deliveries in the ready queue, by flow: handler, destination, count, oldest due time and lowest seq.
+-- $1 JSON array of routes $2 share $3 now $4 cap
+SELECT d.handler, d.destination, f.due, f.due_at, f.seq FROM (
+  SELECT count(*) AS due, min(available_at) AS due_at, min(seq) AS seq FROM (
+    SELECT s.* FROM json_array_elements_text($1::text::json) AS r (route)
+    CROSS JOIN (VALUES (0::smallint), (1::smallint), (2::smallint)) l (lane) CROSS JOIN LATERAL (
+      SELECT flow, available_at, seq FROM {schema}.delivery_state
+      WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = r.route::bigint AND lane = l.lane
+        AND share = $2::bigint
+      ORDER BY flow, priority LIMIT $4::bigint
+    ) s LIMIT $4::bigint
+  ) AS ready WHERE available_at <= $3::bigint GROUP BY flow
+) AS f CROSS JOIN LATERAL (SELECT d.handler, d.destination FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d
+
+-- name: failures_due (sqlite)
+SELECT d.handler, d.destination, f.due, f.due_at, f.seq FROM (
+  SELECT count(*) AS due, min(available_at) AS due_at, min(seq) AS seq FROM (
+    SELECT s.flow, s.available_at, s.seq FROM json_each(?1) r CROSS JOIN delivery_state s INDEXED BY delivery_state_fair
+    WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = r.value AND s.lane IN (0, 1, 2) AND s.share = ?2
+    LIMIT ?4
+  ) WHERE available_at <= ?3 GROUP BY flow
+) AS f CROSS JOIN delivery d ON d.seq = f.seq
+
+-- name: failure_snapshot_needed (postgres)
+-- Whether a snapshot exists, or the ledger has enough unfinished deliveries, dead letters or tenant limits to need one.
+-- $1 threshold
+SELECT EXISTS (SELECT 1 FROM {schema}.failure_snapshot)
+    OR (SELECT count(*) FROM (SELECT 1 FROM {schema}.delivery_state WHERE disposition <= 1
+                              ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $1::bigint) AS s)
+     + (SELECT count(*) FROM (SELECT 1 FROM {schema}.dead_letter WHERE state = 'open'
+                              ORDER BY tenant, dead_letter LIMIT $1::bigint) AS l)
+     + (SELECT count(*) FROM (SELECT 1 FROM {schema}.gate WHERE kind = 3 LIMIT $1::bigint) AS g) >= $1::bigint
+
+-- name: failure_snapshot_needed (sqlite)
+SELECT EXISTS (SELECT 1 FROM failure_snapshot)
+    OR (SELECT count(*) FROM (SELECT 1 FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1 LIMIT ?1))
+     + (SELECT count(*) FROM (SELECT 1 FROM dead_letter INDEXED BY dead_letter_by_tenant WHERE state = 'open' LIMIT ?1))
+     + (SELECT count(*) FROM (SELECT 1 FROM gate WHERE kind = 3 LIMIT ?1)) >= ?1
+
+-- name: failure_snapshot_read
+-- $1 part $2 now
+SELECT body FROM {schema}.failure_snapshot WHERE part = $1::text AND computed_at <= $2::bigint AND expires_at > $2::bigint
+
+-- name: failure_snapshot_write
+-- $1 part $2 computed at $3 expires at $4 body
+INSERT INTO {schema}.failure_snapshot (part, computed_at, expires_at, body) VALUES ($1::text, $2::bigint, $3::bigint, $4::text)
+ON CONFLICT (part) DO UPDATE SET computed_at = excluded.computed_at, expires_at = excluded.expires_at, body = excluded.body
+
+-- name: failure_snapshot_any
+SELECT 1 FROM {schema}.failure_snapshot LIMIT 1
+
+-- name: failure_snapshot_delete
+DELETE FROM {schema}.failure_snapshot
+
+-- name: failure_snapshot_postpone
+-- Move the start of a maintenance job's turn, so that its next turn begins later. $1 job $2 time
+UPDATE {schema}.maintenance SET ran_at = $2::bigint WHERE job = $1::text

@@ -1,0 +1,167 @@
+"""Counts of the failed backlog: deliveries that wait after a failure, and open dead letters.
+
+Nothing is maintained when an attempt ends. The backlog is found through the indexes of unfinished work and of open
+dead letters, and then counted in batches.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final, Literal, NamedTuple
+
+from redrive.domain.identity import compute_share_id, to_text
+from redrive.domain.ports import LIVE_US
+from redrive.domain.units import MINUTE, SECOND
+from redrive.ledger.statements import sql
+from redrive.ledger.stats import load
+from redrive.ledger.tx import Tx
+
+BUCKET_US: Final = 5 * MINUTE
+BUCKETS: Final = 12
+REPEATED_FAILURES: Final = 3
+"""Number of failed attempts from which a delivery's failure counts as repeated."""
+_NEWEST: Final = 2_000
+"""Number of newest deliveries that are searched for successes, and added to a truncated backlog."""
+_NEWEST_OF_DESTINATION: Final = 20
+_REPLAYS: Final = 10
+_REPLAYED: Final = 50
+"""Number of deliveries of each recent replay that are searched for successes."""
+_NEARBY: Final = {"destination": 10, "tenant": 100, "handler": 1_000}
+"""Number of deliveries on each side of a failed one that are searched for successes. Handlers have no index."""
+_REPORT_DELAY_US: Final = 2 * SECOND
+"""Time by which a worker's report can follow the success that it counts."""
+
+
+class FailureCount(NamedTuple):
+    """Failed deliveries with the same handler, destination, tenant and cause. Several counts can share these."""
+
+    handler: str
+    destination: str
+    tenant: str
+    category: str
+    status: int | None
+    error: str | None
+    location: str | None
+    waiting: int
+    dead: int
+    postponed: int
+    """Number of those in ``waiting`` that were snoozed or deferred, and have not failed."""
+    first_at: int
+    last_at: int
+    repeated: int
+    """Number of those in ``waiting`` that have failed repeatedly, or were replayed."""
+    repeated_since_at: int | None
+    """First failure of the oldest one in ``repeated``."""
+    oldest_dead_at: int | None
+    newest_seq: int
+    newest_worker: int | None
+    series: tuple[int, ...]
+    """Number of deliveries that first failed in each of the last ``BUCKETS`` time buckets, oldest first."""
+
+
+class Success(NamedTuple):
+    """The last known success of a handler for one destination and tenant. The tenant is None if it is unknown."""
+
+    handler: str
+    destination: str
+    tenant: str | None
+    at: int
+
+
+class VersionedWorker(NamedTuple):
+    """A running worker that reports its application version."""
+
+    number: int
+    version: str
+    handlers: frozenset[str]
+
+
+def share_range(tenant: str | None) -> tuple[int, int]:
+    """Return the lowest and highest fair-scheduling ID (share) of one tenant, or of all."""
+    return (0, 2**63 - 1) if tenant is None else (compute_share_id(tenant),) * 2
+
+
+def find_backlog(tx: Tx, now: int, tenant: str | None, max_failed: int, max_scanned: int) -> tuple[list[int], bool]:
+    """Return the seqs of the failed backlog, and whether that is all of it.
+
+    The result has up to ``max_failed`` waiting deliveries, found among ``max_scanned``, and as many dead letters. A
+    truncated result also has the newest deliveries, so that a large old failure does not hide a new one.
+    """
+    params = (json.dumps(load.waiting_routes(tx)), *share_range(tenant), max_scanned + 1, now)
+    scanned, waiting_text = tx.rows(sql("failures_waiting"), params)[0]
+    if tenant is None:
+        dead_text = tx.rows(sql("failures_dead"), (max_failed + 1,))[0][0]
+    else:
+        dead_text = tx.rows(sql("failures_dead_tenant"), (max_failed + 1, tenant))[0][0]
+    waiting, dead = (json.loads(f"[{text or ''}]") for text in (waiting_text, dead_text))
+    if scanned <= max_scanned and max(len(waiting), len(dead)) <= max_failed:
+        return waiting + dead, True
+    return list(dict.fromkeys([*waiting[:max_failed], *dead[:max_failed], *_newest_seqs(tx, tenant)])), False
+
+
+def count_failures(tx: Tx, now: int, seqs: Sequence[int]) -> list[FailureCount]:
+    """Count those of the given deliveries that wait after an outcome, or are open dead letters."""
+    rows = tx.rows(sql("failures_count"), (json.dumps(seqs), now, BUCKET_US, REPEATED_FAILURES))
+    return [FailureCount._make((*row[:-BUCKETS], row[-BUCKETS:])) for row in rows]
+
+
+def load_examples(tx: Tx, seqs: Collection[int]) -> dict[int, tuple[str, str | None]]:
+    """Map seqs to the delivery's ID and its last stored exception message."""
+    rows = tx.rows(sql("failures_examples"), (json.dumps(list(seqs)),)) if seqs else []
+    return {seq: (to_text("dlv", bytes(raw_id)), message) for seq, raw_id, message in rows}
+
+
+def destination_names(tx: Tx, destinations: Collection[str]) -> dict[str, tuple[str, str]]:
+    """Map the IDs of registered destinations to their tenant and name."""
+    rows = tx.rows(sql("failures_destination_names"), (json.dumps(list(destinations)),)) if destinations else []
+    return {destination: (tenant, name) for destination, tenant, name in rows}
+
+
+def recent_successes(tx: Tx, tenant: str | None) -> list[Success]:
+    """Return the successes among the newest and the last replayed deliveries. For all tenants, add workers' reports."""
+    replayed = [seq for (seq,) in tx.rows(sql("failures_replayed"), (_REPLAYS, _REPLAYED))]
+    rows = tx.rows(sql("failures_successes"), (json.dumps(_newest_seqs(tx, tenant) + replayed),))
+    successes = [success for success in map(Success._make, rows) if tenant in (None, success.tenant)]
+    if tenant is None:
+        successes += [
+            Success(handler, destination, None, at - _REPORT_DELAY_US)
+            for handler, destination, at in tx.rows(sql("failures_reported_successes"))
+        ]
+    return successes
+
+
+def destination_successes(tx: Tx, destinations: Iterable[str]) -> dict[str, tuple[int | None, int | None]]:
+    """Map destinations to the time of their last success, and of their last test if it passed and still applies."""
+    rows = tx.rows(sql("failures_destination_successes"), (json.dumps(list(destinations)), _NEWEST_OF_DESTINATION))
+    return {
+        destination: (succeeded_at, tested_at if json.loads(result or "{}").get("ok") else None)
+        for destination, succeeded_at, tested_at, result in rows
+    }
+
+
+def handlers_succeeding_near(
+    tx: Tx, scope: Literal["destination", "tenant", "handler"], name: str, seq: int, since: int, until: int
+) -> set[str]:
+    """Return the handlers that succeeded in a period, among a scope's deliveries enqueued around ``seq``."""
+    return {row[0] for row in tx.rows(sql(f"failures_nearby_{scope}"), (name, seq, _NEARBY[scope], since, until))}
+
+
+def versioned_workers(tx: Tx, now: int) -> list[VersionedWorker]:
+    """Return the running workers that report an application version, newest first."""
+    return [
+        VersionedWorker(number, version, frozenset(handler for handler, _ in json.loads(routes)))
+        for number, version, routes in tx.rows(sql("failures_versions"), (now - LIVE_US, load.MAX_WORKERS))
+    ]
+
+
+def worker_version(tx: Tx, worker: int) -> str | None:
+    """Return the application version of a running or stopped worker, if it is known."""
+    rows = tx.rows(sql("failures_worker_version"), (worker,))
+    return rows[0][0] if rows else None
+
+
+def _newest_seqs(tx: Tx, tenant: str | None) -> list[int]:
+    if tenant is None:
+        return [seq for (seq,) in tx.rows(sql("failures_newest"), (_NEWEST,))]
+    return [seq for (seq,) in tx.rows(sql("failures_newest_tenant"), (_NEWEST, tenant))]

@@ -1,0 +1,138 @@
+"""Tenants whose due deliveries do not start, although a worker could run them."""
+
+from __future__ import annotations
+
+import enum
+import json
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.identity import compute_share_id
+from redrive.domain.units import HOUR, MINUTE, SECOND
+from redrive.ledger.limits import gates
+from redrive.ledger.records import Count
+from redrive.ledger.statements import sql
+from redrive.ledger.stats import fleet, load
+from redrive.ledger.stats.failures import share_range
+from redrive.ledger.stats.fleet import ListedWorker
+from redrive.ledger.tx import Tx
+
+STUCK_US: Final = 30 * SECOND
+"""Time for which a tenant's due deliveries must not have started."""
+_SLOW_RATE_US: Final = MINUTE
+_SLOW_DRAIN_US: Final = HOUR
+"""A rate limit counts only if it allows at most one attempt per ``_SLOW_RATE_US``, and the backlog needs this long."""
+_HISTORY: Final = 50
+"""Number of a tenant's earlier deliveries that show how long its attempts usually take."""
+_MAX_SCANNED: Final = 20_000
+_MIN_COUNTED: Final = 500
+"""Number of due deliveries that are counted for each tenant, however many tenants are checked."""
+_MAX_FLOWS: Final = 3
+"""Number of a tenant's oldest queues (flows) that are checked for another reason to wait."""
+
+
+class StuckReason(enum.StrEnum):
+    """The reason that a tenant's due deliveries do not start."""
+
+    PAUSED = "paused"
+    """The tenant is paused until somebody resumes it."""
+    CONCURRENCY = "concurrency"
+    """The tenant's concurrency limit is full of attempts that do not finish."""
+    RATE = "rate"
+    """The tenant's rate limit allows at most one attempt a minute."""
+    HANGING = "hanging"
+    """The tenant's running attempts do not finish, and workers start no others."""
+
+
+class Suspect(NamedTuple):
+    """A tenant that cannot start an attempt, or has not started one lately."""
+
+    tenant: str
+    reason: StuckReason
+    interval_us: int = 0
+    """Time between two attempts under the tenant's rate limit."""
+    started_at: int = 0
+    """Start of the tenant's newest running attempt."""
+    running_seq: int = 0
+
+
+class StuckTenant(NamedTuple):
+    """A tenant with overdue deliveries. ``seq`` is one of the oldest, or an attempt that does not finish."""
+
+    tenant: str
+    reason: StuckReason
+    due: Count
+    since_at: int
+    handlers: int
+    seq: int
+
+
+class _DueFlow(NamedTuple):
+    handler: str
+    destination: str
+    due: int
+    due_at: int
+    seq: int
+
+
+def find_suspects(tx: Tx, now: int, tenant: str | None, limit: int) -> list[Suspect]:
+    """Return the tenants that may be stuck, with at most ``limit`` paused or rate-limited ones."""
+    params = (now, now - STUCK_US, *share_range(tenant), _MAX_SCANNED)
+    suspects = {
+        name: Suspect(name, StuckReason.HANGING, started_at=started_at, running_seq=seq)
+        for name, started_at, seq in tx.rows(sql("failures_busy_tenants"), params)
+    }
+    closed_tenants = tx.rows(sql("failures_closed_tenants"), (now, _SLOW_RATE_US * 1000, tenant, limit))
+    for name, is_paused, interval_ns in closed_tenants:
+        suspects[name] = Suspect(
+            name, StuckReason.PAUSED if is_paused else StuckReason.RATE, (interval_ns or 0) // 1000
+        )
+    return list(suspects.values())
+
+
+def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTenant]:
+    """Return the suspects that have overdue deliveries which nothing else explains."""
+    workers = [worker for worker in fleet.list_workers(tx, now) if not worker.stale]
+    routes, cap = json.dumps(load.waiting_routes(tx)), max(_MIN_COUNTED, _MAX_SCANNED // len(suspects))
+    stuck = []
+    for suspect in suspects:
+        rows = tx.rows(sql("failures_due"), (routes, compute_share_id(suspect.tenant), now, cap + 1))
+        flows = sorted(map(_DueFlow._make, rows), key=lambda flow: flow.due_at)
+        overdue = [flow for flow in flows if flow.due_at <= now - STUCK_US]
+        due = sum(flow.due for flow in flows)
+        if not overdue or (reason := _confirm_reason(tx, now, suspect, due)) is None:
+            continue
+        if any(_could_start(tx, now, suspect.tenant, flow, workers, reason) for flow in overdue[:_MAX_FLOWS]):
+            since_at, seq = max(overdue[0].due_at, suspect.started_at), suspect.running_seq or overdue[0].seq
+            handlers = len({flow.handler for flow in flows})
+            stuck.append(StuckTenant(suspect.tenant, reason, Count(min(due, cap), due > cap), since_at, handlers, seq))
+    return stuck
+
+
+def _confirm_reason(tx: Tx, now: int, suspect: Suspect, due: int) -> StuckReason | None:
+    """Return the reason that a suspect is stuck, or None if it is only slow."""
+    if suspect.reason is StuckReason.PAUSED:
+        return suspect.reason
+    if suspect.reason is StuckReason.RATE:
+        return suspect.reason if due * suspect.interval_us >= _SLOW_DRAIN_US else None
+    usual_us = tx.rows(sql("failures_usual_duration"), (suspect.tenant, suspect.running_seq, _HISTORY))[0][0]
+    if now - suspect.started_at < 2 * (usual_us or 0):
+        return None
+    gate = gates.find(tx, now, Gate(GateKind.TENANT, suspect.tenant))
+    if gate is not None and load.is_gate_closed(gate, now):
+        return StuckReason.CONCURRENCY if gate.full and not gate.paused else None
+    return None if suspect.tenant == "default" else StuckReason.HANGING
+
+
+def _could_start(
+    tx: Tx, now: int, tenant: str, flow: _DueFlow, workers: Sequence[ListedWorker], reason: StuckReason
+) -> bool:
+    """Return whether a worker would run a flow's deliveries if the tenant itself were not blocked."""
+    serving = [worker for worker in workers if any(handler == flow.handler for handler, _ in worker.routes)]
+    if reason is StuckReason.HANGING:
+        serving = [worker for worker in serving if worker.leases < worker.slots]
+    return bool(serving) and not any(
+        gate.kind != GateKind.TENANT.label and load.is_gate_closed(gate, now)
+        for gate in gates.gates_for_delivery(tx, now, flow.handler, flow.destination, tenant)
+    )
