@@ -22,6 +22,7 @@ JOBS = {
     "checking disabled destinations",
     "reconciling held deliveries",
     "running replays",
+    "counting failures",
     "retention",
     "scheduling",
 }

@@ -317,6 +317,8 @@ def test_every_failing_destination_is_assessed(rig: ConsoleRig) -> None:
         enqueue(rig, 1, destination=f"service {number}")
     work(rig, BUG)
     assert [row.does for row in Overview(rig.app.ledger).destinations()] == [HealthLevel.FAILS] * 120
+    summary = Overview(rig.app.ledger).system_summary(HOUR, limit=50)
+    assert (len(summary.standings), summary.unlisted, summary.others) == (50, 70, 0)
 
 
 def test_metrics_keep_a_small_old_dead_letter_beside_larger_ones(
@@ -341,3 +343,20 @@ def test_metrics_keep_a_small_old_dead_letter_beside_larger_ones(
     metrics = {metric["name"]: metric for metric in json.loads(json.dumps(parse_metrics(text), allow_nan=False))}
     assert metrics.keys() == page.metrics.keys()
     assert metrics["redrive_open_dead_letters"]["samples"][-1]["labels"]["tenant"] == small
+
+
+def test_new_failure_is_added_to_the_snapshot_between_full_counts(
+    rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshot, "LIVE_LIMITS", snapshot.LIVE_LIMITS._replace(failed=4))
+    monkeypatch.setattr(snapshot, "_DUTY_CYCLE", 1e-6)
+    work(rig, FATAL, 6)
+    snapshot.refresh_snapshot(rig.app.ledger, threading.Event())
+    counted_at = rig.desk.now
+    for _ in range(2):
+        wait(rig, 11 * SECOND)
+        work(rig, FATAL, 5, handler="mail")
+        snapshot.refresh_snapshot(rig.app.ledger, threading.Event())
+    report = rig.app.failures.list()
+    assert (report.as_of_at, report.total, report.active) == (counted_at, 2, 2)
+    assert [(group.name, group.dead, group.more) for group in report.groups] == [("mail", 10, True), ("job", 6, False)]

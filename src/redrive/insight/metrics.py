@@ -200,6 +200,9 @@ def _add_delivery_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
 
 
 def _add_failure_metrics(page: _ExpositionBuilder, report: FailureReport) -> None:
+    def age_us(group: FailureGroup) -> int:
+        return max(report.as_of_at, group.last_seen_at) - group.first_seen_at  # a snapshot does not age by itself
+
     group_counts = {(total.kind, total.state): total.groups for total in report.totals}
     page.gauge(
         "redrive_failure_groups",
@@ -230,7 +233,7 @@ def _add_failure_metrics(page: _ExpositionBuilder, report: FailureReport) -> Non
     page.gauge(
         "redrive_failure_age_seconds",
         "Time since each current failure was first seen",
-        [(labels, (report.as_of_at - min(group.first_seen_at for group in groups)) / 1e6) for labels, groups in series],
+        [(labels, max(map(age_us, groups)) / 1e6) for labels, groups in series],
     )
     reportable = sum(total.groups for total in report.totals if total.state is not FailureState.RETRYING)
     page.gauge(

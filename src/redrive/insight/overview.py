@@ -6,8 +6,9 @@ All queries are bounded and use one snapshot. If a tenant is given, other tenant
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from operator import itemgetter
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import GateKind
@@ -16,7 +17,8 @@ from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
-from redrive.insight.failures.records import DestinationFailures, FailureState
+from redrive.insight.destination_state import Health, classify_health, read_blocks, summarize_failures
+from redrive.insight.failures.records import FailureState
 from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.situation import (
     DestinationSummary,
@@ -36,7 +38,6 @@ from redrive.ledger.stats import fleet, load
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tables import redrives
-from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 
 _SAMPLE: Final = 50
@@ -60,13 +61,16 @@ class Overview:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    def system_summary(self, window_us: int, *, tenant: str | None = None) -> SystemSummary:
-        """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds."""
+    def system_summary(self, window_us: int, *, tenant: str | None = None, limit: int | None = None) -> SystemSummary:
+        """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds.
+
+        ``limit`` is the maximum number of destinations in ``standings``.
+        """
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> SystemSummary:
             now = ledger_now(tx, estimate)
-            return _Snapshot(tx, now, tenant, now - window_us).system_summary()
+            return _Snapshot(tx, now, tenant, now - window_us).system_summary(limit)
 
         return self._ledger.read_sync(query)
 
@@ -79,7 +83,7 @@ class Overview:
             snapshot = _Snapshot(tx, now, tenant, now - window_us)
             return [
                 FailingDestination(health.destination, health.name, health.since_at)
-                for health in snapshot.ranked(snapshot.known)
+                for health in snapshot.summarize([row for row in snapshot.rank(snapshot.known) if row.has_problem])
                 if is_incident(health.destination, health.does, health.waits + health.total)
             ]
 
@@ -92,7 +96,7 @@ class Overview:
         def query(tx: Tx) -> tuple[DestinationSummary, ...]:
             snapshot = _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
             destination_ids = snapshot.known if only is None else [only]
-            return tuple(snapshot.destination_summaries(destination_ids))
+            return tuple(snapshot.summarize(snapshot.rank(destination_ids)))
 
         return self._ledger.read_sync(query)
 
@@ -141,15 +145,22 @@ class Overview:
         return self._ledger.read_sync(query)
 
 
-class _Block(NamedTuple):
-    """A destination's circuit breaker and rate-limiting state: a row of ``overview_blocked``."""
+class _Standing(NamedTuple):
+    """A destination's place in the ranking. This is cheaper to build than its summary."""
 
-    breaker: int
-    breaker_since_at: int | None
-    breaker_until_at: int
-    blocked_at: int | None
-    blocked_until_at: int
-    blocked_why: str | None
+    order: tuple[int, int, str]
+    destination: str
+    health: Health
+    waiting: int
+    has_problem: bool
+
+
+class _Effects(NamedTuple):
+    """Dead letters by destination that may have taken effect, that did, and that only received error responses."""
+
+    unknown: Counter[str]
+    applied: Counter[str]
+    error_responses: Counter[str]
 
 
 class _Snapshot:
@@ -160,11 +171,7 @@ class _Snapshot:
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
         self.rows = {row.destination_id: row for row in destinations_table.list_destinations(tx, tenant)}
         """The registered destinations, by ID."""
-        if tenant is None:
-            blocked_rows = tx.rows(sql("overview_blocked"), (now,))
-        else:
-            blocked_rows = tx.rows(sql("overview_blocked_tenant"), (now, tenant))
-        self.blocks = {row[0]: _Block._make(row[1:]) for row in blocked_rows}
+        self.blocks = read_blocks(tx, now, tenant)
         self.pauses = pauses.list_active(tx, now)
         self.paused = {pause.name: pause for pause in self.pauses if pause.kind == GateKind.DESTINATION.label}
         self.failures = CurrentFailures(tx, now, tenant)
@@ -184,7 +191,9 @@ class _Snapshot:
         self.newest: dict[str, int] = {}
         """The time of each destination's newest dead letter."""
         self.dead_letter_filter = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
+        self.dead_count = 0
         for group in search.count_dead(tx, self.dead_letter_filter):
+            self.dead_count += group.count
             by_category = self.dead.setdefault(group.destination, {})
             by_category[group.category] = by_category.get(group.category, 0) + group.count
             self.newest[group.destination] = max(self.newest.get(group.destination, 0), group.newest_at)
@@ -217,12 +226,15 @@ class _Snapshot:
         in_backoff = {dst_id for dst_id, failed in self.failed.items() if failed.waiting}
         return registered | in_backoff | self.dead.keys() | self.live.keys()
 
-    def system_summary(self) -> SystemSummary:
+    def system_summary(self, limit: int | None) -> SystemSummary:
         """Build the overview page's summary of the backlog, workers, pauses and unhealthy destinations."""
         from redrive.ledger.queries import search
 
-        destination_summaries = self.destination_summaries(self.known)
-        problems = [health for health in destination_summaries if health.does or health.total or health.backoff]
+        ranked = self.rank(self.known)
+        listed = [standing for standing in ranked if standing.has_problem][:limit]
+        others = [standing for standing in ranked if not standing.has_problem]
+        # Healthy destinations fill the rest of the sample, which gives the time of the last success.
+        destination_summaries = self.summarize(listed + others[: max(0, _MAX_SAMPLED - len(listed))])
         success_times = [
             health.answers.succeeded_at
             for health in destination_summaries
@@ -253,8 +265,10 @@ class _Snapshot:
             seen_at=min(heartbeat_times, default=None),
             pause=global_pause,
             unserved=unserved,
-            standings=tuple(problems),
-            others=len(self.known - {health.destination for health in problems} - {""}),
+            standings=tuple(destination_summaries[: len(listed)]),
+            unlisted=len(ranked) - len(others) - len(listed),
+            unlisted_dead=self.dead_count - sum(health.total for health in destination_summaries),
+            others=sum(bool(standing.destination) for standing in others),
             pauses=tuple(pause for pause in self.pauses if self._is_relevant(pause)),
             stuck=stuck,
             failures=failures,
@@ -323,54 +337,44 @@ class _Snapshot:
         has_deliveries = bool(self.tx.rows(sql("why_known"), (self.tenant,))[0][1])
         return count, False, None if oldest_at is None else self.now - oldest_at, running, has_deliveries, ()
 
-    def destination_summaries(self, destination_ids: Iterable[str]) -> list[DestinationSummary]:
-        """Return :meth:`ranked`, with counts of the dead letters that took effect or may have."""
+    def rank(self, destination_ids: Iterable[str]) -> list[_Standing]:
+        """Classify destinations and order them by health level, then by dead letters plus waiting deliveries."""
+        standings = []
+        for destination in destination_ids:
+            row, failed = self.rows.get(destination), self.failed.get(destination)
+            is_shared = self.tenant is not None and row is None  # so only the tenant's own failures are shown
+            pause = None if is_shared else self.paused.get(destination)
+            health = classify_health(self.now, row, pause, self.blocks.get(destination), failed)
+            backoff, waiting = 0 if failed is None else failed.waiting, self.live.get(destination, (0,))[0]
+            waiting = max(waiting, backoff) if self.is_truncated else waiting
+            dead = sum(self.dead[destination].values()) if destination in self.dead else 0
+            # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
+            order = (-min(health[0], HealthLevel.BREAKER), -dead - waiting, destination if row is None else row.name)
+            standings.append(_Standing(order, destination, health, waiting, bool(health[0] or dead or backoff)))
+        standings.sort(key=itemgetter(0))
+        return standings
+
+    def summarize(self, standings: Sequence[_Standing]) -> list[DestinationSummary]:
+        """Build the summaries of ranked destinations, with counts of the dead letters that took effect or may have."""
+        effects = self._count_effects()
+        summaries = [self._summarize_destination(standing, effects) for standing in standings]
+        return [*map(self._add_sample, summaries[:_MAX_SAMPLED]), *summaries[_MAX_SAMPLED:]]
+
+    def _count_effects(self) -> _Effects | None:
         from redrive.ledger.queries import search
 
-        results = self.ranked(destination_ids)
-        if sum(sum(counts.values()) for counts in self.dead.values()) <= _MAX_INSPECTED:
-            unknown_counts = _sum_by_destination(
-                search.count_dead(self.tx, replace(self.dead_letter_filter, ambiguous=True))
-            )
-            applied_counts = _sum_by_destination(search.count_dead(self.tx, self.dead_letter_filter, applied=True))
-            results = [
-                replace(health, in_doubt=unknown_counts[health.destination], applied=applied_counts[health.destination])
-                for health in results
-            ]
-            if unknown_counts:
-                error_filter = replace(self.dead_letter_filter, handler=WEBHOOK, ambiguous=True, response_lost=False)
-                error_counts = _sum_by_destination(search.count_dead(self.tx, error_filter))
-                results = [replace(health, error_responses=error_counts[health.destination]) for health in results]
-        return results
-
-    def ranked(self, destination_ids: Iterable[str]) -> list[DestinationSummary]:
-        """Return the health of the given destinations, worst first.
-
-        The order is by health level (``does``), then by dead letters (``total``) plus waiting deliveries (``waits``).
-        """
-        results = [self._summarize_destination(destination) for destination in destination_ids]
-        # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
-        results.sort(
-            key=lambda health: (-min(health.does, HealthLevel.BREAKER), -health.total - health.waits, health.name)
+        if self.dead_count > _MAX_INSPECTED:
+            return None
+        unknown = _sum_by_destination(search.count_dead(self.tx, replace(self.dead_letter_filter, ambiguous=True)))
+        applied = _sum_by_destination(search.count_dead(self.tx, self.dead_letter_filter, applied=True))
+        error_filter = replace(self.dead_letter_filter, handler=WEBHOOK, ambiguous=True, response_lost=False)
+        return _Effects(
+            unknown, applied, _sum_by_destination(search.count_dead(self.tx, error_filter) if unknown else ())
         )
-        return [*map(self._add_sample, results[:_MAX_SAMPLED]), *results[_MAX_SAMPLED:]]
 
-    def _summarize_destination(self, destination: str) -> DestinationSummary:
-        """Summarize one destination's health and backlog."""
+    def _summarize_destination(self, standing: _Standing, effects: _Effects | None) -> DestinationSummary:
+        destination, (status, since, until, reason) = standing.destination, standing.health
         row, failed = self.rows.get(destination), self.failed.get(destination)
-        waiting, running = self.live.get(destination, (0, 0))
-        status, since, until, reason = self._classify_health(destination, row, failed)
-        responses = None
-        if failed is not None:
-            responses = ResponseSummary(
-                looked=0,
-                succeeded_at=failed.succeeded_at,
-                failing_since_at=failed.since_at if failed.state is FailureState.FAILING else None,
-                last_failure_at=failed.last_at,
-                category=failed.category,
-                status=failed.status,
-                workers=0,
-            )
         return DestinationSummary(
             destination=destination,
             name=row.name if row is not None else destination,
@@ -380,13 +384,16 @@ class _Snapshot:
             until_at=until,
             why=reason,
             changed_at=None if row is None else row.updated_at,
-            answers=responses,
-            waits=max(waiting, failed.waiting) if failed is not None and self.is_truncated else waiting,
-            running=running,
+            answers=None if failed is None else summarize_failures(failed),
+            waits=standing.waiting,
+            running=self.live.get(destination, (0, 0))[1],
             more=self.is_truncated,
             dead=self.dead.get(destination, {}),
             newest_dead_at=self.newest.get(destination),
             tested_at=None if failed is None else failed.tested_at,
+            in_doubt=None if effects is None else effects.unknown.get(destination, 0),
+            applied=0 if effects is None else effects.applied.get(destination, 0),
+            error_responses=0 if effects is None else effects.error_responses.get(destination, 0),
             failure_state=None if failed is None else failed.state,
             backoff=0 if failed is None else failed.waiting,
             partial=failed is not None and failed.partial,
@@ -402,29 +409,14 @@ class _Snapshot:
         if health.answers is None:
             return replace(health, answers=replace(sample, failing_since_at=None))
         succeeded_at = sample.succeeded_at or (None if health.tenant is None else health.answers.succeeded_at)
-        measured = {"looked": sample.looked, "workers": sample.workers, "succeeded_at": succeeded_at}
-        return replace(health, answers=replace(health.answers, **measured, most_us=sample.most_us))
-
-    def _classify_health(
-        self, destination: str, row: DestinationRow | None, failed: DestinationFailures | None
-    ) -> tuple[HealthLevel, int | None, int | None, str | None]:
-        """Return a destination's health state, its start and end times, and its reason.
-
-        After a successful test, an open circuit breaker is ignored, because the next delivery will close it.
-        """
-        if row is not None and not row.enabled:
-            return HealthLevel.DISABLED, row.disabled_at, row.probe_at, row.disabled_why
-        is_shared = self.tenant is not None and row is None  # so only the tenant's own failures are shown
-        if not is_shared and (pause := self.paused.get(destination)) is not None:
-            return HealthLevel.PAUSED, pause.paused_at, pause.until_at, f"{pause.actor}: {pause.reason}"
-        block = self.blocks.get(destination)
-        if block is not None and block.breaker and (failed is None or failed.tested_at is None):
-            return HealthLevel.BREAKER, block.breaker_since_at, block.breaker_until_at, None
-        if failed is not None and failed.state is FailureState.FAILING:
-            return HealthLevel.FAILS, failed.since_at, None, None
-        if block is not None and block.blocked_until_at > self.now:
-            return HealthLevel.BLOCKED, block.blocked_at, block.blocked_until_at, block.blocked_why
-        return HealthLevel.WORKS, None, None, None
+        responses = replace(
+            health.answers,
+            looked=sample.looked,
+            workers=sample.workers,
+            succeeded_at=succeeded_at,
+            most_us=sample.most_us,
+        )
+        return replace(health, answers=responses)
 
 
 def _sum_by_destination(counts: Iterable[DeadLetterCount]) -> Counter[str]:

@@ -135,7 +135,7 @@ class SystemSummary(Record):
     standings: tuple[DestinationSummary, ...]
     """Destinations that are unhealthy or have a failed backlog, worst first."""
     others: int
-    """Number of destinations not in ``standings``."""
+    """Number of destinations that have no problem."""
     pauses: tuple[PauseView, ...] = ()
     """Active pauses of destinations, tenants, handlers and credential scopes."""
     stuck: StuckDelivery | None = None
@@ -152,6 +152,10 @@ class SystemSummary(Record):
     """Due deliveries that limits allow to start now. None in the view of one tenant."""
     failures: FailureReport | None = None
     """The most urgent current failures. ``Overview.system_summary`` always sets this."""
+    unlisted: int = 0
+    """Number of destinations with a problem that a limit kept out of ``standings``."""
+    unlisted_dead: int = 0
+    """Number of their dead letters in the time window."""
 
     @property
     def worst(self) -> DestinationSummary | None:
@@ -161,4 +165,4 @@ class SystemSummary(Record):
     @property
     def dead(self) -> int:
         """Number of dead letters in the time window."""
-        return sum(health.total for health in self.standings)
+        return sum(health.total for health in self.standings) + self.unlisted_dead

@@ -6,12 +6,14 @@ expires. Without one, they get a survey of part of the backlog, marked as incomp
 
 from __future__ import annotations
 
+import contextlib
 import json
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import fields, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Final, TypeVar
 
 from redrive.domain.gates import Gate, GateKind
@@ -27,10 +29,10 @@ from redrive.insight.failures.records import (
     FailureTotal,
     FailureTrend,
 )
-from redrive.insight.failures.survey import FailureSurvey, ScanLimits, survey_failures
+from redrive.insight.failures.survey import MAX_GROUPS, FailureSurvey, Reader, ScanLimits, survey_failures
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import pauses
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.stuck_tenants import StuckReason
 from redrive.ledger.tx import Tx
@@ -40,7 +42,7 @@ LIVE_LIMITS = ScanLimits(failed=2_000, scanned=20_000, groups=500, suspects=50)
 TENANT_LIMITS = ScanLimits(failed=5_000, scanned=20_000, groups=500, suspects=1)
 WORKER_LIMITS = ScanLimits(failed=1_000_000, scanned=5_000_000, groups=100_000, suspects=20_000)
 INTERVAL_S: Final = 10.0
-"""Shortest time between two snapshots."""
+"""Shortest time between two updates of the snapshot."""
 _DUTY_CYCLE: Final = 0.15
 """Largest share of the time that is spent on computing snapshots."""
 _GRACE_US: Final = 60 * SECOND
@@ -48,6 +50,7 @@ _GRACE_US: Final = 60 * SECOND
 _LONGEST_RUN_US: Final = 60 * SECOND
 """Time for which other workers wait for a snapshot that is being computed."""
 _JOB: Final = "failures"
+_COUNT_JOB: Final = "failures.count"
 _REPORT, _DESTINATIONS, _DEAD_LETTERS = "report.1", "destinations.1", "dead_letters.1"
 """The parts of a snapshot. Change the number with the format, since two releases can run side by side."""
 _STATES: Final = {state.value: state for state in FailureState}
@@ -139,30 +142,68 @@ def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> None:
             raise _Stopped
         return ledger.read_sync(run)
 
-    def postpone(tx: Tx, now: int, by_us: int) -> None:
-        tx.run(sql("failure_snapshot_postpone"), (_JOB, now + by_us - int(INTERVAL_S * SECOND)))
+    estimate = ledger.estimate()
+    with contextlib.suppress(_Stopped):
+        now = read(lambda tx: ledger_now(tx, estimate))
+        sample = survey_failures(read, now, LIVE_LIMITS).report
+        if sample.complete:
+            if read(lambda tx: tx.rows(sql("failure_snapshot_any"))):
+                ledger.transact_sync(lambda tx, now: tx.run(sql("failure_snapshot_delete")), "maintenance")
+        elif try_acquire_turn(ledger, _COUNT_JOB, _LONGEST_RUN_US / SECOND):
+            _store_snapshot(ledger, read, now)
+        else:
+            ledger.transact_sync(partial(_add_new_groups, sample=sample), "maintenance")
+
+
+def _store_snapshot(ledger: Ledger, read: Reader, as_of: int) -> None:
+    """Survey the whole backlog, store the result, and set the time of the next survey."""
+    started = time.monotonic()
+    try:
+        parts = _encode(survey_failures(read, as_of, WORKER_LIMITS))
+    except _Stopped:
+        release_turn(ledger, _COUNT_JOB)
+        raise
+    duration_us = int((time.monotonic() - started) * SECOND)
+    rest_us = int(duration_us / _DUTY_CYCLE) - duration_us
 
     def store(tx: Tx, now: int) -> None:
         expires_at = now + rest_us + duration_us + _GRACE_US
         tx.many(sql("failure_snapshot_write"), [(part, as_of, expires_at, body) for part, body in parts.items()])
-        postpone(tx, now, rest_us)
+        tx.run(sql("failure_snapshot_postpone"), (_COUNT_JOB, now + rest_us - _LONGEST_RUN_US))
 
-    estimate = ledger.estimate()
-    try:
-        as_of = read(lambda tx: ledger_now(tx, estimate))
-        if survey_failures(read, as_of, LIVE_LIMITS).report.complete:
-            if read(lambda tx: tx.rows(sql("failure_snapshot_any"))):
-                ledger.transact_sync(lambda tx, now: tx.run(sql("failure_snapshot_delete")), "maintenance")
-            return
-        ledger.transact_sync(lambda tx, now: postpone(tx, now, _LONGEST_RUN_US), "maintenance")
-        started = time.monotonic()
-        parts = _encode(survey_failures(read, as_of, WORKER_LIMITS))
-    except _Stopped:
-        ledger.transact_sync(lambda tx, now: postpone(tx, now, 0), "maintenance")
-        return
-    duration_us = int((time.monotonic() - started) * SECOND)
-    rest_us = max(int(INTERVAL_S * SECOND), int(duration_us / _DUTY_CYCLE)) - duration_us
     ledger.transact_sync(store, "maintenance")
+
+
+def _add_new_groups(tx: Tx, now: int, sample: FailureReport) -> None:
+    """Add the active groups of a bounded survey that the snapshot lacks, so that they do not wait for the next one.
+
+    Destination groups are added only if the snapshot lists all active ones, because otherwise they may not be new.
+    """
+    rows = tx.rows(sql("failure_snapshot_read"), (_REPORT, now))
+    if not rows:
+        return
+    report = _decode_report(json.loads(rows[0][0]), MAX_GROUPS)
+    groups = {group.id: group for group in report.groups}
+    totals = Counter({(total.kind, total.state): total.groups for total in report.totals})
+    lists_all = report.active == sum(group.state.is_active for group in report.groups)
+    added = []
+    for group in sample.groups:
+        known = groups.get(group.id)
+        is_counted = known is not None and not known.more and known.state is not FailureState.RETRYING
+        if not group.state.is_active or is_counted or (group.kind is FailureKind.DESTINATION and not lists_all):
+            continue
+        if known is not None:
+            totals[known.kind, groups.pop(known.id).state] -= 1
+        totals[group.kind, group.state] += 1
+        added.append(replace(group, first_seen_at=min(group.first_seen_at, (known or group).first_seen_at)))
+    if added:
+        report = replace(
+            report,
+            total=totals.total(),
+            totals=tuple(FailureTotal(*key, size) for key, size in totals.items() if size),
+            groups=(*added, *groups.values())[:MAX_GROUPS],
+        )
+        tx.run(sql("failure_snapshot_amend"), (_REPORT, _to_json(report)))
 
 
 def _encode(survey: FailureSurvey) -> dict[str, str]:
@@ -171,7 +212,11 @@ def _encode(survey: FailureSurvey) -> dict[str, str]:
         _DESTINATIONS: (survey.destinations, survey.report.complete),
         _DEAD_LETTERS: (survey.dead_letters, survey.omitted),
     }
-    return {part: json.dumps(value, separators=(",", ":"), default=_record_fields) for part, value in parts.items()}
+    return {part: _to_json(value) for part, value in parts.items()}
+
+
+def _to_json(value: object) -> str:
+    return json.dumps(value, separators=(",", ":"), default=_record_fields)
 
 
 def _record_fields(record: Any) -> dict[str, Any]:

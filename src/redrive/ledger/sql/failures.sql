@@ -388,6 +388,10 @@ SELECT body FROM {schema}.failure_snapshot WHERE part = $1::text AND computed_at
 INSERT INTO {schema}.failure_snapshot (part, computed_at, expires_at, body) VALUES ($1::text, $2::bigint, $3::bigint, $4::text)
 ON CONFLICT (part) DO UPDATE SET computed_at = excluded.computed_at, expires_at = excluded.expires_at, body = excluded.body
 
+-- name: failure_snapshot_amend
+-- $1 part $2 body
+UPDATE {schema}.failure_snapshot SET body = $2::text WHERE part = $1::text
+
 -- name: failure_snapshot_any
 SELECT 1 FROM {schema}.failure_snapshot LIMIT 1
 
