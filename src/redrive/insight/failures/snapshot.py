@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import fields, replace
-from functools import cached_property, partial
+from functools import cached_property
 from typing import Any, Final, TypeVar
 
 from redrive.domain.gates import Gate, GateKind
@@ -152,7 +152,7 @@ def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> None:
         elif try_acquire_turn(ledger, _COUNT_JOB, _LONGEST_RUN_US / SECOND):
             _store_snapshot(ledger, read, now)
         else:
-            ledger.transact_sync(partial(_add_new_groups, sample=sample), "maintenance")
+            _add_new_groups(ledger, sample)
 
 
 def _store_snapshot(ledger: Ledger, read: Reader, as_of: int) -> None:
@@ -174,12 +174,12 @@ def _store_snapshot(ledger: Ledger, read: Reader, as_of: int) -> None:
     ledger.transact_sync(store, "maintenance")
 
 
-def _add_new_groups(tx: Tx, now: int, sample: FailureReport) -> None:
+def _add_new_groups(ledger: Ledger, sample: FailureReport) -> None:
     """Add the active groups of a bounded survey that the snapshot lacks, so that they do not wait for the next one.
 
     Destination groups are added only if the snapshot lists all active ones, because otherwise they may not be new.
     """
-    rows = tx.rows(sql("failure_snapshot_read"), (_REPORT, now))
+    rows = ledger.read_sync(lambda tx: tx.rows(sql("failure_snapshot_read"), (_REPORT, sample.now_at)))
     if not rows:
         return
     report = _decode_report(json.loads(rows[0][0]), MAX_GROUPS)
@@ -203,7 +203,8 @@ def _add_new_groups(tx: Tx, now: int, sample: FailureReport) -> None:
             totals=tuple(FailureTotal(*key, size) for key, size in totals.items() if size),
             groups=(*added, *groups.values())[:MAX_GROUPS],
         )
-        tx.run(sql("failure_snapshot_amend"), (_REPORT, _to_json(report)))
+        params = (_REPORT, _to_json(report), report.as_of_at)
+        ledger.transact_sync(lambda tx, now: tx.run(sql("failure_snapshot_amend"), params), "maintenance")
 
 
 def _encode(survey: FailureSurvey) -> dict[str, str]:

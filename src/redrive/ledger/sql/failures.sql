@@ -389,8 +389,8 @@ INSERT INTO {schema}.failure_snapshot (part, computed_at, expires_at, body) VALU
 ON CONFLICT (part) DO UPDATE SET computed_at = excluded.computed_at, expires_at = excluded.expires_at, body = excluded.body
 
 -- name: failure_snapshot_amend
--- $1 part $2 body
-UPDATE {schema}.failure_snapshot SET body = $2::text WHERE part = $1::text
+-- Replace a part, unless a newer snapshot has been stored. $1 part $2 body $3 computed at
+UPDATE {schema}.failure_snapshot SET body = $2::text WHERE part = $1::text AND computed_at = $3::bigint
 
 -- name: failure_snapshot_any
 SELECT 1 FROM {schema}.failure_snapshot LIMIT 1
