@@ -355,11 +355,12 @@ def test_scrape_runs_a_constant_number_of_statements(harness: LedgerHarness, mon
         return original_read(recording_query)
 
     monkeypatch.setattr(harness.ledger, "read_sync", recording_read)
+    run_delivery(harness, REFUSED, destination="d")  # one failure group, which the later failures join
     run_delivery(harness, OK, destination="d")
     statements.clear()
     scrape(harness)
     baseline = list(statements)
-    assert len(baseline) <= 40
+    assert len(baseline) <= 50
     for number in range(30):
         run_delivery(harness, REFUSED if number % 2 else OK, destination=f"d{number}", tenant=f"t{number}")
     statements.clear()
