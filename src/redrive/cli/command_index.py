@@ -42,6 +42,7 @@ SECTIONS: Final = {
     },
     "Monitor and troubleshoot": {
         "status": CommandEntry("status", "Show overall health, delivery counts, queues and workers."),
+        "failures": CommandEntry("failures", "List current failures by handler, destination or tenant, and by cause."),
         "why": CommandEntry("why", "Explain why deliveries are not running."),
         "delivery": CommandEntry("delivery", "List, inspect, hold or cancel deliveries."),
         "timeline": CommandEntry("timeline", "Show the history of a delivery, event, destination or replay."),

@@ -84,6 +84,10 @@ def list_destinations(visit: UserContext) -> Response:
     )
     total_text = "" if parts else f" of {plural(len(destinations), 'destination')}"
     parts += [f"{blocked_count}{total_text} {'is' if blocked_count == 1 else 'are'} blocked"] if blocked_count else []
+    if retrying_count := sum(not health.does and health.backoff > 0 for health in destinations):
+        parts.append(f"{retrying_count} {'has' if retrying_count == 1 else 'have'} deliveries in backoff")
+    if unassessed_count := sum(not (health.does or health.backoff or health.assessed) for health in destinations):
+        parts.append(f"{unassessed_count} not assessed")
     return visit.page(
         "destinations.html",
         "destinations",
@@ -267,13 +271,22 @@ def _headline(visit: UserContext, health: DestinationSummary, test_result: LastT
         )
     if health.does is HealthLevel.FAILS and health.answers is not None:
         lead = f"The destination {describe_failure(health.answers.category, health.answers.status)}. {backlog_text}"
-        return Headline("dead", "bad", f"Every attempt{since} has failed", lead)
+        return Headline(
+            "dead",
+            "bad",
+            f"Some deliveries have failed{since}" if health.partial else f"Every attempt{since} has failed",
+            lead,
+        )
     if health.does is HealthLevel.BLOCKED:
         until = "" if health.until_at is None else f" until {format_minute(health.until_at, now)}"
         return Headline("wait", "warn", f"The receiver is rate limiting us{until}", backlog_text)
     if health.tested_at is not None:
         title = f"Recovered: the test at {clock(health.tested_at, now)} succeeded"
         return Headline("ok", "off", title, f"{backlog_text} Dead letters are sent only if you replay them.")
+    if health.backoff:
+        return Headline("wait", "warn", f"{plural(health.backoff, 'delivery')} in backoff after failing", backlog_text)
+    if not health.assessed:
+        return Headline("todo", "", "Not assessed: the backlog is too large to examine here", backlog_text)
     responses = health.answers
     if responses is None or responses.succeeded_at is None:
         return Headline("todo", "", "No recent successful deliveries", backlog_text)

@@ -75,7 +75,7 @@ def show(visit: UserContext) -> Response:
     """Render the overview page, which leads with the main problem and the least healthy destination (``worst``)."""
     since = visit.param("since") or "3h"
     overview = Overview(visit.app.ledger)
-    summary = overview.system_summary(duration_us(since, "since"), tenant=visit.tenant)
+    summary = overview.system_summary(duration_us(since, "since"), tenant=visit.tenant, limit=50)
     worst, chart, explained_pauses = summary.worst, None, set()
     responses = worst.answers if worst is not None else None
     if summary.cause is OverallStatus.FAILING and worst is not None and responses is not None:
@@ -164,10 +164,15 @@ def status_badge(standing: DestinationSummary) -> Badge:
     """Return the badge for a destination's health level (``does``), or a special one if it rejects requests."""
     if (
         standing.does is HealthLevel.FAILS
+        and not standing.partial
         and standing.answers is not None
         and standing.answers.category in REJECTION_CATEGORIES
     ):
         return REJECTING_BADGE
+    if standing.does is HealthLevel.WORKS and standing.backoff:
+        return Badge("wait", "warn", "recovering" if standing.failure_state == "recovered" else "retrying")
+    if standing.does is HealthLevel.WORKS and not standing.assessed:
+        return Badge("todo", "", "not assessed")
     return HEALTH_BADGES[standing.does]
 
 
