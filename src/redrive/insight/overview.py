@@ -6,16 +6,20 @@ All queries are bounded and use one snapshot. If a tenant is given, other tenant
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import Final
+from operator import itemgetter
+from typing import Final, NamedTuple
 
-from redrive.domain.gates import Breaker, GateKind
+from redrive.domain.gates import GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
+from redrive.insight.destination_state import Health, classify_health, read_blocks, summarize_failures
+from redrive.insight.failures.records import FailureState
+from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.situation import (
     DestinationSummary,
     FailingDestination,
@@ -26,9 +30,7 @@ from redrive.insight.situation import (
 )
 from redrive.insight.stuck import STUCK_AFTER_US, find_stuck_delivery, handlers_without_worker
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import gates, pauses
-from redrive.ledger.limits.gates import GateView
-from redrive.ledger.limits.pauses import gate_of
+from redrive.ledger.limits import pauses
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import NONE, Count, DeadLetterCount, PauseView
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
@@ -36,19 +38,16 @@ from redrive.ledger.stats import fleet, load
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tables import redrives
-from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 
 _SAMPLE: Final = 50
-"""Number of newest deliveries sampled to assess a destination's health."""
-_BACKLOG_SAMPLE: Final = 500
-"""Larger sample size, used when the newest deliveries have not been attempted yet."""
+"""Number of newest deliveries sampled for a destination's attempt duration and last success."""
 _HISTORY: Final = 3_000
 """Number of deliveries sampled for a history chart."""
-_MAX_ASSESSED: Final = 100
-"""Maximum number of destinations assessed. Those with the most dead and waiting deliveries come first."""
-_MAX_RECHECKED: Final = 2
-"""Number of worst destinations that are reassessed with the larger history sample."""
+_MAX_SAMPLED: Final = 50
+"""Number of destinations, worst first, whose attempts are sampled. Health does not depend on the sample."""
+_MAX_FAILURES: Final = 50
+"""Number of failure groups in a summary."""
 _MAX_INSPECTED: Final = 5_000
 """Above this many dead letters, unknown outcomes are not counted, because each dead letter must be inspected."""
 _MAX_COUNT: Final = 10_000
@@ -62,13 +61,16 @@ class Overview:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    def system_summary(self, window_us: int, *, tenant: str | None = None) -> SystemSummary:
-        """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds."""
+    def system_summary(self, window_us: int, *, tenant: str | None = None, limit: int | None = None) -> SystemSummary:
+        """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds.
+
+        ``limit`` is the maximum number of destinations in ``standings``.
+        """
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> SystemSummary:
             now = ledger_now(tx, estimate)
-            return _Snapshot(tx, now, tenant, now - window_us).system_summary()
+            return _Snapshot(tx, now, tenant, now - window_us).system_summary(limit)
 
         return self._ledger.read_sync(query)
 
@@ -78,10 +80,10 @@ class Overview:
 
         def query(tx: Tx) -> list[FailingDestination]:
             now = ledger_now(tx, estimate)
-            snapshot = _Snapshot(tx, now, tenant, now - window_us, count_dead=_count_recent_dead)
+            snapshot = _Snapshot(tx, now, tenant, now - window_us)
             return [
                 FailingDestination(health.destination, health.name, health.since_at)
-                for health in snapshot.ranked(snapshot.known)
+                for health in snapshot.summarize([row for row in snapshot.rank(snapshot.known) if row.has_problem])
                 if is_incident(health.destination, health.does, health.waits + health.total)
             ]
 
@@ -94,7 +96,7 @@ class Overview:
         def query(tx: Tx) -> tuple[DestinationSummary, ...]:
             snapshot = _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
             destination_ids = snapshot.known if only is None else [only]
-            return tuple(snapshot.destination_summaries(destination_ids))
+            return tuple(snapshot.summarize(snapshot.rank(destination_ids)))
 
         return self._ledger.read_sync(query)
 
@@ -143,34 +145,43 @@ class Overview:
         return self._ledger.read_sync(query)
 
 
-def _count_dead(tx: Tx, filters: DeadLetterFilter) -> list[DeadLetterCount]:
-    from redrive.ledger.queries import search
+class _Standing(NamedTuple):
+    """A destination's place in the ranking. This is cheaper to build than its summary."""
 
-    return search.count_dead(tx, filters)
+    order: tuple[int, int, str]
+    destination: str
+    health: Health
+    waiting: int
+    has_problem: bool
 
 
-def _count_recent_dead(tx: Tx, filters: DeadLetterFilter) -> list[DeadLetterCount]:
-    """Count by ``since`` and ``tenant`` only. Static SQL spares ``redrive status`` the import of SQLAlchemy."""
-    return [DeadLetterCount(*row) for row in tx.rows(sql("overview_recent_dead"), (filters.since or 0, filters.tenant))]
+class _Effects(NamedTuple):
+    """Dead letters by destination that may have taken effect, that did, and that only received error responses."""
+
+    unknown: Counter[str]
+    applied: Counter[str]
+    error_responses: Counter[str]
 
 
 class _Snapshot:
-    def __init__(
-        self,
-        tx: Tx,
-        now: int,
-        tenant: str | None,
-        since: int,
-        only: str | None = None,
-        count_dead: Callable[[Tx, DeadLetterFilter], list[DeadLetterCount]] = _count_dead,
-    ) -> None:
-        """Read the destinations, limits, pauses and delivery counts that the overview page is computed from."""
+    def __init__(self, tx: Tx, now: int, tenant: str | None, since: int, only: str | None = None) -> None:
+        """Read the destinations, failures, pauses and delivery counts that the overview page is computed from."""
+        from redrive.ledger.queries import search
+
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
         self.rows = {row.destination_id: row for row in destinations_table.list_destinations(tx, tenant)}
         """The registered destinations, by ID."""
-        self.gates = {view.name: view for view in gates.list_gates(tx, now) if view.kind == GateKind.DESTINATION.label}
-        """Each destination's limits and circuit breaker state."""
+        self.blocks = read_blocks(tx, now, tenant)
         self.pauses = pauses.list_active(tx, now)
+        self.paused = {pause.name: pause for pause in self.pauses if pause.kind == GateKind.DESTINATION.label}
+        self.failures = CurrentFailures(tx, now, tenant)
+        self.failed, self.is_assessed = self.failures.destinations()
+        """The failed backlog by destination, and whether all of it was examined."""
+        self.stored_assessed = False
+        """Whether a worker's snapshot completes ``failed`` for the tenant's registered destinations."""
+        if not self.is_assessed and tenant is not None and (stored := self.failures.stored_destinations()):
+            self.failed = self.failed | {name: failed for name, failed in stored[0].items() if name in self.rows}
+            self.stored_assessed = stored[1]
         owner_tenant = self.rows[only].tenant if only in self.rows else tenant
         self.live, self.is_truncated = self._count_all() if owner_tenant is None else self._count_tenant(owner_tenant)
         """The (waiting, running) counts by destination, and whether counting stopped early."""
@@ -180,7 +191,9 @@ class _Snapshot:
         self.newest: dict[str, int] = {}
         """The time of each destination's newest dead letter."""
         self.dead_letter_filter = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
-        for group in count_dead(tx, self.dead_letter_filter):
+        self.dead_count = 0
+        for group in search.count_dead(tx, self.dead_letter_filter):
+            self.dead_count += group.count
             by_category = self.dead.setdefault(group.destination, {})
             by_category[group.category] = by_category.get(group.category, 0) + group.count
             self.newest[group.destination] = max(self.newest.get(group.destination, 0), group.newest_at)
@@ -209,14 +222,19 @@ class _Snapshot:
     @property
     def known(self) -> set[str]:
         """Destinations that are registered or have dead or unfinished deliveries."""
-        return {dst_id for dst_id, row in self.rows.items() if not row.removed} | self.dead.keys() | self.live.keys()
+        registered = {dst_id for dst_id, row in self.rows.items() if not row.removed}
+        in_backoff = {dst_id for dst_id, failed in self.failed.items() if failed.waiting}
+        return registered | in_backoff | self.dead.keys() | self.live.keys()
 
-    def system_summary(self) -> SystemSummary:
+    def system_summary(self, limit: int | None) -> SystemSummary:
         """Build the overview page's summary of the backlog, workers, pauses and unhealthy destinations."""
         from redrive.ledger.queries import search
 
-        destination_summaries = self.destination_summaries(self.known)
-        problems = [health for health in destination_summaries if health.does or health.total]
+        ranked = self.rank(self.known)
+        listed = [standing for standing in ranked if standing.has_problem][:limit]
+        others = [standing for standing in ranked if not standing.has_problem]
+        # Healthy destinations fill the rest of the sample, which gives the time of the last success.
+        destination_summaries = self.summarize(listed + others[: max(0, _MAX_SAMPLED - len(listed))])
         success_times = [
             health.answers.succeeded_at
             for health in destination_summaries
@@ -229,6 +247,11 @@ class _Snapshot:
         due, has_blocked, oldest_due_us, running, has_deliveries, unserved = self._summarize_work(global_backlog)
         # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
         may_be_stuck = due.count > 0 and (has_blocked or (oldest_due_us or 0) >= STUCK_AFTER_US)
+        stuck = find_stuck_delivery(self.tx, self.now, self.tenant) if may_be_stuck else None
+        failures = self.failures.report(_MAX_FAILURES)
+        stuck_tenants = [group.name for group in failures.groups if group.state is FailureState.STUCK]
+        if stuck is None and stuck_tenants:
+            stuck = find_stuck_delivery(self.tx, self.now, stuck_tenants[0], after_us=0)
         summary = SystemSummary(
             now_at=self.now,
             since_at=self.since,
@@ -242,10 +265,13 @@ class _Snapshot:
             seen_at=min(heartbeat_times, default=None),
             pause=global_pause,
             unserved=unserved,
-            standings=tuple(problems),
-            others=len(self.known - {health.destination for health in problems} - {""}),
+            standings=tuple(destination_summaries[: len(listed)]),
+            unlisted=len(ranked) - len(others) - len(listed),
+            unlisted_dead=self.dead_count - sum(health.total for health in destination_summaries),
+            others=sum(bool(standing.destination) for standing in others),
             pauses=tuple(pause for pause in self.pauses if self._is_relevant(pause)),
-            stuck=find_stuck_delivery(self.tx, self.now, self.tenant) if may_be_stuck else None,
+            stuck=stuck,
+            failures=failures,
             accepted_at=self._latest_enqueue_time(),
             delivered_at=max(success_times, default=None),
             unreleased=not live_workers and self._replay_running(),
@@ -311,85 +337,44 @@ class _Snapshot:
         has_deliveries = bool(self.tx.rows(sql("why_known"), (self.tenant,))[0][1])
         return count, False, None if oldest_at is None else self.now - oldest_at, running, has_deliveries, ()
 
-    def destination_summaries(self, destination_ids: Iterable[str]) -> list[DestinationSummary]:
-        """Return :meth:`ranked`, with counts of the dead letters that took effect or may have."""
+    def rank(self, destination_ids: Iterable[str]) -> list[_Standing]:
+        """Classify destinations and order them by health level, then by dead letters plus waiting deliveries."""
+        standings = []
+        for destination in destination_ids:
+            row, failed = self.rows.get(destination), self.failed.get(destination)
+            is_shared = self.tenant is not None and row is None  # so only the tenant's own failures are shown
+            pause = None if is_shared else self.paused.get(destination)
+            health = classify_health(self.now, row, pause, self.blocks.get(destination), failed)
+            backoff, waiting = 0 if failed is None else failed.waiting, self.live.get(destination, (0,))[0]
+            waiting = max(waiting, backoff) if self.is_truncated else waiting
+            dead = sum(self.dead[destination].values()) if destination in self.dead else 0
+            # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
+            order = (-min(health[0], HealthLevel.BREAKER), -dead - waiting, destination if row is None else row.name)
+            standings.append(_Standing(order, destination, health, waiting, bool(health[0] or dead or backoff)))
+        standings.sort(key=itemgetter(0))
+        return standings
+
+    def summarize(self, standings: Sequence[_Standing]) -> list[DestinationSummary]:
+        """Build the summaries of ranked destinations, with counts of the dead letters that took effect or may have."""
+        effects = self._count_effects()
+        summaries = [self._summarize_destination(standing, effects) for standing in standings]
+        return [*map(self._add_sample, summaries[:_MAX_SAMPLED]), *summaries[_MAX_SAMPLED:]]
+
+    def _count_effects(self) -> _Effects | None:
         from redrive.ledger.queries import search
 
-        results = self.ranked(destination_ids)
-        if sum(sum(counts.values()) for counts in self.dead.values()) <= _MAX_INSPECTED:
-            unknown_counts = _sum_by_destination(
-                search.count_dead(self.tx, replace(self.dead_letter_filter, ambiguous=True))
-            )
-            applied_counts = _sum_by_destination(search.count_dead(self.tx, self.dead_letter_filter, applied=True))
-            results = [
-                replace(health, in_doubt=unknown_counts[health.destination], applied=applied_counts[health.destination])
-                for health in results
-            ]
-            if unknown_counts:
-                error_filter = replace(self.dead_letter_filter, handler=WEBHOOK, ambiguous=True, response_lost=False)
-                error_counts = _sum_by_destination(search.count_dead(self.tx, error_filter))
-                results = [replace(health, error_responses=error_counts[health.destination]) for health in results]
-        return results
-
-    def ranked(self, destination_ids: Iterable[str]) -> list[DestinationSummary]:
-        """Return the health of the given destinations, worst first.
-
-        The order is by health level (``does``), then by dead letters (``total``) plus waiting deliveries (``waits``).
-        """
-        ordered_ids = sorted(
-            destination_ids,
-            key=lambda dst_id: (-sum(self.dead.get(dst_id, {}).values()), -self.live.get(dst_id, (0,))[0], dst_id),
+        if self.dead_count > _MAX_INSPECTED:
+            return None
+        unknown = _sum_by_destination(search.count_dead(self.tx, replace(self.dead_letter_filter, ambiguous=True)))
+        applied = _sum_by_destination(search.count_dead(self.tx, self.dead_letter_filter, applied=True))
+        error_filter = replace(self.dead_letter_filter, handler=WEBHOOK, ambiguous=True, response_lost=False)
+        return _Effects(
+            unknown, applied, _sum_by_destination(search.count_dead(self.tx, error_filter) if unknown else ())
         )
-        results = [
-            self._assess_destination(dst_id, assess=index < _MAX_ASSESSED) for index, dst_id in enumerate(ordered_ids)
-        ]
-        # A longer history can show that one of the worst has recovered, which moves another up.
-        rechecked: set[str] = set()
-        while True:
-            # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
-            results.sort(
-                key=lambda health: (-min(health.does, HealthLevel.BREAKER), -health.total - health.waits, health.name)
-            )
-            worst_ids = {health.destination for health in results[:_MAX_RECHECKED]} - rechecked
-            if not worst_ids:
-                return results
-            results = [self._recheck(health) if health.destination in worst_ids else health for health in results]
-            rechecked |= worst_ids
 
-    def _recheck(self, health: DestinationSummary) -> DestinationSummary:
-        """Reassess a failing destination with a larger sample, which includes the first failure and older retries."""
-        # Skip a destination that is not failing, or whose attempts were not sampled.
-        if health.does < HealthLevel.BREAKER or health.answers is None:
-            return health
-        return self._assess_destination(health.destination, assess=True, deliveries=_HISTORY)
-
-    def _assess_destination(self, destination: str, *, assess: bool, deliveries: int = _SAMPLE) -> DestinationSummary:
-        """Summarize one destination's health and backlog, sampling its recent attempts if ``assess`` is set."""
-        row, gate = self.rows.get(destination), self.gates.get(destination)
-        # Tenants can share an unregistered destination, so its attempts are hidden from a single tenant.
-        should_sample = assess and (self.tenant is None or row is not None)
-        waiting, running = self.live.get(destination, (0, 0))
-        responses = (
-            destination_health.summarize_attempts(
-                destination_health.recent_attempts(self.tx, destination, deliveries, 0)
-            )
-            if should_sample
-            else None
-        )
-        if (
-            responses is not None
-            and waiting
-            and deliveries < _BACKLOG_SAMPLE
-            and responses.looked < destination_health.FAILURE_STREAK
-        ):
-            # The newest deliveries have not been attempted yet, so sample older ones too.
-            responses = destination_health.summarize_attempts(
-                destination_health.recent_attempts(self.tx, destination, _BACKLOG_SAMPLE, 0)
-            )
-        tested_at = None if row is None or responses is None else self._recovered_at(destination, responses)
-        status, since, until, reason = self._classify_health(
-            destination, row, gate, responses, has_recovered=tested_at is not None
-        )
+    def _summarize_destination(self, standing: _Standing, effects: _Effects | None) -> DestinationSummary:
+        destination, (status, since, until, reason) = standing.destination, standing.health
+        row, failed = self.rows.get(destination), self.failed.get(destination)
         return DestinationSummary(
             destination=destination,
             name=row.name if row is not None else destination,
@@ -399,53 +384,39 @@ class _Snapshot:
             until_at=until,
             why=reason,
             changed_at=None if row is None else row.updated_at,
-            answers=responses,
-            waits=waiting,
-            running=running,
+            answers=None if failed is None else summarize_failures(failed),
+            waits=standing.waiting,
+            running=self.live.get(destination, (0, 0))[1],
             more=self.is_truncated,
             dead=self.dead.get(destination, {}),
             newest_dead_at=self.newest.get(destination),
-            tested_at=tested_at,
+            tested_at=None if failed is None else failed.tested_at,
+            in_doubt=None if effects is None else effects.unknown.get(destination, 0),
+            applied=0 if effects is None else effects.applied.get(destination, 0),
+            error_responses=0 if effects is None else effects.error_responses.get(destination, 0),
+            failure_state=None if failed is None else failed.state,
+            backoff=0 if failed is None else failed.waiting,
+            partial=failed is not None and failed.partial,
+            assessed=self.is_assessed or (self.stored_assessed and row is not None),
         )
 
-    def _recovered_at(self, destination: str, responses: ResponseSummary) -> int | None:
-        """Return the time of the last test, if it succeeded after the last failure and configuration change."""
-        if responses.failing_since_at is None or responses.last_failure_at is None:
-            return None
-        last_test = destinations_table.last_test(self.tx, destination, responses.last_failure_at)
-        if last_test is None or not last_test.works:
-            return None
-        later_changes = self.tx.rows(sql("audit_newest"), (destination, "destination.change", last_test.at))
-        return None if later_changes else last_test.at
-
-    def _classify_health(
-        self,
-        destination: str,
-        row: DestinationRow | None,
-        gate: GateView | None,
-        responses: ResponseSummary | None,
-        *,
-        has_recovered: bool,
-    ) -> tuple[HealthLevel, int | None, int | None, str | None]:
-        """Return a destination's health state, its start and end times, and its reason.
-
-        ``has_recovered`` means that a test succeeded. Earlier failures are then ignored, as is an open
-        circuit breaker, which the next delivery will close.
-        """
-        if self.tenant is not None and row is None:  # possibly shared with other tenants, so hide its health
-            return HealthLevel.WORKS, None, None, None
-        if row is not None and not row.enabled:
-            return HealthLevel.DISABLED, row.disabled_at, row.probe_at, row.disabled_why
-        for pause in self.pauses:
-            if gate_of(pause) == (GateKind.DESTINATION, destination):
-                return HealthLevel.PAUSED, pause.paused_at, pause.until_at, f"{pause.actor}: {pause.reason}"
-        if not has_recovered and gate is not None and gate.breaker != Breaker.CLOSED.label:
-            return HealthLevel.BREAKER, gate.breaker_since_at, gate.breaker_until_at, None
-        if not has_recovered and responses is not None and responses.failing_since_at is not None:
-            return HealthLevel.FAILS, responses.failing_since_at, None, None
-        if gate is not None and gate.blocked_until_at is not None:
-            return HealthLevel.BLOCKED, gate.blocked_at, gate.blocked_until_at, gate.blocked_why
-        return HealthLevel.WORKS, None, None, None
+    def _add_sample(self, health: DestinationSummary) -> DestinationSummary:
+        """Add the duration, last success and workers of a destination's recent attempts to its summary."""
+        if self.tenant is not None and health.tenant is None:  # tenants can share an unregistered destination
+            return health
+        attempts = destination_health.recent_attempts(self.tx, health.destination, _SAMPLE, 0)
+        sample = destination_health.summarize_attempts(attempts)
+        if health.answers is None:
+            return replace(health, answers=replace(sample, failing_since_at=None))
+        succeeded_at = sample.succeeded_at or (None if health.tenant is None else health.answers.succeeded_at)
+        responses = replace(
+            health.answers,
+            looked=sample.looked,
+            workers=sample.workers,
+            succeeded_at=succeeded_at,
+            most_us=sample.most_us,
+        )
+        return replace(health, answers=responses)
 
 
 def _sum_by_destination(counts: Iterable[DeadLetterCount]) -> Counter[str]:
