@@ -628,7 +628,6 @@ def test_plan_creation_enforces_role_and_tenant_limits(harness: LedgerHarness) -
     refused = [
         (acme, slow, ADA, "at most 1 "),
         (Selection(DeadLetterFilter(tenant="zoe")), Pacing(), ADA, "is 2/s"),
-        (Selection(), slow, ADA, "one tenant at a time"),
         (acme, slow, Actor("eve", Role.VIEWER), "a viewer cannot plan"),
         (acme, slow, Actor("zac", Role.ADMIN, tenants=frozenset({"zoe"})), "these tenants: zoe"),
     ]
@@ -644,6 +643,8 @@ def test_plan_creation_enforces_role_and_tenant_limits(harness: LedgerHarness) -
     assert preview.without_change(restart_counts=True) == []
     assert preview.without_change(restart_counts=False) == ["job"], "a script has to show more"
     assert plans.create(acme, reason="mended", pacing=slow).selected == 2
+    create_dead_letters(harness, "d")
+    assert Plans(harness.ledger).create(Selection(), reason="mended", actor=ADA, start=True).awaits_approval
 
 
 def test_error_for_a_replay_without_evidence_of_a_fix_names_the_handler_if_jobs_have_no_destination(

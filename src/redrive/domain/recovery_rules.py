@@ -134,6 +134,10 @@ class RecoveryRules:
         """Return whether a plan of ``count`` deliveries needs a second person's approval."""
         return self.approve_over is not None and count > self.approve_over
 
+    def needs_approval(self, count: int, tenant_count: int, role: Role) -> bool:
+        """Return whether a plan needs approval: because of its size, or because an operator mixes tenants in it."""
+        return self.needs_second(count) or (tenant_count > 1 and role < Role.APPROVER)
+
     def ceiling(self, role: Role) -> ReplayLimit | None:
         """Return the role's replay limits, or None if it is unlimited."""
         return self.approver if role is Role.APPROVER else None if role is Role.ADMIN else self.operator

@@ -175,6 +175,8 @@ class Plans:
     ) -> RedriveView:
         """Save a selection as a replay plan and return the plan.
 
+        The plan needs approval if it exceeds ``approve_over``, or if an operator's selection covers several tenants.
+
         Args:
             selection: Dead letters to replay, or a ``Resend`` of events.
             reason: Explanation for the audit log.
@@ -196,16 +198,16 @@ class Plans:
         pacing = pacing or Pacing()
         selection = self._ledger.read_sync(partial(_restrict_to_actor, selection=selection, actor=actor))
         preview = seen or self.preview(selection, actor=actor)
-        if not lookup.is_in_scope(actor, preview.tenants, preview.event_types) and preview.selected:
-            raise InvalidInput("seen must be a preview of the same selection", param="seen")
-        self._check_plan(selection, preview, pacing, actor)
+        check_plan(self._rules, selection, preview, pacing, actor)
         if start and not attended:
             check_fixed(preview.returning, lambda: preview.without_change(restart_counts=False))
         redrive_id = to_text("rdr", secrets.token_bytes(16))
 
         def begin(tx: Tx, now: int) -> int:
             tx.run(sql("redrive_abandon"), (now - _ABANDONED_AFTER_US,))
-            needs_approval = rules.effective_rules(tx, self._rules).needs_second(preview.selected)
+            needs_approval = rules.effective_rules(tx, self._rules).needs_approval(
+                preview.selected, len(preview.tenants), role_of(actor)
+            )
             selection_json = json.dumps(selection.as_dict())
             plan_columns = (
                 redrive_id,
@@ -249,45 +251,6 @@ class Plans:
             return redrives.get_replay(tx, redrive_id)
 
         return self._ledger.transact_sync(finish, "operator")
-
-    def _check_plan(self, selection: Selection | Resend, preview: PlanPreview, pacing: Pacing, actor: str) -> None:
-        """Raise if a replay plan is empty, exceeds the limits of the actor's role, or lacks evidence of a fix."""
-        if isinstance(selection, Resend) is not isinstance(preview, ResendPlanPreview):
-            raise InvalidInput("seen must be a preview of the same selection", param="seen")
-        if not preview.selected:
-            exclusions = ", ".join(f"{count:,} {name}" for name, count in preview.left_out.items())
-            exclusions = exclusions.replace(ExclusionReason.UNDER_WAY, "in progress").replace("_", " ")
-            if isinstance(selection, Resend):
-                raise InvalidInput(
-                    "no events to send" + (f"; excluded: {exclusions}" if exclusions else ""), param="selection"
-                )
-            raise InvalidInput(
-                "no dead letters to replay" + (f"; excluded: {exclusions}" if exclusions else ""),
-                param="selection",
-                hint=_RESUME_FIRST_HINT if ExclusionReason.PAUSED in preview.left_out else "see: redrive dead count",
-            )
-        role = role_of(actor)
-        if isinstance(selection, Selection) and selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
-            raise Forbidden(
-                f"only an admin may replay a delivery more than {MAX_GENERATIONS} times", param="generations"
-            )
-        if len(preview.tenants) > 1 and role < Role.APPROVER:
-            raise Forbidden("an operator may only replay one tenant at a time", param="tenant")
-        role_limit = self._rules.ceiling(role)
-        if role_limit is not None and preview.selected > role_limit.deliveries:
-            raise Forbidden(
-                f"an {role.label} may replay at most {role_limit.deliveries:,} deliveries at a time", param="selection"
-            )
-        if role_limit is not None and pacing.rate.interval_ns < role_limit.rate.interval_ns:
-            raise Forbidden(f"the maximum replay rate for an {role.label} is {role_limit.rate}", param="rate")
-        causes = sorted(self._rules.proof_for & set(preview.causes))
-        if causes and (unchanged := preview.without_change(restart_counts=True)):
-            raise Conflict(
-                f"no evidence that {', '.join(unchanged)} has changed since "
-                f"these deliveries failed ({', '.join(causes)})",
-                param="selection",
-                hint="change the destination, deploy the handler, or run redrive destination test first",
-            )
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def list(
@@ -490,6 +453,55 @@ class Plans:
                 hint=f"redrive plan show {view.id}",
             )
         return view
+
+
+def check_plan(
+    limits: RecoveryRules, selection: Selection | Resend, preview: PlanPreview, pacing: Pacing, actor: str
+) -> None:
+    """Raise if a replay plan is empty, exceeds the limits of the actor's role, or lacks evidence of a fix."""
+    if preview.selected and not lookup.is_in_scope(actor, preview.tenants, preview.event_types):
+        if max(len(preview.tenants), len(preview.event_types)) >= lookup.MAX_LISTED:
+            raise InvalidInput(
+                f"a restricted user's plan must cover fewer than {lookup.MAX_LISTED} tenants and event types",
+                param="selection",
+                hint="add filters, or ask a user with access to all tenants",
+            )
+        raise InvalidInput("seen must be a preview of the same selection", param="seen")
+    if isinstance(selection, Resend) is not isinstance(preview, ResendPlanPreview):
+        raise InvalidInput("seen must be a preview of the same selection", param="seen")
+    if not preview.selected:
+        exclusions = ", ".join(f"{count:,} {name}" for name, count in preview.left_out.items())
+        exclusions = exclusions.replace(ExclusionReason.UNDER_WAY, "in progress").replace("_", " ")
+        if isinstance(selection, Resend):
+            raise InvalidInput(
+                "no events to send" + (f"; excluded: {exclusions}" if exclusions else ""), param="selection"
+            )
+        raise InvalidInput(
+            "no dead letters to replay" + (f"; excluded: {exclusions}" if exclusions else ""),
+            param="selection",
+            hint=_RESUME_FIRST_HINT if ExclusionReason.PAUSED in preview.left_out else "see: redrive dead count",
+        )
+    role = role_of(actor)
+    if isinstance(selection, Selection) and selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
+        raise Forbidden(f"only an admin may replay a delivery more than {MAX_GENERATIONS} times", param="generations")
+    if isinstance(selection, Resend) and len(preview.tenants) > 1 and role < Role.APPROVER:
+        raise Forbidden("an operator may only resend to one tenant at a time", param="tenant")
+    role_limit = limits.ceiling(role)
+    if role_limit is not None and preview.selected > role_limit.deliveries:
+        raise Forbidden(
+            f"an {role.label} may replay at most {role_limit.deliveries:,} deliveries at a time",
+            param="selection",
+            hint="add filters, or ask a user with a higher role",
+        )
+    if role_limit is not None and pacing.rate.interval_ns < role_limit.rate.interval_ns:
+        raise Forbidden(f"the maximum replay rate for an {role.label} is {role_limit.rate}", param="rate")
+    causes = sorted(limits.proof_for & set(preview.causes))
+    if causes and (unchanged := preview.without_change(restart_counts=True)):
+        raise Conflict(
+            f"no evidence that {', '.join(unchanged)} has changed since these deliveries failed ({', '.join(causes)})",
+            param="selection",
+            hint="change the destination, deploy the handler, or run redrive destination test first",
+        )
 
 
 def _restrict_to_actor(tx: Tx, selection: Selection | Resend, actor: str) -> Selection | Resend:

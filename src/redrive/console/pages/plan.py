@@ -16,7 +16,6 @@ from redrive.console.formatting import EXCLUSION_LABELS, shorten_timestamps
 from redrive.console.pages.destinations import last_test_result
 from redrive.console.pages.redrives import check_duplicate_risk, preflight_checks
 from redrive.console.request_context import UserContext
-from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, ExclusionReason
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
@@ -94,7 +93,7 @@ class SelectionPreview(NamedTuple):
 
     def without_items(self) -> SelectionPreview:
         """Return a copy of the replay preview without its individual dead letters, small enough to cache."""
-        return self._replace(now=_counts_only(self.now), found=_counts_only(self.found))
+        return self._replace(now=counts_only(self.now), found=counts_only(self.found))
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +133,7 @@ def _preview(visit: UserContext, selected: Selection) -> SelectionPreview:
     return SelectionPreview(current_preview, unpaused_preview)
 
 
-def _counts_only(preview: PlanPreview) -> PlanPreview:
+def counts_only(preview: PlanPreview) -> PlanPreview:
     """Return a copy of a replay preview that keeps the counts but not the individual dead letters."""
     values = {field.name: getattr(preview, field.name) for field in fields(PlanPreview)}
     return _PreviewSummary(**{**values, "letters": ()}, many=preview.selected)
@@ -244,7 +243,7 @@ def _render_preview(
         if cause in current_preview.left_out
     ]
     rules = visit.app.plans.rules()
-    needs_approval = rules.needs_second(shown_preview.selected)
+    needs_approval = rules.needs_approval(shown_preview.selected, len(shown_preview.tenants), visit.actor.role)
     return visit.page(
         "redrive-new.html",
         "redrives",
@@ -256,7 +255,7 @@ def _render_preview(
         options=options(visit, query),
         second=needs_approval,
         shown=_fingerprint(shown_preview, needs_approval=needs_approval),
-        over=rules.approve_over,
+        over=rules.approve_over if rules.needs_second(shown_preview.selected) else None,
         good_for=rules.good_for,
         delivery=visit.param("delivery"),
         waiting=_has_waiting_matches(visit, shown_preview),
@@ -326,13 +325,11 @@ def _blocked_destination(visit: UserContext, preview: PlanPreview) -> dict[str, 
 def _violated_rule(visit: UserContext, preview: PlanPreview) -> str | None:
     """Return why this replay plan would be rejected, or None, so that the preview page can suggest a remedy.
 
-    ``tenants`` and ``many`` mean too many tenants or deliveries for the user's role. ``proof`` means that a fix is
-    required and none has been recorded.
+    ``many`` means too many deliveries for the user's role. ``proof`` means that a fix is required and none has been
+    recorded.
     """
     rules = visit.app.plans.rules()
     role_limit = rules.ceiling(visit.actor.role)
-    if len(preview.tenants) > 1 and visit.actor.role < Role.APPROVER:
-        return "tenants"
     if role_limit is not None and preview.selected > role_limit.deliveries:
         return "many"
     return "proof" if rules.proof_for & set(preview.causes) and preview.without_change(restart_counts=True) else None
@@ -400,7 +397,9 @@ def _create_plan(
 ) -> str:
     """Create the plan if it matches the preview, start it unless it needs approval, and return its ID."""
     preview = _preview_with_consent(visit, selected)
-    needs_approval = visit.app.plans.rules().needs_second(preview.now.selected)
+    needs_approval = visit.app.plans.rules().needs_approval(
+        preview.now.selected, len(preview.now.tenants), visit.actor.role
+    )
     if preview.now.selected and visit.displayed_values.get("plan") != _fingerprint(
         preview.now, needs_approval=needs_approval
     ):
