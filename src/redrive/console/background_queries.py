@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Hashable, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import Any, Final
 
 from redrive.errors import LedgerError
@@ -41,7 +41,7 @@ class BackgroundQuery:
         self.about = about
         """Metadata that a page can show before the result is ready, such as when the query began."""
         self._future: Future[Any] = Future()
-        self._finished_at = 0.0
+        self._created_at, self._finished_at = time.monotonic(), 0.0
 
     @property
     def done(self) -> bool:
@@ -63,6 +63,11 @@ class BackgroundQuery:
         """The ledger error that the task raised, if any. A retry may succeed."""
         error = self._future.exception() if self.done else None
         return error if isinstance(error, LedgerError) else None
+
+    def wait(self, until_age_s: float) -> bool:
+        """Wait until the task finishes or is ``until_age_s`` seconds old, and return whether it has finished."""
+        wait([self._future], max(0.0, self._created_at + until_age_s - time.monotonic()))
+        return self.done
 
     def result(self) -> Any:
         """Wait for the task, then return its result or raise its exception."""

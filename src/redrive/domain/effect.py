@@ -21,6 +21,7 @@ AMBIGUOUS_STATUSES: Final = frozenset({301, 302, 303, 500, 503}) | GATEWAY_STATU
   for the request to be repeated.
 - Gateway statuses: older versions stored some of them as ordinary retryable failures.
 """
+_UNAVAILABLE: Final = 503
 AMBIGUOUS_FLAGS: Final = Flag.LATE | Flag.RECEIVER_DUPLICATE
 """Flags that make a failed attempt ambiguous: it was recorded late, or the receiver reported a duplicate."""
 
@@ -116,6 +117,15 @@ def ambiguity_of(attempts: Iterable[AttemptRecord], *, imported: bool = False) -
     if imported:
         reasons.add(Ambiguity.IMPORTED)
     return next((reason for reason in Ambiguity if reason in reasons), None)
+
+
+def is_only_unavailable(attempts: Iterable[AttemptRecord]) -> bool:
+    """Return whether every attempt that may have taken effect got a plain 503, which rarely follows any processing."""
+    return all(
+        attempt.status == _UNAVAILABLE and _ambiguity_reason(attempt) is Ambiguity.ERROR_RESPONSE
+        for attempt in attempts
+        if leaves_open(attempt)
+    )
 
 
 def _ambiguity_reason(attempt: AttemptRecord) -> Ambiguity:

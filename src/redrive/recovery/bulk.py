@@ -12,7 +12,7 @@ from typing import Final
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, operation
 from redrive.domain.actor import Role, is_unrestricted_actor, role_of
-from redrive.domain.delivery import Disposition
+from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.gates import Breaker, Gate, GateKind, Rate
 from redrive.domain.handlers import has_registered_destinations
@@ -28,6 +28,7 @@ from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx, int_array
+from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks
 from redrive.recovery.bulk_report import BulkReport
 from redrive.recovery.bulk_selection import BulkCandidate, Deliveries, batches, describe, load, validate
 from redrive.recovery.plans import DEFAULT_RATE
@@ -51,7 +52,7 @@ class Bulk:
         self, deliveries: Deliveries, *, rate: Rate | str | None = None, actor: str = "library"
     ) -> BulkReport:
         """Report the effect of :meth:`retry` with the same arguments, without changing anything."""
-        return _BulkRun(self._ledger, deliveries, actor, rate=self._rate(rate, actor)).report()
+        return _BulkRun(self._ledger, deliveries, actor, rate=retry_rate(self._rules, rate, actor)).report()
 
     @operation(Role.OPERATOR, "retry deliveries", BY_EVENT_TYPE)
     def retry(
@@ -80,7 +81,9 @@ class Bulk:
             NotFound: An ID, or a name in the filter, is unknown. Nothing is changed.
         """
         check_reason(reason)
-        return _BulkRun(self._ledger, deliveries, actor, rate=self._rate(rate, actor), reason=reason).report(seen)
+        return _BulkRun(
+            self._ledger, deliveries, actor, rate=retry_rate(self._rules, rate, actor), reason=reason
+        ).report(seen)
 
     @operation(Role.OPERATOR, "cancel deliveries", BY_EVENT_TYPE)
     def preview_cancel(self, deliveries: Deliveries, *, actor: str = "library") -> BulkReport:
@@ -112,15 +115,41 @@ class Bulk:
             )
         return _BulkRun(self._ledger, deliveries, actor, reason=reason).report(seen)
 
-    def _rate(self, requested_rate: Rate | str | None, actor: str) -> Rate:
-        """Return the retry rate. The role's maximum caps the default, and a faster explicit rate is refused."""
-        rate = Rate.parse(requested_rate) if isinstance(requested_rate, str) else requested_rate or DEFAULT_RATE
-        role_limit = self._rules.ceiling(role_of(actor))
-        if role_limit is None or rate.interval_ns >= role_limit.rate.interval_ns:
-            return rate
-        if requested_rate is None:
-            return role_limit.rate
-        raise Forbidden(f"the maximum retry rate for {role_of(actor).person} is {role_limit.rate}", param="rate")
+
+def retry_rate(rules: RecoveryRules, requested_rate: Rate | str | None, actor: str) -> Rate:
+    """Return the retry rate. The role's maximum caps the default, and a faster explicit rate is refused."""
+    rate = Rate.parse(requested_rate) if isinstance(requested_rate, str) else requested_rate or DEFAULT_RATE
+    role_limit = rules.ceiling(role_of(actor))
+    if role_limit is None or rate.interval_ns >= role_limit.rate.interval_ns:
+        return rate
+    if requested_rate is None:
+        return role_limit.rate
+    raise Forbidden(f"the maximum retry rate for {role_of(actor).person} is {role_limit.rate}", param="rate")
+
+
+def run_retry(
+    ledger: Ledger,
+    filters: DeliveryFilter,
+    actor: str,
+    rate: Rate,
+    selected_at: int,
+    *,
+    reason: str | None = None,
+    lifted: LiftedBlocks = NOTHING_LIFTED,
+) -> BulkReport:
+    """Retry the matching deliveries accepted by ``selected_at``, for a caller that has checked the filters' names.
+
+    Without a ``reason``, only preview the retry, as if ``lifted`` no longer blocked any delivery.
+    """
+    run = _BulkRun(ledger, filters, actor, rate=rate, reason=reason, lifted=lifted)
+    return run.report(BulkReport(selected_at), check_names=False)
+
+
+def end_cooldown(tx: Tx, now: int, *, destination: str, actor: str, reason: str) -> None:
+    """Allow a trial delivery. Closing the breaker would waste the backlog's attempts if the fix did not work."""
+    if tx.run(sql("breaker_end_cooldown"), (destination, now)):
+        target = str(Gate(GateKind.DESTINATION, destination))
+        append_audit(tx, now, actor, "gate.trial_requested", target, reason)
 
 
 @dataclass(slots=True)
@@ -138,19 +167,26 @@ class _BulkRun:
     """One pass over a selection: a retry if it has a ``rate``, or else a cancellation. Previews have no ``reason``."""
 
     def __init__(
-        self, ledger: Ledger, deliveries: Deliveries, actor: str, *, rate: Rate | None = None, reason: str | None = None
+        self,
+        ledger: Ledger,
+        deliveries: Deliveries,
+        actor: str,
+        *,
+        rate: Rate | None = None,
+        reason: str | None = None,
+        lifted: LiftedBlocks = NOTHING_LIFTED,
     ) -> None:
         """Prepare a retry if ``rate`` is given, or else a cancellation. Without a ``reason``, it is only a preview."""
         check_label(actor, "actor")
         self._ledger, self._deliveries = ledger, validate(deliveries)
         if isinstance(filters := self._deliveries, DeliveryFilter):
             self._deliveries = ledger.read_sync(lambda tx: lookup.restrict_filters(tx, actor, filters))
-        self._actor, self._rate, self._reason = actor, rate, reason
+        self._actor, self._rate, self._reason, self._lifted = actor, rate, reason, lifted
         self._next_slot_ns = self._as_of = 0
         """The due time for the next retried delivery, and the time (microseconds) at which the selection was made."""
         self._ids = None if isinstance(self._deliveries, DeliveryFilter) else set(self._deliveries)
 
-    def report(self, preview: BulkReport | None = None) -> BulkReport:
+    def report(self, preview: BulkReport | None = None, *, check_names: bool = True) -> BulkReport:
         """Process every batch and return the totals.
 
         The run is a retry if it has a rate, and otherwise a cancellation. Without a reason, it changes nothing.
@@ -171,7 +207,9 @@ class _BulkRun:
             self._next_slot_ns = batch.next_slot_ns
             if self._reason is not None:
                 for destination in batch.breakers - breakers:
-                    self._ledger.transact_sync(partial(self._end_cooldown, destination=destination))
+                    self._ledger.transact_sync(
+                        partial(end_cooldown, destination=destination, actor=self._actor, reason=self._reason)
+                    )
             breakers |= batch.breakers
             skipped += batch.skipped
             sample += [row.id for row in batch.changed[: _SAMPLE_SIZE - len(sample)]]
@@ -183,7 +221,7 @@ class _BulkRun:
                 tenants[row.tenant] += 1
                 running += row.disposition == Disposition.LEASED
                 last_attempt += row.attempts_left == 1 and row.seq in batch.due_times
-        if not destinations and not skipped:
+        if check_names and not destinations and not skipped:
             self._ledger.read_sync(self._check_names)
         ambiguities = {kind.value: effects[kind] for kind in Ambiguity if effects[kind]}
         return BulkReport(
@@ -289,10 +327,11 @@ class _BulkRun:
         self, batch: _Batch, row: BulkCandidate, scopes: Sequence[gates.GateView], now: int, rate: Rate
     ) -> str | None:
         """Give a delivery the next time slot, or return the reason to skip it."""
-        if skip_reason := _skip_reason(row, scopes, now):
+        if skip_reason := _skip_reason(row, scopes, now, self._lifted):
             return skip_reason
         # Tenants share a job destination's circuit breaker, but a webhook destination belongs to one tenant.
-        if scopes and (is_unrestricted_actor(self._actor) or has_registered_destinations(row.handler)):
+        controls_breaker = scopes and (is_unrestricted_actor(self._actor) or has_registered_destinations(row.handler))
+        if controls_breaker and row.destination not in self._lifted.enabled:  # enabling closes the breaker
             batch.breakers.update(scope.name for scope in scopes if scope.breaker == Breaker.OPEN.label)
         if row.available_at <= now:
             return "due"
@@ -303,12 +342,6 @@ class _BulkRun:
             return "due_sooner"
         batch.due_times[row.seq] = slot
         return None
-
-    def _end_cooldown(self, tx: Tx, now: int, destination: str) -> None:
-        """Allow a trial delivery. Closing the breaker would waste the backlog's attempts if the fix did not work."""
-        if tx.run(sql("breaker_end_cooldown"), (destination, now)):
-            target = str(Gate(GateKind.DESTINATION, destination))
-            append_audit(tx, now, self._actor, "gate.trial_requested", target, self._reason)
 
     def _check_names(self, tx: Tx) -> None:
         """Raise :class:`NotFound` for a misspelled name, unless that would reveal other tenants' names."""
@@ -348,16 +381,16 @@ def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str], list[gates.Gate
     return scopes
 
 
-def _skip_reason(row: BulkCandidate, scopes: Sequence[gates.GateView], now: int) -> str | None:
+def _skip_reason(row: BulkCandidate, scopes: Sequence[gates.GateView], now: int, lifted: LiftedBlocks) -> str | None:
     """Return why a delivery must keep its due time.
 
     Paused and blocked deliveries are not moved, because their slots would pass and they would all start at once.
     """
     if row.disposition == Disposition.LEASED:
         return "running"
-    if row.hold:
+    if row.hold and not (row.hold == HoldReason.DESTINATION_DISABLED and row.destination in lifted.enabled):
         return "held"
-    if any(scope.paused for scope in scopes):
+    if any(scope.paused and scope.gate not in lifted.resumed for scope in scopes):
         return "paused"
     if min(row.retry_after_until, row.available_at) > now or any(scope.blocked_until_at for scope in scopes):
         return "retry_after"

@@ -10,7 +10,7 @@ from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity
 from redrive.ledger.records import Record
 
 _SKIP_REASONS: Final = {
-    "dead": "dead-lettered; use replay or discard instead",
+    "dead": "dead-lettered; to send them again, use redrive replay",
     "finished": "already finished",
     "running": "running now",
     "cancelling": "cancellation already requested",
@@ -65,6 +65,11 @@ class BulkReport(Record):
     def blocked(self) -> int:
         """Number of skipped deliveries that need another action, or the same action later."""
         return sum(self.skipped.get(reason, 0) for reason in ("dead", "held", "paused", "retry_after"))
+
+    @property
+    def already_due(self) -> int:
+        """Number of skipped deliveries that will be attempted at least as soon without a retry."""
+        return self.skipped.get("due", 0) + self.skipped.get("due_sooner", 0)
 
     def skips(self) -> list[tuple[int, str]]:
         """Return (count, explanation) for each reason in ``skipped``."""

@@ -80,7 +80,7 @@ def validate(deliveries: Deliveries) -> Deliveries:
         raise InvalidInput(
             "only unfinished deliveries can be retried or cancelled",
             param="state",
-            hint="for dead letters, use redrive replay or redrive dead discard",
+            hint="for dead letters, use redrive recover, redrive replay or redrive dead discard",
         )
     return (
         replace(deliveries, destination=NO_DESTINATION)
@@ -102,6 +102,11 @@ def to_waiting_filter(dead: DeadLetterFilter) -> DeliveryFilter:
     """Return a filter for the waiting deliveries that match the conditions of a dead letter filter."""
     conditions = {name: getattr(dead, name) for name in (*SELECTION_FIELDS, "event_types")}
     return DeliveryFilter(**conditions, dispositions=(Disposition.WAITING,))
+
+
+def has_more_unfinished(ledger: Ledger, most: int) -> bool:
+    """Return whether the ledger has more than ``most`` unfinished deliveries, all of which a search may scan."""
+    return bool(ledger.read_sync(lambda tx: tx.rows(sql("count_live"), (most + 1,)))[0][0] > most)
 
 
 def batches(ledger: Ledger, deliveries: Deliveries, actor: str, as_of: int) -> Iterator[Sequence[int]]:

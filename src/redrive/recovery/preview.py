@@ -35,6 +35,7 @@ from redrive.ledger.tables import destinations, foreign_letters, redrives
 from redrive.ledger.tables.foreign_letters import ImportedDeadLetter
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx, int_array
+from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks
 from redrive.recovery.evidence import FailureBaseline, PreflightResult, collect_evidence, without_change
 
 MAX_PLAN_SIZE: Final = 1_000_000
@@ -188,18 +189,25 @@ def selection_digest(letters: Iterable[tuple[str, int, bool]]) -> str:
 
 
 def build_preview(
-    ledger: Ledger, selection: Selection, actor: str, besides: int = 0, *, unpaused: bool = False
+    ledger: Ledger,
+    selection: Selection,
+    actor: str,
+    besides: int = 0,
+    *,
+    unpaused: bool = False,
+    lifted: LiftedBlocks = NOTHING_LIFTED,
 ) -> PlanPreview:
     """Build the replay preview for a selection.
 
-    ``unpaused`` ignores pauses. ``besides`` is the number of a replay to compare with: its own items stay eligible.
+    ``unpaused`` ignores all pauses, and ``lifted`` ignores only the given pauses and disabled destinations. ``besides``
+    is the number of a replay to compare with: its own items stay eligible.
 
     Raises:
         NotFound: A listed delivery never existed, or is outside the actor's scope.
         InvalidInput: More than :data:`MAX_PLAN_SIZE` dead letters are eligible.
         Forbidden: The selection names a tenant or event type outside the actor's scope.
     """
-    return ledger.read_sync(lambda tx: _PreviewBuilder(ledger, tx, selection, actor, besides, unpaused).build())
+    return ledger.read_sync(lambda tx: _PreviewBuilder(ledger, tx, selection, actor, besides, unpaused, lifted).build())
 
 
 def restrict_selection(tx: Tx, selection: Selection, actor: str) -> Selection:
@@ -259,7 +267,16 @@ def check_names(tx: Tx, selection: Selection, actor: str) -> None:
 class _PreviewBuilder:
     """Builds a :class:`PlanPreview` in one pass over the selected dead letters."""
 
-    def __init__(self, ledger: Ledger, tx: Tx, selection: Selection, actor: str, besides: int, unpaused: bool) -> None:
+    def __init__(
+        self,
+        ledger: Ledger,
+        tx: Tx,
+        selection: Selection,
+        actor: str,
+        besides: int,
+        unpaused: bool,
+        lifted: LiftedBlocks,
+    ) -> None:
         self.tx, self.selection, self.actor, self.ignored_replay = (
             tx,
             restrict_selection(tx, selection, actor),
@@ -267,9 +284,14 @@ class _PreviewBuilder:
             besides,
         )
         self.now = ledger.estimate()
-        self.destinations = {row.destination_id: row for row in destinations.list_destinations(tx, None)}
+        self.destinations = {
+            row.destination_id: row._replace(enabled=1) if row.destination_id in lifted.enabled else row
+            for row in destinations.list_destinations(tx, None)
+        }
         self.names = gate_names.destination_labels(tx, None if is_unrestricted_actor(actor) else tenants_of(actor))
-        self.active_pauses = pauses.ActivePauses() if unpaused else pauses.load_active(tx, self.now)
+        active = pauses.ActivePauses() if unpaused else pauses.load_active(tx, self.now)
+        remaining_pauses = tuple(pause for pause in active.pauses if pauses.gate_of(pause) not in lifted.resumed)
+        self.active_pauses = replace(active, pauses=remaining_pauses)
         self.workers = [worker for worker in fleet.list_workers(tx, self.now) if not worker.silent]
         self.served_routes = {route for worker in self.workers for route in worker.routes}
         self.queues = foreign_letters.queues(tx)

@@ -23,7 +23,7 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, LedgerBusy, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
-from redrive.ledger.records import Record
+from redrive.ledger.records import ErrorGroup, Record
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.audit import append_audit
@@ -40,6 +40,8 @@ _LOCK_WAIT_S: Final = 1.0
 """How long a halt waits for deliveries that other transactions have locked."""
 _RETRY_S: Final = 0.02
 """Seconds between attempts to withdraw locked deliveries."""
+_MAX_GROUPED: Final = 1000
+"""Maximum number of failed deliveries whose exceptions are grouped."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -311,6 +313,16 @@ class Releases:
             prefer_index_scans(tx)
             rows = tx.rows(sql("redrive_reasons"), (lookup.resolve_replay(tx, actor, redrive_id).number,))
             return [ReplayReasonCount(state, reason or "", count, at) for state, reason, count, at in rows]
+
+        return self._ledger.read_sync(query)
+
+    @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/errors", "list_redrive_errors"))
+    def errors(self, redrive_id: str, *, actor: str = "library") -> Sequence[ErrorGroup]:
+        """Group up to 1,000 of the deliveries that failed again in a replay by their new exception."""
+
+        def query(tx: Tx) -> list[ErrorGroup]:
+            prefer_index_scans(tx)
+            return redrives.group_errors(tx, lookup.resolve_replay(tx, actor, redrive_id).number, _MAX_GROUPED)
 
         return self._ledger.read_sync(query)
 

@@ -38,6 +38,12 @@ Attempts = Annotated[int, field_doc("Maximum attempts per replayed delivery.", m
 Digest = Annotated[str | None, field_doc("The preview's digest. Returns 409 if the selection has changed.")]
 StartNow = Annotated[bool, field_doc("Start the replay immediately, unless it needs approval.")]
 Unpaused = Annotated[bool, field_doc("Preview as if nothing were paused.")]
+DoubtsSettled = Annotated[
+    bool, field_doc("Include deliveries excluded because they may have taken effect. Check with the receiver first.")
+]
+Generations = Annotated[
+    int, field_doc("Maximum total replays per delivery. Only admins may exceed 3.", minimum=1, maximum=100)
+]
 Attended = Annotated[
     bool,
     field_doc(
@@ -50,13 +56,8 @@ Attended = Annotated[
 class ReplaySelectionParams(DeadLetterFilterParams):
     """The selection for a replay."""
 
-    doubts_settled: Annotated[
-        bool,
-        field_doc("Include deliveries excluded because they may have taken effect. Check with the receiver first."),
-    ] = False
-    generations: Annotated[
-        int, field_doc("Maximum total replays per delivery. Only admins may exceed 3.", minimum=1, maximum=100)
-    ] = MAX_GENERATIONS
+    doubts_settled: DoubtsSettled = False
+    generations: Generations = MAX_GENERATIONS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -19,8 +20,8 @@ from redrive.domain.gates import Rate
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, ExclusionReason
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayState
 from redrive.domain.text import tenants_text
-from redrive.errors import InvalidInput
-from redrive.ledger.records import format_span
+from redrive.errors import InvalidInput, NotFound
+from redrive.ledger.records import ErrorGroup, format_span
 
 if TYPE_CHECKING:
     from redrive.ledger.tables.redrives import RedriveView
@@ -73,7 +74,7 @@ _VERDICTS: Final[Mapping[str, str]] = {
     EffectVerdict.IN_DOUBT: "in doubt: it may have taken effect",
     EffectVerdict.APPLIED: "applied: it took effect",
     Ambiguity.IDEMPOTENT: "safe: the handler is idempotent",
-    Ambiguity.ERROR_RESPONSE: "in doubt: the receiver returned an error",
+    Ambiguity.ERROR_RESPONSE: "probably safe: the receiver returned an error",
 }
 SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
 COUNTS: Final = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
@@ -180,13 +181,15 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     """Print a replay preview: the included deliveries, and the reasons for leaving others out."""
     output, now = session.out, session.now()
     names = session.operations.destination_names()
+    error_responses = found.ambiguities.get(Ambiguity.ERROR_RESPONSE, 0)
+    has_risk = found.in_doubt > error_responses  # error responses alone get a note instead of a warning
     if found.groups:
         rows = [
             (
                 names.get(group.destination, group.destination) or "-",
                 group.category,
                 *(f"{number:,}" if number else "·" for number in (group.matches, group.left_out, group.again)),
-                f"{group.in_doubt:,}" if group.in_doubt else "·",
+                f"{group.in_doubt:,}" if group.in_doubt and has_risk else "·",
             )
             for group in found.groups
         ]
@@ -204,7 +207,7 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     safe_count = sum(group.in_doubt for group in found.groups if group.recognised)
     if DeadLetterCause.IMPORTED in found.causes:
         output.note(f"in doubt: {found.in_doubt - safe_count:,} may have taken effect, so they may be processed twice")
-    elif unsafe_count := found.in_doubt - max(safe_count, found.ambiguities.get(Ambiguity.ERROR_RESPONSE, 0)):
+    elif unsafe_count := found.in_doubt - max(safe_count, error_responses):
         output.note(
             f"unknown outcome: {unsafe_count:,} may have taken effect; receivers that do not deduplicate by "
             "webhook-id may process these twice"
@@ -212,7 +215,7 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     for kind in Ambiguity:
         if count := found.ambiguities.get(kind):
             output.note(f"{kind.replace('_', ' ')}: {count:,}; {AMBIGUITY_TEXT[kind]}")
-    if safe_count:
+    if safe_count and has_risk:
         output.note(f"safe: {safe_count:,} may have taken effect, but their receivers have detected duplicates before")
     for reason, count in found.left_out.items():
         output.note(f"excluded: {count:,} that {EXCLUSION_LABELS.get(reason, reason)}")
@@ -339,6 +342,10 @@ def show_report(session: CliSession, view: RedriveView) -> None:
     ]
     if rows:
         output.table(("COUNT", "WHAT", "WHY", "LATEST"), rows, right=("COUNT",))
+    for group in _new_errors(session, view):
+        place = f" at {group.location}" if group.location else ""
+        message = f": {group.message}" if group.message else ""
+        output.line(f"{group.count:,} raised {group.error or 'a signal'} in {group.handler}{place}{message}")
     output.note(_status_text(session, view))
     if view.has_imports:
         output.note("for imported messages, delivered means published, not seen again in the dead-letter queue")
@@ -355,6 +362,13 @@ def show_report(session: CliSession, view: RedriveView) -> None:
         )
 
 
+def _new_errors(session: CliSession, view: RedriveView) -> Sequence[ErrorGroup]:
+    """Return the exceptions of the deliveries that failed again."""
+    with suppress(NotFound):  # an older API server lacks the route
+        return session.backend().releases.errors(view.id) if view.failed else ()
+    return ()
+
+
 def _reason_text(reason: str) -> str:
     return _SKIP_REASONS.get(reason, reason)
 
@@ -365,7 +379,8 @@ def replay_json(session: CliSession, view: RedriveView) -> dict[str, Any]:
     progress = view.progress
     obstacles = [obstacle.as_dict() for obstacle in session.backend().releases.obstacles(view.id)]
     progress_fields = {"under_way": progress.in_flight, "to_go": progress.remaining, "obstacles": obstacles}
-    return {**view.as_dict(), "state": view.standing(session.now()).value, **progress_fields, "reasons": reasons}
+    failures = {"reasons": reasons, "errors": [group.as_dict() for group in _new_errors(session, view)]}
+    return {**view.as_dict(), "state": view.standing(session.now()).value, **progress_fields, **failures}
 
 
 def replay_exit_code(view: RedriveView) -> int:

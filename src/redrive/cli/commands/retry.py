@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import Annotated, Any
 
@@ -9,8 +10,10 @@ import typer
 
 from redrive.cli.bulk import Ids, confirm_and_apply, select
 from redrive.cli.command import Yes, command
-from redrive.cli.filters import LIST_FILTERS
+from redrive.cli.filters import LIST_FILTERS, common_filter
 from redrive.cli.session import CliSession
+from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 
 Reason = Annotated[
     str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
@@ -36,7 +39,7 @@ def retry(
     """Retry waiting deliveries now, instead of after their backoff.
 
     Shows a preview and asks for confirmation. No extra attempt is granted, and limits still apply. An open circuit
-    breaker sends its trial delivery immediately. For dead letters, use redrive replay.
+    breaker sends its trial delivery immediately. To also replay dead letters, use redrive recover.
 
     Exits with 5 if it skipped deliveries that are paused, held, dead-lettered or waiting for a Retry-After delay.
 
@@ -45,4 +48,23 @@ def retry(
     bulk, selection = session.backend().bulk, select(session, options, deliveries)
     preview = bulk.preview_retry(selection, rate=rate, actor=session.actor)
     apply = partial(bulk.retry, selection, rate=rate, actor=session.actor, seen=preview)
-    return confirm_and_apply(session, preview, apply, reason, yes=yes)
+    exit_code = confirm_and_apply(session, preview, apply, reason, yes=yes)
+    if session.out.is_table and not deliveries:
+        _suggest_recover(session, options)
+    return exit_code
+
+
+def _suggest_recover(session: CliSession, options: dict[str, Any]) -> None:
+    """Print the equivalent ``recover`` command if dead letters match, because a retry does not send them."""
+    filter_args = " ".join(
+        parameter.option(options[parameter.field]) for parameter in PARAMETERS if options[parameter.field] is not None
+    )
+    with suppress(InvalidInput):  # a token for several tenants can search only one at a time
+        if (
+            filter_args
+            and session.operations.dead_letters(DeadLetterFilter(**common_filter(session, options)), limit=1).items
+        ):
+            session.out.note(
+                f"matching dead letters are not retried; to replay them, run: redrive replay {filter_args}"
+            )
+            session.out.note(f"to retry and replay in one step, run: redrive recover {filter_args}")

@@ -137,11 +137,20 @@ def _confirmed_preview(visit: UserContext) -> BulkReport:
     return BulkReport(int(at), int(count))
 
 
+def _matches_dead_letters(visit: UserContext) -> bool:
+    """Return whether the filters also match dead letters, which need a replay instead of a retry."""
+    if visit.param("delivery") is not None or not filters.filter_params(visit):
+        return False
+    queries = BoundedQueries(visit.app.ledger, visit.actor)
+    return bool(queries.dead_letters(filters.dead_filter(visit), after=None, limit=1).items)
+
+
 def preview_retry(visit: UserContext) -> Response:
     """Preview an early retry."""
 
     def load() -> dict[str, Any]:
-        return _with_sample(visit, visit.app.bulk.preview_retry(_selected_deliveries(visit), actor=visit.actor))
+        report = visit.app.bulk.preview_retry(_selected_deliveries(visit), actor=visit.actor)
+        return {**_with_sample(visit, report), "has_dead": _matches_dead_letters(visit)}
 
     return _render_preview(visit, "retry", load, lambda: _is_large_selection(visit))
 

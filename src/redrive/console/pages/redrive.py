@@ -98,6 +98,7 @@ def show(visit: UserContext) -> Response:
             view.shown.get("ambiguities", {}),
         ),
         reasons=reasons,
+        errors=visit.app.releases.errors(view.id, actor=visit.actor) if view.failed else (),
         rest=view.progress.remaining + sum(reason.count for reason in reasons if reason.why in _STILL_DEAD),
         again=filters.as_query(visit, view),
         checks=[*limit_checks(visit, view.shown.get("tenants", ()), view.selected), *_approval_check(visit, view)],

@@ -21,7 +21,7 @@ from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity
 from redrive.domain.release import ReplayState
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.evidence import ORIGIN_DEPTH
-from redrive.recovery.preview import PlanPreview, PreviewGroup
+from redrive.recovery.preview import MAX_LISTED, PlanPreview, PreviewGroup
 
 _PAGE_SIZE: Final = 50
 _MAX_CHECKED: Final = 20
@@ -83,17 +83,18 @@ def check_duplicate_risk(
         visit.name_or_count(destination_ids),
         [visit.count_duplicates(dst_id, seen_at) for dst_id in list(destination_ids)[:_MAX_CHECKED]],
     )
+    error_count, lower_risk = ambiguities.get(Ambiguity.ERROR_RESPONSE, 0), AMBIGUITY_TEXT[Ambiguity.ERROR_RESPONSE]
     if (
         all(group.recognised for group in unknown_groups)
         and len(duplicate_counts) == len(destination_ids)
         and all(duplicate_counts)
     ):
+        risk_text = "got an error response" if error_count == unknown_count else "may have taken effect"
         message = (
-            f"{unknown_count:,} may have taken effect, "
+            f"{unknown_count:,} {risk_text}, "
             f"but {target_text} deduplicates by ID (duplicates reported: {sum(duplicate_counts):,})"
         )
         return PreflightCheck("yes", "ok", "Receiver deduplicates", message)
-    error_count, lower_risk = ambiguities.get(Ambiguity.ERROR_RESPONSE, 0), AMBIGUITY_TEXT[Ambiguity.ERROR_RESPONSE]
     if error_count == unknown_count:
         return PreflightCheck(
             "unsure", "off", f"{unknown_count:,} failed with an error response", capitalize_first(lower_risk)
@@ -135,6 +136,7 @@ def preflight_checks(visit: UserContext, found: PlanPreview, second: bool) -> It
 def limit_checks(visit: UserContext, tenants: Sequence[str], selected: int) -> Iterator[PreflightCheck]:
     """Yield the checks for the number of tenants and the user's replay size limit."""
     tenant_text = f"All deliveries belong to {tenants[0]}" if len(tenants) == 1 else f"{len(tenants)} tenants"
+    tenant_text += " or more" if len(tenants) >= MAX_LISTED else ""
     yield (
         PreflightCheck("yes", "ok", "One tenant", tenant_text)
         if len(tenants) == 1

@@ -9,7 +9,15 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final, NamedTuple, TypeVar
 
-from redrive.domain.effect import Ambiguity, AttemptRecord, Effect, EffectVerdict, ambiguity_of, assess_effect
+from redrive.domain.effect import (
+    Ambiguity,
+    AttemptRecord,
+    Effect,
+    EffectVerdict,
+    ambiguity_of,
+    assess_effect,
+    is_only_unavailable,
+)
 from redrive.domain.outcome import SUCCESS, Flag
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, TimelineEntry
 from redrive.ledger.statements import sql
@@ -38,6 +46,13 @@ class EffectAssessment(NamedTuple):
     def ambiguous(self) -> bool:
         """Whether another attempt could duplicate an unconfirmed effect."""
         return self.ambiguity not in (None, Ambiguity.IDEMPOTENT)
+
+    @property
+    def needs_warning(self) -> bool:
+        """Whether to warn before an automatic retry. An outage of plain 503 responses needs no warning."""
+        if self.ambiguity is Ambiguity.ERROR_RESPONSE:
+            return not is_only_unavailable(AttemptRecord._make(row[1:8]) for row in self.rows)
+        return self.ambiguous
 
 
 def assess_effects(tx: Tx, seqs: Sequence[int]) -> dict[int, EffectAssessment]:

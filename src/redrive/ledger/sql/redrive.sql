@@ -297,6 +297,17 @@ SELECT i.state, i.why, count(*), max(i.at) FROM {schema}.redrive_item i
 WHERE i.redrive = $1::bigint AND i.state IN ('failed', 'skipped')
 GROUP BY i.state, i.why ORDER BY count(*) DESC, i.why
 
+-- name: redrive_errors
+-- The last exception, within this replay, of each item that failed again. $1 redrive $2 limit
+SELECT d.handler, a.excerpt, a.location, a.ended_at, d.delivery_id, a.message
+FROM (SELECT seq FROM {schema}.redrive_item WHERE redrive = $1::bigint AND state = 'failed' LIMIT $2::bigint) i
+CROSS JOIN {schema}.delivery d CROSS JOIN {schema}.attempt a
+WHERE d.seq = i.seq AND a.seq = i.seq AND a.status IS NULL AND (a.excerpt IS NOT NULL OR a.location IS NOT NULL)
+  AND a.fence = (SELECT max(b.fence) FROM {schema}.attempt b
+                 JOIN {schema}.generation g ON g.seq = b.seq AND g.generation = b.generation
+                 WHERE b.seq = i.seq AND g.redrive_item = $1::bigint)
+ORDER BY a.ended_at, i.seq
+
 -- name: redrive_items
 -- A page of items with their delivery IDs (null after a purge). $1 redrive $2 after this dead letter $3 offset $4 limit
 SELECT n.delivery_id, i.state, i.why, i.at, i.ambiguous, e.event_id, n.tenant, e.event_key

@@ -10,10 +10,10 @@ from typing import Any, Final, NamedTuple, Self
 
 from redrive.domain.delivery import DeadLetterCause, Disposition
 from redrive.domain.gates import Rate
-from redrive.domain.identity import from_text
+from redrive.domain.identity import from_text, to_text
 from redrive.domain.release import ReplayProgress, ReplayState
 from redrive.errors import NotFound
-from redrive.ledger.records import Record
+from redrive.ledger.records import ErrorGroup, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Row, Tx, int_array
 
@@ -266,6 +266,17 @@ def unstarted_deliveries(tx: Tx, redrive: int, *, resend: bool = False) -> list[
 def other_replays(tx: Tx, now: int, redrive: int, seqs: Iterable[int]) -> list[Row]:
     """Return (seq, replay number, replay state) for each of these deliveries that is also in another replay."""
     return tx.rows(sql("redrive_others"), (int_array(tx, seqs), now, redrive))
+
+
+def group_errors(tx: Tx, redrive: int, limit: int) -> list[ErrorGroup]:
+    """Group up to ``limit`` of a replay's failed items by the exception that they raised, largest group first."""
+    groups: dict[Row, ErrorGroup] = {}
+    for handler, error, location, at, delivery_id, message in tx.rows(sql("redrive_errors"), (redrive, limit)):
+        earlier = groups.get((handler, error, location))
+        count, oldest_at = (earlier.count + 1, earlier.oldest_at) if earlier else (1, at)
+        example = to_text("dlv", bytes(delivery_id))
+        groups[handler, error, location] = ErrorGroup(handler, error, location, count, oldest_at, at, example, message)
+    return sorted(groups.values(), key=lambda group: -group.count)
 
 
 class ProgressUpdate(NamedTuple):

@@ -1,0 +1,135 @@
+"""``recover``: retry a selection's waiting deliveries and replay its dead letters."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from redrive.cli.command import Yes, check_reason, command
+from redrive.cli.commands.redrive_output import PACING, SELECTION, Mended, format_replay, is_interactive, show_preview
+from redrive.cli.filters import common_filter
+from redrive.cli.output import format_time, plural
+from redrive.cli.session import CliSession
+from redrive.domain.gates import Rate
+from redrive.domain.recovery import MAX_GENERATIONS
+from redrive.domain.text import tenants_text
+from redrive.ledger.queries.criteria import DeadLetterFilter
+
+if TYPE_CHECKING:
+    from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
+
+RecoveryRate = Annotated[
+    str | None, typer.Option("--rate", help="Rate of the retries, and of the replay (default: 10/s)", metavar="RATE")
+]
+Resume = Annotated[
+    bool,
+    typer.Option(
+        "--resume", help="First resume the handler, tenant or destination in the filters, and enable the destination"
+    ),
+]
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the preview without changing anything")]
+
+
+def register(app: typer.Typer) -> None:
+    """Add this module's command to the top-level ``redrive`` command group."""
+    replay_options = {name: PACING[name] for name in ("doubts_settled", "generations")}
+    command(app, "recover", settings=("actor",), options={**SELECTION, **replay_options})(recover)
+
+
+def recover(
+    session: CliSession,
+    options: dict[str, Any],
+    reason: Mended = None,
+    rate: RecoveryRate = None,
+    resume: Resume = False,
+    dry_run: DryRun = False,
+    yes: Yes = False,
+) -> int | None:
+    """Retry waiting deliveries and replay dead letters after a fix.
+
+    Shows one preview of both and asks for confirmation. Without --reason, stops after the preview. The limits, canary
+    batch and approvals of retry and replay apply. Returns once the recovery has started, and workers do the rest.
+
+    Exits with 8 if the replay awaits approval, and with 5 if matching deliveries were left out.
+
+    Example: redrive recover --handler mail --error KeyError --reason 'fixed in 1.4.2'
+    """
+    from redrive.recovery.preview import Selection
+
+    generations = MAX_GENERATIONS if options["generations"] is None else options["generations"]
+    filters = DeadLetterFilter(**common_filter(session, options))
+    selection = Selection(filters, None, options["doubts_settled"], generations)
+    recoveries, output = session.backend().recoveries, session.out
+    arguments: dict[str, Any] = {"rate": rate, "resume": resume, "attended": is_interactive(), "actor": session.actor}
+    if reason is not None:
+        check_reason(reason)
+    preview = recoveries.preview(selection, **arguments)
+    if output.is_table:
+        _print_preview(session, preview)
+    if reason is None or dry_run or not preview.has_effect:
+        if not output.is_table:
+            output.document({**preview.as_dict(), "preview": True})
+        elif not preview.has_effect:
+            output.note("nothing to recover")
+        elif preview.refusal is None:
+            output.note("preview only; " + ("nothing was changed" if dry_run else "pass --reason to recover"))
+        return 5 if reason is not None and not dry_run and preview.left_out else 0
+    if preview.refusal is None:  # otherwise the call below raises the refusal
+        output.confirm(f"retry {preview.retry.count:,} and replay {preview.replay.selected:,}?", yes=yes)
+    result = recoveries.start(selection, reason=reason, seen=preview, **arguments)
+    if output.is_table:
+        _print_result(session, result)
+    else:
+        output.document({**result.as_dict(), "preview": False})
+    if result.replay is not None and result.replay.awaits_approval:
+        return 8
+    return 5 if result.left_out or result.newly_dead else 0
+
+
+def _print_preview(session: CliSession, preview: RecoveryPreview) -> None:
+    from redrive.recovery.plans import Pacing
+
+    output, retry, when = session.out, preview.retry, partial(format_time, now=session.now())
+    for block in preview.blocks:
+        verb = "resume" if block.state == "paused" else "enable"
+        outcome = (
+            f"the recovery will {verb} it for all its deliveries" if preview.resume else f"to {verb} it, pass --resume"
+        )
+        output.line(f"{block.label} was {block.state} {when(block.since_at)} ({block.reason}); {outcome}")
+    pace = "" if retry.last_due_at is None else f" at {retry.rate}; the last is due {when(retry.last_due_at)}"
+    output.line(f"{plural(retry.count, 'waiting delivery')} would be retried early{pace}", style="bold")
+    if retry.count:
+        output.line(tenants_text(retry.tenants))
+    for count, explanation in retry.skips():
+        output.note(f"skipped {count:,}: {explanation}")
+    for text in (*retry.warnings(), *retry.notes()):
+        output.note(text)
+    if preview.breakers and not retry.breakers:
+        output.note("an open circuit breaker will send one trial delivery now")
+    show_preview(session, preview.replay, Pacing(Rate.parse(str(retry.rate))))
+    if preview.refusal is not None:
+        output.warn(f"the recovery would be refused: {preview.refusal}")
+        if retry.count:
+            output.note("to retry only the waiting deliveries, run redrive retry with the same filters")
+    elif preview.needs_approval:
+        output.note("the replay needs a second person's approval; the retries do not wait for it")
+
+
+def _print_result(session: CliSession, result: RecoveryReport) -> None:
+    output, replay = session.out, result.replay
+    for label in result.lifted:
+        output.line(f"resumed {label}")
+    output.line(f"rescheduled {plural(result.retried, 'waiting delivery')}", style="bold")
+    if replay is not None:
+        output.line(format_replay(replay, session.now()), style="bold")
+        if replay.awaits_approval:
+            output.note(
+                f"an approver other than {replay.author} must run: redrive plan approve {replay.id} --reason ..."
+            )
+            output.note(f"then start it: redrive release start {replay.id}")
+        else:
+            output.note(f"to follow the replay, run: redrive release watch {replay.id}")
+    if result.newly_dead:
+        output.note(f"{result.newly_dead:,} more were dead-lettered after the preview; run the command again for them")

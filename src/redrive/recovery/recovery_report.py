@@ -1,0 +1,77 @@
+"""The preview and the result of a recovery."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from redrive.domain.recovery import ExclusionReason
+from redrive.ledger.records import Record
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.recovery.blocks import RecoveryBlock
+from redrive.recovery.bulk_report import BulkReport
+from redrive.recovery.preview import PlanPreview
+
+_NEEDS_NO_ACTION: Final = (ExclusionReason.APPLIED, ExclusionReason.ELSEWHERE)
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryPreview(Record):
+    """A read-only preview of a recovery."""
+
+    selected_at: int
+    """Time of the selection. Deliveries accepted later, and dead letters created later, are not included."""
+    digest: str
+    """Hash of the dead letters to replay, the blocks to lift and the need for approval."""
+    retry: BulkReport
+    """The waiting deliveries that would be retried early."""
+    replay: PlanPreview
+    """The dead letters that would be replayed."""
+    blocks: tuple[RecoveryBlock, ...]
+    """Pauses and disabled destinations that the filters name and that the user may lift."""
+    resume: bool
+    """Whether the recovery lifts ``blocks``, and the counts assume so."""
+    breakers: tuple[str, ...]
+    """Destinations whose open circuit breaker would send its trial delivery immediately."""
+    needs_approval: bool
+    """Whether the replay would wait for a second person's approval. The rest of the recovery does not wait."""
+    refusal: str | None
+    """Why the replay, and with it the whole recovery, would be refused. None if it is allowed."""
+
+    @property
+    def has_effect(self) -> bool:
+        """Whether the recovery changes anything."""
+        return bool(self.retry.count or self.replay.selected or self.breakers or (self.resume and self.blocks))
+
+    @property
+    def left_out(self) -> int:
+        """Number of matching deliveries that need another action, or the same action later."""
+        return self.retry.blocked + count_left_out(self.replay.left_out)
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryReport(Record):
+    """The changes that a recovery made."""
+
+    retried: int
+    """Number of waiting deliveries whose next attempt moved forward."""
+    last_due_at: int | None
+    """The latest new due time of a retried delivery."""
+    replay: RedriveView | None
+    """The replay, which is running or awaits approval. None if no dead letter was eligible."""
+    lifted: tuple[str, ...]
+    """Labels of the scopes that were resumed or enabled."""
+    breakers: tuple[str, ...]
+    """Destinations whose open circuit breaker was allowed a trial delivery."""
+    left_out: int
+    """Number of matching deliveries that need another action, or the same action later."""
+    newly_dead: int
+    """Number of matching dead letters that were created after the preview, and so are not replayed."""
+    repeated: bool = False
+    """Whether the same user had already confirmed this preview. If so, this is the first result and nothing changed."""
+
+
+def count_left_out(exclusions: Mapping[str, int]) -> int:
+    """Count the dead letters that a replay excludes, except those that took effect or are in another replay."""
+    return sum(count for reason, count in exclusions.items() if reason not in _NEEDS_NO_ACTION)
