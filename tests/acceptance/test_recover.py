@@ -101,7 +101,8 @@ def test_console_offers_no_confirmation_that_would_be_refused(testbed: ConsoleRi
     browser = testbed.browser("ann", Role.OPERATOR)
     page = browser.get("/recover?tenant=acme").text
     assert ('name="reason"' in page, "/bulk/retry" in page) == (False, True)
-    assert [browser.get(path).status_code for path in ("/recover", "/recover?tenant=acme&handler=")] == [422, 422]
+    assert browser.post("/recover", data={"reason": "fixed"}).status_code == 422
+    assert browser.get("/recover?tenant=acme&handler=").status_code == 422
     assert testbed.browser("eve", Role.VIEWER).get("/recover?tenant=acme").status_code == 403
     assert "/recover?tenant=acme" in browser.get("/bulk/retry?tenant=acme").text
 

@@ -99,6 +99,8 @@ def show_preview(visit: UserContext) -> Response:
     The ``at`` parameter fixes the time of the selection. A rejected form keeps it, so that failures that keep arriving
     cannot invalidate the next confirmation too.
     """
+    if not filters.filter_params(visit):
+        return _render(visit, "empty")
     require_permission(visit.actor, Role.OPERATOR, "recover deliveries")
     selection, requested_at = _selection(visit), _whole_number(visit.param("at"))
     selected_at = requested_at or visit.now
