@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from redrive.recovery.bulk import Bulk
     from redrive.recovery.dead_letters import DeadLetters
     from redrive.recovery.plans import Plans
+    from redrive.recovery.recoveries import Recoveries
     from redrive.recovery.releases import Releases
     from redrive.runtime.backlog import BurstResult
     from redrive.runtime.sweep_handlers import CleanupPolicies
@@ -310,6 +311,15 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
         from redrive.recovery.bulk import Bulk
 
         return Bulk(self.ledger, self.recovery)
+
+    @property
+    def recoveries(self) -> Recoveries:
+        """API to retry waiting deliveries and replay dead letters in one action."""
+        from redrive.recovery.recoveries import Recoveries
+
+        return Recoveries(
+            self.ledger, self.recovery, resume=self.operations.pausing.resume, enable=self.destinations.enable
+        )
 
     @property
     def plans(self) -> Plans:

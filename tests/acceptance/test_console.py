@@ -634,8 +634,8 @@ def test_console_does_not_offer_a_replay_that_the_user_may_not_create(testbed: C
     testbed.work(BUSY)
     ops = testbed.browser("ops", Role.OPERATOR)
     plan = ops.get("/redrives/new").text
-    assert "Next step: choose one tenant" in visible(plan)
-    assert "Replay 1" in visible(ops.get(link(plan, "zoe")).text)
+    assert "Request approval to replay 3" in visible(plan)
+    assert "Replay 1" in page_text(ops, "/redrives/new?tenant=zoe")
     assert "Replay 3" in page_text(testbed.browser(), "/redrives/new")
     page = f"http://testserver/destinations/{testbed.ids['portal']}/settings"
     denied = ops.post(f"{page[:-9]}/secret", data={"secret": "env:X", "reason": "x"}, headers={"referer": page})

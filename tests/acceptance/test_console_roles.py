@@ -17,6 +17,7 @@ from redrive.recovery.preview import Selection
 
 FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/bulk/retry", {}, Role.OPERATOR),
+    ("/recover", {}, Role.OPERATOR),
     ("/bulk/cancel", {}, Role.OPERATOR),
     ("/bulk/discard", {}, Role.OPERATOR),
     ("/bulk/discard/approve", {}, Role.APPROVER),

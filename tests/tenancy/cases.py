@@ -143,12 +143,14 @@ def cases(world, tenant):
         "plans.diff": replay(),
         "releases.list_running": whole_ledger,
         "releases.reasons": replay(),
+        "releases.errors": replay(),
         "releases.obstacles": replay(),
         "releases.canary": replay(),
         "releases.watch": calls_with(
             "redrive_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None
         ),
         "dead_letters.preview": calls_with("selection", *selections),
+        "recoveries.preview": calls_with("selection", *map(Selection, filters(DeadLetterFilter)), resume=True),
         "bulk.preview_retry": calls_with("deliveries", *unfinished),
         "bulk.preview_cancel": calls_with("deliveries", *unfinished),
         "schedules.list": whole_ledger,
@@ -189,6 +191,7 @@ def cases(world, tenant):
         "dead_letters.approve_discard": calls_with("selection", *selections, **REASON),
         "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
         "dead_letters.discard": calls_with("selection", *selections, **REASON),
+        "recoveries.start": calls_with("selection", *map(Selection, filters(DeadLetterFilter)), resume=True, **REASON),
         "bulk.retry": calls_with("deliveries", *unfinished, **REASON),
         "operations.cancel": delivery(tenant.held, **REASON),
         "bulk.cancel": calls_with("deliveries", *unfinished, **REASON),

@@ -65,6 +65,7 @@ COMMANDS = {
     "limit unblock": SCOPES,
     "delivery hold": [f"{{waiting}} {CHANGE}"],
     "delivery release": [f"{{held}} {CHANGE}"],
+    "recover": each(FILTERS, f"{CONFIRM} --resume"),
     "retry": each(["{waiting}", *FILTERS], CONFIRM),
     "delivery cancel": each(["{waiting}", "{waiting} {held}", *FILTERS, "--state waiting"], CONFIRM),
     "dead correct": [f"{{dead}} null {CHANGE}"],

@@ -30,7 +30,7 @@ def test_help_groups_every_command_by_task() -> None:
     text = CliRunner().invoke(app, ["--help"], env={"COLUMNS": "200", "TERM": "dumb"}).stdout
     panels = [[name for name in MODULES if f"│ {name} " in panel] for panel in text.split("╭")]
     assert [name for panel in panels for name in panel] == list(MODULES)
-    assert ["dead", "replay", "resend", "plan", "release"] in panels
+    assert ["dead", "recover", "replay", "resend", "plan", "release"] in panels
 
 
 def test_every_command_option_and_argument_has_help() -> None:

@@ -38,6 +38,7 @@ from redrive.operations.pausing import Pausing
 from redrive.recovery.bulk import Bulk
 from redrive.recovery.dead_letters import DeadLetters
 from redrive.recovery.plans import Plans
+from redrive.recovery.recoveries import Recoveries
 from redrive.recovery.releases import Releases
 from redrive.scheduling.schedules import Schedules
 from redrive.webhooks.destinations import Destinations
@@ -54,6 +55,7 @@ SERVICES: Final[Mapping[str, type]] = {
     "operations.naming": Naming,
     "operations.pausing": Pausing,
     "plans": Plans,
+    "recoveries": Recoveries,
     "releases": Releases,
     "schedules": Schedules,
     "sweeps": Sweeps,

@@ -15,6 +15,7 @@ from redrive.api.routes import (
     destinations,
     fleet,
     gates,
+    recoveries,
     redrives,
     resends,
     schedules,
@@ -28,5 +29,17 @@ API_PREFIX: Final = "/api/v1"
 @cache
 def routes() -> tuple[ApiRoute, ...]:
     """Return the hand-written routes, followed by those derived from service methods."""
-    modules = (work, deliveries, bulk, dead_letters, redrives, resends, destinations, gates, schedules, fleet)
+    modules = (
+        work,
+        deliveries,
+        bulk,
+        dead_letters,
+        recoveries,
+        redrives,
+        resends,
+        destinations,
+        gates,
+        schedules,
+        fleet,
+    )
     return (*(route for module in modules for route in module.ROUTES), *derived_routes(), *endpoint_routes())

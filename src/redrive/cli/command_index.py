@@ -60,6 +60,7 @@ SECTIONS: Final = {
     },
     "Recover dead letters": {
         "dead": CommandEntry("dead_import", "Inspect, import, discard or correct dead letters (failed deliveries)."),
+        "recover": CommandEntry("recover", "Retry waiting deliveries and replay dead letters after a fix."),
         "replay": CommandEntry("replay", "Send dead letters again at a controlled rate."),
         "resend": CommandEntry("resend", "Send delivered events again, or backfill a new destination."),
         "plan": CommandEntry("plan", "Create, review and approve replay plans."),

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from redrive.client.gates import RemoteLimits, RemoteSchedules
     from redrive.client.insight import RemoteHistory, RemoteInsight
     from redrive.client.operations import RemoteOperations
+    from redrive.client.recoveries import RemoteRecoveries
     from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
     from redrive.client.sweeps import RemoteSweeps
     from redrive.doctor.diagnosis import Diagnosis
@@ -217,6 +218,13 @@ class Client:
         from redrive.client.bulk import RemoteBulk
 
         return RemoteBulk(self._http)
+
+    @property
+    def recoveries(self) -> RemoteRecoveries:
+        """The interface for retrying waiting deliveries and replaying dead letters in one action."""
+        from redrive.client.recoveries import RemoteRecoveries
+
+        return RemoteRecoveries(self._http)
 
     @property
     def dead_letters(self) -> RemoteDeadLetters:

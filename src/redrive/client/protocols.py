@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from redrive.recovery.obstacles import Obstacle
     from redrive.recovery.plans import Pacing, PlanDiff, ReplayItem
     from redrive.recovery.preview import PlanPreview, Selection
+    from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
     from redrive.recovery.releases import ReplayReasonCount
     from redrive.recovery.resend import Resend
     from redrive.scheduling.schedules import OccurrenceView, ScheduleView
@@ -213,11 +214,38 @@ class ReleasesProtocol(Protocol):
     ) -> RedriveView: ...
     def set_rate(self, redrive_id: str, rate: Rate, *, reason: str, actor: str = ...) -> RedriveView: ...
     def end(self, redrive_id: str, *, reason: str, actor: str = ...) -> RedriveView: ...
+    def errors(self, redrive_id: str, *, actor: str = ...) -> Sequence[ErrorGroup]: ...
     def obstacles(self, redrive_id: str, *, actor: str = ...) -> Sequence[Obstacle]: ...
     def reasons(self, redrive_id: str) -> Sequence[ReplayReasonCount]: ...
     def watch(
         self, redrive_id: str, *, stop: threading.Event, wait_s: float, seen: Callable[[RedriveView], None]
     ) -> RedriveView: ...
+
+
+class RecoveriesProtocol(Protocol):
+    """Retrying waiting deliveries and replaying dead letters in one action."""
+
+    def preview(
+        self,
+        selection: Selection,
+        *,
+        rate: Rate | str | None = ...,
+        resume: bool = ...,
+        attended: bool = ...,
+        selected_at: int | None = ...,
+        actor: str = ...,
+    ) -> RecoveryPreview: ...
+    def start(
+        self,
+        selection: Selection,
+        *,
+        reason: str,
+        rate: Rate | str | None = ...,
+        resume: bool = ...,
+        attended: bool = ...,
+        seen: RecoveryPreview | tuple[int, str] | None = ...,
+        actor: str = ...,
+    ) -> RecoveryReport: ...
 
 
 class BulkProtocol(Protocol):
@@ -402,6 +430,8 @@ class Backend(Protocol):
     def releases(self) -> ReleasesProtocol: ...
     @property
     def bulk(self) -> BulkProtocol: ...
+    @property
+    def recoveries(self) -> RecoveriesProtocol: ...
     @property
     def dead_letters(self) -> DeadLettersProtocol: ...
     @property

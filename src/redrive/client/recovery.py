@@ -165,6 +165,7 @@ class RemoteReleases(RemoteService):
     set_rate = remote(Releases.set_rate)
     end = remote(Releases.end)
     reasons = remote(Releases.reasons)
+    errors = remote(Releases.errors)
     obstacles = remote(Releases.obstacles)
 
     def watch(

@@ -32,6 +32,7 @@ from redrive.console.pages import (
     pauses,
     plan,
     queues,
+    recover,
     redrive,
     redrives,
     removal,
@@ -78,6 +79,8 @@ PAGES: Final[Mapping[str, Page]] = {
     "/errors": errors.list_error_groups,
     "/help": legend.show,
     "/pauses": pauses.list_pauses,
+    "/recover": recover.show_preview,
+    "/recover/result": recover.show_result,
     "/redrives": redrives.list_replays,
     "/redrives/new": plan.preview_plan,
     "/redrives/making/{number}": plan.show_progress,
@@ -112,6 +115,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/destinations/{id:path}/secret": Action(settings.rotate, settings.show, "rotate a secret"),
     "/destinations/{id:path}/remove": Action(removal.remove, removal.show, "remove a destination"),
     "/pauses": Action(pauses.resume, pauses.list_pauses, "end a pause"),
+    "/recover": Action(recover.confirm, recover.show_preview, "recover deliveries"),
     "/redrives": Action(plan.create, plan.preview_plan, "plan a replay"),
     "/redrives/halt": Action(redrives.halt_all, redrives.list_replays, "halt all replays"),
     "/redrives/{id}/decide": Action(redrive.decide, redrive.show, "approve or reject a replay"),
@@ -137,6 +141,7 @@ EVENT_SCOPED_VIEWS: Final[frozenset[Page]] = frozenset(
             delivery.release,
             delivery.cancel,
         ),
+        *(recover.show_preview, recover.confirm, recover.show_result),
         *(delivery.payload, delivery.result, errors.list_error_groups),
         *(bulk.choose, bulk.preview_retry, bulk.retry, bulk.preview_cancel, bulk.cancel),
         *(bulk.preview_discard, bulk.discard, bulk.approve_discard, correction.show, correction.submit),
@@ -163,6 +168,7 @@ EVENT_SCOPED_VIEWS: Final[frozenset[Page]] = frozenset(
 """Views available to users restricted by event type. The other views aggregate all event types."""
 _PREVIEWS: Final[frozenset[Page]] = frozenset(
     {bulk.choose, bulk.preview_retry, bulk.preview_cancel, bulk.preview_discard, plan.preview_plan, resend.new}
+    | {recover.show_preview}
 )
 
 

@@ -119,7 +119,7 @@ class Pausing:
     def in_doubt(self, gate: Gate, *, actor: str = "library", paused: bool = False) -> Count | None:
         """Count a scope's waiting deliveries that may already have taken effect and will be retried.
 
-        Deliveries held by an operator are not counted.
+        Deliveries held by an operator, and those that only got plain 503 responses, are not counted.
 
         Args:
             gate: Scope to check.

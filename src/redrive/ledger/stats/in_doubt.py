@@ -104,7 +104,7 @@ def in_doubt(tx: Tx, seqs: Sequence[int]) -> list[int]:
 def count_in_scope(tx: Tx, gate: Gate) -> Count | None:
     """Count a scope's waiting deliveries that may have taken effect, excluding those held by an operator.
 
-    Returns None if the count cannot be determined.
+    Deliveries that only got plain 503 responses are not counted. Returns None if the count cannot be determined.
     """
     more_destinations = False
     if gate.kind is GateKind.CREDENTIAL:
@@ -120,4 +120,5 @@ def count_in_scope(tx: Tx, gate: Gate) -> Count | None:
             return None
         flow_ranges = scope_flows
     seqs, truncated = retrying_seqs(tx, flow_ranges)
-    return Count(len(in_doubt(tx, seqs)), truncated or more_destinations)
+    count = sum(assessment.needs_warning for assessment in assess_effects(tx, seqs).values())
+    return Count(count, truncated or more_destinations)
