@@ -16,6 +16,7 @@ def pages(app: Redrive, destination: str) -> dict[str, str]:
         *("/deliveries?q=A-7", "/destinations", "/redrives", "/redrives/new", "/workers", "/sweeps", "/audit"),
         *("/pauses", "/help", "/errors", "/deliveries?state=dead&error=KeyError"),
         "/deliveries?state=dead&location=shop/billing.py",
+        *("/handlers", "/handlers?since=7d", "/handlers/bill", "/handlers/bill?since=7d"),
     ]
     dead_id = app.operations.dead_letters(limit=1).items[0].delivery
     delivered_id = app.operations.search(DeliveryFilter(dispositions=[Disposition.DELIVERED]), limit=1).items[0].id

@@ -191,6 +191,7 @@ def test_viewer_is_read_only(testbed: ConsoleRig) -> None:
     redrive = testbed.app.plans.create(Selection(), reason="mended").id
     ada = testbed.browser("ada", Role.VIEWER)
     ids = {"/deliveries": delivery, "/destinations": testbed.ids["portal"], "/redrives": redrive, "/sweeps": "notes"}
+    ids["/handlers"] = "webhook"
 
     def filled(path: str) -> str:
         return re.sub(r"\{.*?\}", ids.get(path[: path.find("/", 1)], ""), path)

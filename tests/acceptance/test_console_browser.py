@@ -158,6 +158,8 @@ def test_pages_are_accessible_and_fit_the_viewport(chromium: Browser, testbed: C
     testbed.release({"accounting": INVALID})
     paths = ["/deliveries", "/deliveries?state=dead&category=dns", "/destinations", "/redrives", "/redrives/new"]
     paths += [
+        "/handlers",
+        "/handlers/webhook",
         "/pauses",
         "/workers",
         "/sweeps",

@@ -37,6 +37,8 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/destinations/{id:path}/limits", {"rate": "5/s", "concurrency": ""}, Role.OPERATOR),
     ("/destinations/{id:path}/secret", {"secret": "env:PORTAL_SECRET"}, Role.ADMIN),
     ("/destinations/{id:path}/remove", {}, Role.OPERATOR),
+    ("/handlers/{id:path}/pause", {}, Role.OPERATOR),
+    ("/handlers/{id:path}/resume", {}, Role.OPERATOR),
     ("/resends", {}, Role.OPERATOR),
     ("/pauses", {"kind": "all"}, Role.OPERATOR),
     ("/redrives", {"rate": "1", "canary": "0", "halt": "5", "attempts": "1"}, Role.OPERATOR),
@@ -73,6 +75,7 @@ class FormRig:
             "deliveries": delivery,
             "destinations": destination_id,
             "redrives": plan.id,
+            "handlers": "webhook",
             "pauses": "",
             "bulk": "",
             "sweeps": "notes",
@@ -120,6 +123,7 @@ def test_every_form_enforces_its_role_and_scope(form_rig: FormRig, endpoint: Rec
                 refused |= restriction == "acme" and path.endswith(
                     ("/secret", "/limits", "/pauses", "/confirm")
                 )  # resources shared by all tenants
+                refused |= restriction == "acme" and path.startswith("/handlers/")
                 status = form_rig.post(user, path, filled)
                 if (status == 403) is not refused or status >= 500:
                     mismatches.append(f"{path} {filled}, {role.label} of {restriction}: {status}")

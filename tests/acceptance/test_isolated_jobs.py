@@ -122,6 +122,8 @@ def test_job_timeout_or_crash_kills_only_its_child_process(app: Redrive, kind: s
             app.results.wait(crashed := enqueue(app, "timed", "crash"), 90)
         assert "status 7" in str(app.operations.attempts(crashed)[0].message)
         assert app.operations.show(cancelled).disposition == "cancelled"
+        frame = app.operations.attempts(cancelled)[0].stack[0].frames[-1]
+        assert (frame.file, frame.function) == ("shop.py", "job")
     assert process.returncode == 0
 
 

@@ -19,6 +19,7 @@ def paths(template, world):
         "destinations": [other_tenant.destination, other_tenant.destination_name],
         "redrives": [other_tenant.planned, other_tenant.running],
         "sweeps": [world.sweep],
+        "handlers": ["webhook"],
     }
     if "{" not in template:
         return [template]

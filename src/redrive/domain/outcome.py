@@ -184,6 +184,8 @@ class Outcome:
     """The exception's redacted message, if the handler has opted in."""
     result: EncodedResult | None = None
     """The return value to store with a success."""
+    stack: str | None = None
+    """The exception's frames, encoded by :func:`redrive.domain.stack.encode_stack`."""
 
 
 DELIVERED = Outcome(OutcomeKind.DELIVERED, Category.OK)

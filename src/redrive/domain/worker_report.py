@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 
@@ -63,6 +63,19 @@ class AgesLeft(NamedTuple):
     """Each delivery's remaining time until its deadline. Subtracting it from ``max_age`` gives the age."""
 
 
+class HandlerTally(NamedTuple):
+    """One handler's attempts since the last report. Snoozed attempts are not counted."""
+
+    handler: str
+    succeeded: int
+    failed: int
+    duration_us: int
+    histogram: Mapping[int, int]
+    """Attempts by bucket of :mod:`redrive.domain.histogram`, without those whose worker was lost."""
+    categories: Mapping[str, int]
+    """Failed attempts by category."""
+
+
 class WorkerReport(NamedTuple):
     """A worker's activity since its last report."""
 
@@ -77,3 +90,4 @@ class WorkerReport(NamedTuple):
     succeeded: Sequence[AgesLeft] = ()
     stuck: Sequence[tuple[str, int]] | None = None
     """Attempts that are running past their timeout, by handler. None leaves the stored counts unchanged."""
+    handlers: Sequence[HandlerTally] = ()

@@ -9,13 +9,14 @@ a header or a response body.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Final, Self
 
 from redrive.domain.delivery import Disposition, HoldReason, Lane
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import attempt_id, replay_id, to_text
 from redrive.domain.outcome import Flag
+from redrive.domain.stack import ExceptionTrace, decode_stack
 from redrive.ledger.times import format_iso as format_iso
 from redrive.ledger.times import format_span as format_span
 from redrive.ledger.times import format_whole_seconds as format_whole_seconds
@@ -34,6 +35,9 @@ def hold_word(hold: int) -> str | None:
 def _to_json_value(name: str, value: Any) -> Any:
     if isinstance(value, Record):
         return value.as_dict()
+    if isinstance(value, ExceptionTrace):
+        frames = [asdict(frame) for frame in value.frames]
+        return {"error": value.error, "frames": frames, "relation": value.relation.value}
     if isinstance(value, tuple):
         return [_to_json_value("", item) for item in value]
     if isinstance(value, int) and not isinstance(value, bool) and (name == "at" or name.endswith("_at")):
@@ -176,12 +180,14 @@ class AttemptView(Record):
     """The source location of the exception, such as ``shop/billing.py:42 in charge``."""
     message: str | None = None
     """The exception's redacted message, if the handler sets ``store_error_message``."""
+    stack: tuple[ExceptionTrace, ...] = ()
+    """The frames of the exception, followed by those of its chained exceptions. Never includes values or source."""
 
     @classmethod
     def from_row(cls, delivery: bytes, row: Sequence[Any]) -> Self:
         """Build the record from a row of the ``attempts`` statement."""
         (number, generation, fence, worker, started_at, ended_at, duration, outcome, category, *remaining) = row
-        status, retry_after, next_at, deferrals, flags, excerpt, location, message = remaining
+        status, retry_after, next_at, deferrals, flags, excerpt, location, message, *optional = remaining
         return cls(
             id=to_text("att", attempt_id(delivery, fence)),
             number=number,
@@ -204,6 +210,7 @@ class AttemptView(Record):
             else None,  # without a response, the excerpt column holds the exception class
             location=location,
             message=message,
+            stack=decode_stack(optional[0]) if optional and optional[0] else (),
         )
 
 

@@ -11,13 +11,15 @@ from typing import Final, NamedTuple
 from redrive.domain.breaker import health_signal
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.histogram import build_histogram
 from redrive.domain.metrics import ATTEMPT_BUCKETS_S, count_by_bucket, microseconds
 from redrive.domain.outcome import SUCCESS, WORKER_LOST, Category, Flag, Outcome
-from redrive.domain.worker_report import AgesLeft, DestinationTally, EndTally
+from redrive.domain.worker_report import AgesLeft, DestinationTally, EndTally, HandlerTally
 
 _BUCKET_BOUNDS_US: Final = microseconds(ATTEMPT_BUCKETS_S)
 _STREAK_FAILURES: Final = (Category.HTTP_429, Category.FORBIDDEN_ADDRESS)
 """Failures that the circuit breaker ignores, but that extend a destination's failure streak."""
+_SNOOZED: Final = Flag.SNOOZED.value
 _GroupKey = tuple[str, str, int, str, str, int, bool]
 """Grouping key: handler, destination, policy version, outcome kind, category, flags, and absence of Retry-After."""
 
@@ -122,6 +124,30 @@ class AttemptCounters:
                 health.unacknowledged,
             )
             for destination, health in health_by_destination.items()
+        ]
+
+    def handlers(self) -> list[HandlerTally]:
+        """Return each handler's attempt counts, durations and failure categories."""
+        durations: defaultdict[str, list[int]] = defaultdict(list)
+        failures: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        for (handler, _, _, _, category, flags, _), (outcome, times) in self._groups.items():
+            if not flags & _SNOOZED:
+                durations[handler] += map(itemgetter(0), times)
+                if outcome.kind not in SUCCESS:
+                    failures[handler][category] += len(times)
+        succeeded = {handler: len(times_us) - failures[handler].total() for handler, times_us in durations.items()}
+        for (handler, _), count in self._lost.items():
+            failures[handler][WORKER_LOST.category] += count
+        return [
+            HandlerTally(
+                handler,
+                succeeded.get(handler, 0),
+                categories.total(),
+                sum(durations[handler]),
+                build_histogram(sorted(durations[handler])),
+                categories,
+            )
+            for handler, categories in failures.items()
         ]
 
     def drain(self) -> tuple[list[EndTally], list[AgesLeft]]:

@@ -7,6 +7,7 @@ import inspect
 import os
 from collections.abc import Callable
 from pathlib import PurePath
+from types import CodeType
 from typing import Any, Final
 
 from redrive.domain.redaction import redact
@@ -46,14 +47,19 @@ def location_of(exc: BaseException, package: str) -> str | None:
         frame = entry.tb_frame
         # Unlike __name__, __package__ is the same whether a module is imported or run with python -m.
         parent = str(frame.f_globals.get("__package__") or "")
-        if path := _application_path(frame.f_code.co_filename, parent, package):
-            text = f"{path}:{entry.tb_lineno} in {frame.f_code.co_qualname.rpartition('<locals>.')[2]}"
+        if path := application_path(frame.f_code.co_filename, parent, package):
+            text = f"{path}:{entry.tb_lineno} in {function_name(frame.f_code)}"
             return text.encode(errors="replace").decode()[-MAX_LOCATION:]
     return None
 
 
+def function_name(code: CodeType) -> str:
+    """Return a function's name with its class, but without the functions that enclose it."""
+    return code.co_qualname.rpartition("<locals>.")[2]
+
+
 @functools.lru_cache(maxsize=1024)
-def _application_path(filename: str, parent: str, package: str) -> str | None:
+def application_path(filename: str, parent: str, package: str) -> str | None:
     """Return a file's path from its import root, which is the same on every host, or None for library code."""
     file = PurePath(filename)
     top_package = parent.partition(".")[0] or file.stem

@@ -25,6 +25,7 @@ from redrive.domain.outcome import (
     SUCCESS,
     THROTTLED,
     Category,
+    Flag,
     Outcome,
     OutcomeKind,
     database_outage,
@@ -40,7 +41,7 @@ from redrive.worker import children
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
 from redrive.worker.django import fresh_async_connections, fresh_connections
-from redrive.worker.error_details import InvalidArguments, location_of, message_of, package_of
+from redrive.worker.error_details import InvalidArguments, message_of, package_of
 from redrive.worker.outcomes import (
     HANDLER_FAILED,
     SIGNALS,
@@ -50,6 +51,7 @@ from redrive.worker.outcomes import (
     invalid_result_error,
     outcome_of,
 )
+from redrive.worker.stack_capture import capture
 from redrive.worker.threads import Threads
 
 T = TypeVar("T")
@@ -217,8 +219,8 @@ class JobHandler:
                 value = await self._await_with_timeout(self.timeout_s, self.function(context, payload))
             elif (value := await self.function(context, payload)) is not None:
                 value = await _await_nested(value)
-        except _TimedOut:
-            return await self._outcome_of_error(context, TimeoutError(), timed_out=True)
+        except _TimedOut as timeout:
+            return await self._outcome_of_error(context, timeout.as_error(), timed_out=True)
         except (asyncio.CancelledError, KeyboardInterrupt):
             raise
         except BaseException as exc:
@@ -239,9 +241,9 @@ class JobHandler:
         try:
             async with asyncio.timeout(seconds) as timeout:
                 return await _await_nested(await work)
-        except TimeoutError:
+        except TimeoutError as exc:
             if timeout.expired():
-                raise _TimedOut from None
+                raise _TimedOut from exc.__context__
             raise
 
     async def _call_in_thread(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
@@ -345,7 +347,7 @@ class JobHandler:
             self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
         if timed_out:
-            return TIMED_OUT
+            return replace(TIMED_OUT, stack=capture(exc, self._package)[1])
         signal = exc
         if not isinstance(exc, SIGNALS):
             for exc_type in type(exc).__mro__:
@@ -364,7 +366,7 @@ class JobHandler:
         return context._lease.policy_version == self.no_retry_policy and self.is_outage(exc)
 
     def _with_details(self, outcome: Outcome, exc: BaseException) -> Outcome:
-        """Add the exception's class and, for a failure, its location and optional message."""
+        """Add the exception's class and, for a failure, its location, stack and optional message."""
         error = None if type(exc) in SIGNALS else error_name(exc)
         if outcome.kind in SUCCESS:
             return outcome if error is None else replace(outcome, error=error)
@@ -372,10 +374,12 @@ class JobHandler:
         message = message_of(exc) if self._store_error_message and has_message else None
         if isinstance(exc, InvalidArguments):
             message = message_of(exc)
-        location = location_of(exc, self._package)
+        location, stack = capture(exc, self._package)
         if outcome is HANDLER_FAILED and message is None:
-            return _unhandled_outcome(error, location)
-        return replace(outcome, error=error, location=location, message=message)
+            return _unhandled_outcome(error, location, stack)
+        if outcome.flags & Flag.TOLD_TO_WAIT:  # a snooze is not a failure
+            stack = None
+        return replace(outcome, error=error, location=location, message=message, stack=stack)
 
     def _log_failure(self, level: int, context: Context, message: str, exc: BaseException | None = None) -> None:
         if _log.isEnabledFor(level):
@@ -427,13 +431,17 @@ class JobHandler:
 
 
 @functools.lru_cache(maxsize=256)
-def _unhandled_outcome(error: str | None, location: str | None) -> Outcome:
+def _unhandled_outcome(error: str | None, location: str | None, stack: str | None) -> Outcome:
     """Return the outcome of an unhandled exception. It is cached because an outage repeats one failure many times."""
-    return replace(HANDLER_FAILED, error=error, location=location)
+    return replace(HANDLER_FAILED, error=error, location=location, stack=stack)
 
 
 class _TimedOut(Exception):
     """The handler exceeded its timeout."""
+
+    def as_error(self) -> TimeoutError:
+        """Return a ``TimeoutError`` with the frames in which an async handler was cancelled, if it was."""
+        return TimeoutError().with_traceback(None if self.__cause__ is None else self.__cause__.__traceback__)
 
 
 async def _await_nested(value: Any) -> Any:

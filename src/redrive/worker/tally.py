@@ -93,6 +93,7 @@ class WorkerStatistics:
             self._claims = self._empty_claims = 0
             return None
         tenants = [TenantTally(name, *counts) for name, counts in self._tenants.items()]
+        handlers = self.counts.handlers()
         outcome_tallies, succeeded = self.counts.drain()
         report = WorkerReport(
             tenants,
@@ -106,6 +107,7 @@ class WorkerStatistics:
             sum(outcome_tally.duration_us for outcome_tally in outcome_tallies),
             outcome_tallies,
             succeeded,
+            handlers=handlers,
         )
         self._clear()
         return report

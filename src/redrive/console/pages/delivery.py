@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import groupby
 from typing import Final, NamedTuple
 
 from starlette.responses import JSONResponse, Response
@@ -22,8 +23,10 @@ from redrive.console.request_context import UserContext
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, ambiguity_of
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.recovery import ExclusionReason, ReplayEligibility, exclusion_reason
+from redrive.domain.stack import Stack, StackFrame
 from redrive.domain.values import check_reason
 from redrive.insight.explanation import Explanation, request_count
+from redrive.insight.repeated_attempts import RepeatedAttempts, attempt_numbers, attempt_result, collapse_attempts
 from redrive.insight.why import StatusExplanation
 from redrive.ledger.queries.ambiguity import attempt_evidence, effect_of
 from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
@@ -69,6 +72,15 @@ class TimelineRow(NamedTuple):
     small: str = ""
 
 
+class TimelineItem(NamedTuple):
+    """A timeline row, with the details that the user can expand below it."""
+
+    row: TimelineRow
+    collapsed: Sequence[TimelineRow] = ()
+    """The rows of the identical attempts that ``row`` summarizes."""
+    stack: Stack = ()
+
+
 def show(visit: UserContext) -> Response:
     """Render a delivery's page."""
     operations, delivery_id = visit.app.operations, visit.request.path_params["id"]
@@ -78,6 +90,7 @@ def show(visit: UserContext) -> Response:
     policy = operations.policy(view.id)
     explanation = visit.app.insight.explain(view.id, actor=visit.actor)
     repeats = visit.count_duplicates(view.destination, view.first_queued_at)
+    badges = _badges(view, attempts, entries)
     return visit.page(
         "delivery.html",
         "deliveries",
@@ -94,12 +107,15 @@ def show(visit: UserContext) -> Response:
         has_result=operations.has_result(view.id),
         progress=operations.progress(view.id),
         attempts=attempts,
-        badges=_badges(view, attempts, entries),
+        badges=badges,
+        attempt_series=_attempt_series(attempts, badges),
+        numbers=attempt_numbers,
+        frame_groups=_frame_groups,
         risk=AMBIGUITY_TEXT.get(view.ambiguity or ""),
         requests=request_count(view),
         absent=ABSENT,
         repeats=repeats,
-        items=list(timeline_rows(view, entries, visit.now)),
+        items=list(_timeline_items(view, entries, attempts, visit.now)),
     )
 
 
@@ -112,6 +128,17 @@ def _badges(view: DeliveryView, attempts: Sequence[AttemptView], entries: Sequen
         if (attempt.generation, attempt.number) in unknown_attempts
         and (reason := ambiguity_of([attempt_evidence(attempt)]))
     }
+
+
+def _attempt_series(attempts: Sequence[AttemptView], badges: Mapping[str, Badge]) -> list[list[AttemptView]]:
+    """Group consecutive attempts that have the same result and the same possible side effects."""
+    groups = groupby(attempts, lambda attempt: (attempt_result(attempt), badges.get(attempt.id)))
+    return [list(series) for _, series in groups]
+
+
+def _frame_groups(frames: Sequence[StackFrame]) -> list[list[StackFrame]]:
+    """Split a stack into alternating groups of application frames and library frames."""
+    return [list(group) for _, group in groupby(frames, lambda frame: frame.in_app)]
 
 
 def payload(visit: UserContext) -> Response:
@@ -213,22 +240,43 @@ def _headline(explanation: Explanation, now: int) -> Headline:
 
 def timeline_rows(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Iterator[TimelineRow]:
     """Yield a row for each timeline entry, with a heading for each replay and a marker for idle gaps."""
+    return (item.row for item in _timeline_items(view, entries, (), now))
+
+
+def _entry_row(entry: TimelineEntry, now: int) -> TimelineRow:
+    kind = "open" if entry.kind in ("reserved", "leased") else ""
+    icon, tone = _ICONS.get(entry.facts.get("outcome", entry.kind), ("", ""))
+    return TimelineRow(kind, "", entry.at, icon, tone, capitalize_first(shorten_timestamps(entry.text, now)))
+
+
+def _timeline_items(
+    view: DeliveryView, entries: Sequence[TimelineEntry], attempts: Sequence[AttemptView], now: int
+) -> Iterator[TimelineItem]:
+    """Yield the timeline with identical ``attempts`` collapsed. Each earlier stack is attached to its last attempt."""
+    last_ids = {attempt.stack: attempt.id for attempt in attempts}
+    stacks = {attempt_id: stack for stack, attempt_id in last_ids.items() if attempt_id != attempts[-1].id}
     dead_lettered_at: int | None = None
-    for entry in entries:
+    for entry in collapse_attempts(entries, attempts):
+        if isinstance(entry, RepeatedAttempts):
+            yield TimelineItem(_entry_row(entry.summary, now), [_entry_row(hidden, now) for hidden in entry.entries])
+            continue
         if dead_lettered_at is not None and entry.at - dead_lettered_at > _MIN_GAP_US:
-            yield TimelineRow("gap", format_duration(entry.at - dead_lettered_at), lead="in the dead-letter queue")
+            idle_time = format_duration(entry.at - dead_lettered_at)
+            yield TimelineItem(TimelineRow("gap", idle_time, lead="in the dead-letter queue"))
         dead_lettered_at = entry.at if entry.kind == "dead_letter" else None
         if entry.kind in ("accepted", "generation"):
             generation = entry.facts["generation"]
-            yield TimelineRow("gen", lead=f"Replay {generation}" if generation else "Original delivery")
-        kind = "open" if entry.kind in ("reserved", "leased") else ""
-        icon, tone = _ICONS.get(entry.facts.get("outcome", entry.kind), ("", ""))
-        yield TimelineRow(kind, "", entry.at, icon, tone, capitalize_first(shorten_timestamps(entry.text, now)))
+            yield TimelineItem(TimelineRow("gen", lead=f"Replay {generation}" if generation else "Original delivery"))
+        stack = stacks.get(entry.facts["attempt"], ()) if entry.kind == "attempt" else ()
+        yield TimelineItem(_entry_row(entry, now), stack=stack)
     if view.disposition == "waiting" and view.available_at > now:
         text = f"Attempt {view.attempt + 1} of {view.max_attempts} at {clock(view.available_at, now)}"
-        yield TimelineRow("ahead", format_relative_time(view.available_at, now), view.available_at, "wait", lead=text)
+        when = format_relative_time(view.available_at, now)
+        yield TimelineItem(TimelineRow("ahead", when, view.available_at, "wait", lead=text))
     elif view.disposition == "dead" and not _is_discarded(entries):
-        yield TimelineRow("ahead", "now", now, lead="In the dead-letter queue until replayed or discarded")
+        yield TimelineItem(
+            TimelineRow("ahead", "now", now, lead="In the dead-letter queue until replayed or discarded")
+        )
 
 
 def _is_discarded(entries: Sequence[TimelineEntry]) -> bool:

@@ -28,6 +28,7 @@ from redrive.domain.gates import DEFAULT_BLOCK_US, blocked_until, blocks_destina
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Policy
+from redrive.domain.stack import stack_id
 from redrive.ledger.lifecycle import halt as halt
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, notify_subscribers
 from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
@@ -35,6 +36,7 @@ from redrive.ledger.limits import adaptive_rate, gates, pauses
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.policies import load_policy
+from redrive.ledger.tables.stacks import store_stack
 from redrive.ledger.tx import Params, Tx
 from redrive.process.failpoint import hit
 
@@ -97,6 +99,7 @@ def _attempt_row(
         outcome.excerpt if outcome.error is None else outcome.error,  # an attempt that raised has no response
         outcome.location,
         outcome.message,
+        stack_id(outcome.stack),
     )
 
 
@@ -263,6 +266,7 @@ def _apply_decision(
             sql("attempt_insert"), _attempt_row(stored_completion, now, worker, next_at, decision.flags | late_flag)
         )
         store_results(tx, [completion])
+        store_stack(tx, now, completion.seq, completion.outcome.stack)
         if row.destination and blocks_destination(completion.outcome):
             _block_destination(tx, now, completion, row, policy)
         if decision.flags & Flag.RECEIVER_DUPLICATE:

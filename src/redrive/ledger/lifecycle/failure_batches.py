@@ -38,6 +38,8 @@ class FailureBatchKey(NamedTuple):
     cause: str | None
     """Why the deliveries become dead letters, or None if they are retried."""
     policy_version: int
+    stack: str | None = None
+    """The encoded stack of the exception."""
 
 
 Failure = tuple[AttemptCompletion, int]
@@ -79,6 +81,7 @@ def group_failures(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKe
             int(decision.ambiguous),
             None if cause is None else cause._value_,
             lease.policy_version,
+            outcome.stack,
         )
         groups[batch_key].append((completion, decision.delay_us))
     return {FailureBatchKey._make(batch_key): members for batch_key, members in groups.items()}

@@ -13,7 +13,7 @@ from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.ledger.limits import adaptive_rate, gates
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import counters, destinations, failure_streaks, stuck
+from redrive.ledger.tables import counters, destinations, failure_streaks, handler_periods, stuck
 from redrive.ledger.tx import Tx
 
 RETENTION_US: Final = 6 * 60 * MINUTE
@@ -47,6 +47,7 @@ def store_report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: Bre
     counters.add(tx, now, worker, report)
     if report.stuck is not None:
         stuck.record(tx, now, worker, report.stuck)
+    handler_periods.add(tx, now, worker, report.handlers)
     return open_breakers
 
 

@@ -21,6 +21,7 @@ from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.deletion import delete_deliveries, delete_events
 from redrive.ledger.maintenance.records import RecordPurge
+from redrive.ledger.maintenance.stacks import purge_stacks
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.audit import append_audit
@@ -153,6 +154,8 @@ class _PurgeRun:
             yield from self._purge_schedule_history()
         if self.rules.delivered is not None and not self.has_more:
             yield from self.records.steps()
+        if self.rules.shortest is not None and not (self.has_more or self.dry_run):
+            yield from purge_stacks(self.ledger, self.now)
 
     # Deliveries.
 

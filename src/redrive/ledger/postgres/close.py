@@ -9,11 +9,13 @@ from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, AttemptCompletion, CompletionStatus, LeaseKey, lease_key
 from redrive.domain.outcome import SUCCESS, Flag, OutcomeKind
+from redrive.domain.stack import stack_id
 from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates, store_results
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
 from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.postgres.tx import PostgresTx
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables.stacks import store_stacks
 
 _DUPLICATE: Final = Flag.RECEIVER_DUPLICATE.value
 _SUCCESS_COLUMNS: Final = attrgetter("seq", "fence", "generation", "attempt", "started_at", "deferrals", "duration_us")
@@ -64,7 +66,14 @@ def close_failures(
     ]
     excerpts = json.dumps([completion.outcome.error or completion.outcome.excerpt for completion, _ in failures])
     messages = json.dumps([completion.outcome.message for completion, _ in failures])
-    params = (worker, *map(array_literal, zip(*numbers, strict=True)), excerpts, messages, *verdict)
+    params = (
+        worker,
+        *map(array_literal, zip(*numbers, strict=True)),
+        excerpts,
+        messages,
+        *verdict,
+        stack_id(verdict.stack),
+    )
     ((seqs, now),) = tx.rows(sql("close_failures"), params)
     recorded_seqs = set(seqs)
     return [completion for completion, _ in failures if completion.seq in recorded_seqs], now
@@ -81,6 +90,7 @@ def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[Attempt
         if missing_seqs
         else set()
     )
+    store_stacks(tx, now, closings)
     lock_blocked_gates(tx, closings, states)
     results = []
     for completion in closings:

@@ -51,9 +51,10 @@ WHERE seq = $1::bigint AND generation = $2::integer
 
 -- name: attempt_insert
 INSERT INTO {schema}.attempt (seq, fence, generation, number, worker, started_at, ended_at, duration, outcome, category,
-                              status, retry_after, next_at, deferrals, flags, excerpt, location, message)
+                              status, retry_after, next_at, deferrals, flags, excerpt, location, message, stack)
 VALUES ($1::bigint, $2::bigint, $3::integer, $4::integer, $5::integer, $6::bigint, $7::bigint, $8::bigint, $9::text,
-        $10::text, $11::integer, $12::bigint, $13::bigint, $14::integer, $15::integer, $16::text, $17::text, $18::text)
+        $10::text, $11::integer, $12::bigint, $13::bigint, $14::integer, $15::integer, $16::text, $17::text, $18::text,
+        $19::bigint)
 
 -- name: dead_letter_insert
 INSERT INTO {schema}.dead_letter (seq, generation, handler, tenant, scope, destination, cause, category, attempts,

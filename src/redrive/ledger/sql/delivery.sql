@@ -51,14 +51,15 @@ FROM {schema}.delivery d WHERE d.seq = $1::bigint
 -- A delivery's completed attempts, with columns in AttemptView.from_row order. $1 seq
 SELECT a.number, a.generation, a.fence, (SELECT w.name FROM {schema}.worker w WHERE w.worker = a.worker),
        a.started_at, a.ended_at, a.duration, a.outcome, a.category, a.status, a.retry_after, a.next_at, a.deferrals,
-       a.flags, a.excerpt, a.location, a.message
+       a.flags, a.excerpt, a.location, a.message, (SELECT e.frames FROM {schema}.error_stack e WHERE e.stack = a.stack)
 FROM {schema}.attempt a
 WHERE a.seq = $1::bigint
 ORDER BY a.fence
 
 -- name: attempts (sqlite)
 SELECT a.number, a.generation, a.fence, w.name, a.started_at, a.ended_at, a.duration, a.outcome, a.category, a.status,
-       a.retry_after, a.next_at, a.deferrals, a.flags, a.excerpt, a.location, a.message
+       a.retry_after, a.next_at, a.deferrals, a.flags, a.excerpt, a.location, a.message,
+       (SELECT e.frames FROM error_stack e WHERE e.stack = a.stack)
 FROM attempt a LEFT JOIN worker w ON w.worker = a.worker
 WHERE a.seq = ?1
 ORDER BY a.fence

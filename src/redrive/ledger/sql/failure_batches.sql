@@ -2,18 +2,19 @@
 
 -- name: close_failures (postgres)
 SELECT done, now_us
-FROM {schema}.close_failures_2($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::bigint[], $5::text::int[],
+FROM {schema}.close_failures_3($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::bigint[], $5::text::int[],
                                $6::text::bigint[], $7::text::bigint[], $8::text::json, $9::text::json, $10::text,
-                               $11::text, $12::int, $13::bigint, $14::int, $15::text, $16::int, $17::text, $18::bigint)
+                               $11::text, $12::int, $13::bigint, $14::int, $15::text, $16::int, $17::text, $18::bigint,
+                               $19::text, $20::bigint)
 
 -- name: failure_attempts (sqlite)
 -- Insert the attempts. Skip a delivery if its lease has ended, it was cancelled, or its retry would pass the deadline.
 -- ?1 JSON object {seq: [fence, duration, retry time or null, excerpt, message, started_at]} ?2 now ?3 outcome
--- ?4 category ?5 status ?6 retry_after ?7 flags ?8 location
+-- ?4 category ?5 status ?6 retry_after ?7 flags ?8 location ?9 stack digest
 INSERT INTO attempt (seq, fence, generation, number, worker, started_at, ended_at, duration, outcome, category, status,
-                     retry_after, next_at, deferrals, flags, excerpt, location, message)
+                     retry_after, next_at, deferrals, flags, excerpt, location, message, stack)
 SELECT s.seq, s.fence, s.generation, s.attempt, s.leased_by, s.started_at, max(?2, s.started_at), j.value ->> '$[1]', ?3,
-       ?4, ?5, ?6, j.value ->> '$[2]', s.deferrals, ?7, j.value ->> '$[3]', ?8, j.value ->> '$[4]'
+       ?4, ?5, ?6, j.value ->> '$[2]', s.deferrals, ?7, j.value ->> '$[3]', ?8, j.value ->> '$[4]', ?9
 FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = CAST(j.key AS INTEGER)
 WHERE s.fence = j.value ->> '$[0]' AND s.started_at = j.value ->> '$[5]' AND s.disposition = 1 AND s.leased_until > ?2
   AND s.cancel_requested = 0 AND coalesce(j.value ->> '$[2]' < s.deadline_at, true)

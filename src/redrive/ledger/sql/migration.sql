@@ -154,6 +154,8 @@ DROP TABLE IF EXISTS breaker_window;
 DROP TABLE IF EXISTS tenant_minute;
 DROP TABLE IF EXISTS worker_minute;
 DROP TABLE IF EXISTS work_counter;
+DROP TABLE IF EXISTS handler_period;
+DROP TABLE IF EXISTS error_stack;
 DROP TABLE IF EXISTS operator_token;
 DROP TABLE IF EXISTS stored_secret;
 DROP TABLE IF EXISTS managed_endpoint;

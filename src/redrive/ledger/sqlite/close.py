@@ -12,10 +12,12 @@ from typing import Final
 from redrive.domain.delivery import AFTER_SUCCESS, AttemptCompletion, CompletionStatus
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import SUCCESS, Flag
+from redrive.domain.stack import stack_id
 from redrive.ledger.lifecycle.close import close_one, store_results
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey, group_failures, report_dead_letters
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.tables.stacks import store_stack
 
 _DURATION_BITS: Final = 40
 _DURATION_MAX: Final = (1 << _DURATION_BITS) - 1
@@ -44,7 +46,7 @@ def _close_failures(tx: RawTx, now: int, batch_key: FailureBatchKey, failures: S
     If the key has a ``cause``, the deliveries become dead letters instead. Write nothing and return False if any
     attempt fails the statement's checks.
     """
-    *attempt_columns, ambiguous, cause, policy_version = batch_key
+    *attempt_columns, ambiguous, cause, policy_version, stack = batch_key
     rows = {
         closing.seq: (
             closing.fence,
@@ -57,9 +59,10 @@ def _close_failures(tx: RawTx, now: int, batch_key: FailureBatchKey, failures: S
         for closing, delay in failures
     }
     with tx.savepoint() as savepoint:
-        if tx.run(sql("failure_attempts"), (json.dumps(rows), now, *attempt_columns)) != len(rows):
+        if tx.run(sql("failure_attempts"), (json.dumps(rows), now, *attempt_columns, stack_id(stack))) != len(rows):
             savepoint.undo()
             return False
+    store_stack(tx, now, max(rows), stack)
     seqs = json.dumps(list(rows))
     tx.run(sql("failure_states"), (seqs, cause is None, batch_key.category, ambiguous))
     if cause:

@@ -2,11 +2,12 @@
 --
 -- Skip a delivery if its lease has ended, it was cancelled, or its retry would pass the deadline. of_seqs must be sorted
 -- to avoid deadlocks. excerpts and messages are JSON arrays. Return the seqs recorded and the time.
-CREATE OR REPLACE FUNCTION {schema}.close_failures_2(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
+CREATE OR REPLACE FUNCTION {schema}.close_failures_3(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
                                                      put_off int[], durations bigint[], delays bigint[], excerpts json,
                                                      messages json, as_outcome text, as_category text, as_status int,
                                                      as_retry_after bigint, as_flags int, as_location text,
                                                      as_ambiguous int, as_cause text, as_policy bigint,
+                                                     as_frames text, as_stack bigint,
                                                      OUT done bigint[], OUT now_us bigint)
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
@@ -31,10 +32,11 @@ BEGIN
     RETURNING c.*, s.generation, s.attempt, greatest(now_us, c.started_at) AS ended_at
   ), attempts AS (
     INSERT INTO {schema}.attempt (seq, fence, generation, number, worker, started_at, ended_at, duration, outcome,
-                                  category, status, retry_after, next_at, deferrals, flags, excerpt, location, message)
+                                  category, status, retry_after, next_at, deferrals, flags, excerpt, location, message,
+                                  stack)
     SELECT e.seq, e.fence, e.generation, e.attempt, by_worker, e.started_at, e.ended_at, e.duration, as_outcome,
            as_category, as_status, as_retry_after, CASE WHEN retry THEN now_us + e.delay END, e.deferrals, as_flags,
-           e.excerpt, as_location, e.message
+           e.excerpt, as_location, e.message, as_stack
     FROM ended e
   ), dead_letters AS (
     INSERT INTO {schema}.dead_letter (seq, generation, handler, tenant, scope, destination, cause, category, attempts,
@@ -49,5 +51,11 @@ BEGIN
     WHERE NOT retry
   )
   SELECT coalesce(array_agg(e.seq), '{}') INTO done FROM ended e;
+  IF as_stack IS NOT NULL AND done <> '{}' THEN  -- see the statement stack_store
+    INSERT INTO {schema}.error_stack (stack, frames, seq, used_at)
+    SELECT as_stack, as_frames, done[cardinality(done)], now_us
+    WHERE NOT EXISTS (SELECT 1 FROM {schema}.error_stack WHERE stack = as_stack AND used_at > now_us - 3600000000)
+    ON CONFLICT (stack) DO UPDATE SET seq = excluded.seq, used_at = excluded.used_at;
+  END IF;
 END
 $$;

@@ -137,9 +137,9 @@ CREATE OR REPLACE FUNCTION {schema}.close_failures_1(by_worker int, of_seqs bigi
                                                      OUT done bigint[], OUT now_us bigint)
 LANGUAGE sql AS $$
   SELECT f.done, f.now_us
-  FROM {schema}.close_failures_2(by_worker, of_seqs, fences, starts, put_off, durations, delays, excerpts, messages,
+  FROM {schema}.close_failures_3(by_worker, of_seqs, fences, starts, put_off, durations, delays, excerpts, messages,
                                  as_outcome, as_category, as_status, as_retry_after, as_flags, as_location,
-                                 as_ambiguous, as_cause, as_policy) f
+                                 as_ambiguous, as_cause, as_policy, NULL, NULL) f
 $$;
 
 -- A call of the previous publish_2 that waits for the migration's lock continues with its old body, which calls this.

@@ -1,0 +1,123 @@
+"""The list of handlers, and each handler's page with its throughput, duration, errors, backlog and workers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from starlette.responses import Response
+
+from redrive.console import time_charts
+from redrive.console.formatting import Badge
+from redrive.console.pages.workers import status_badge
+from redrive.console.request_context import UserContext
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.values import check_label, duration_us
+from redrive.errors import InvalidInput
+from redrive.insight.handlers import HandlerDetail, HandlerStatistics, HandlerSummary
+from redrive.ledger.records import PauseView
+
+RANGES: Final = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
+_DEFAULT_RANGE: Final = "1h"
+_PAUSED: Final = Badge("pause", "warn", "paused")
+_NO_WORKER: Final = Badge("warn", "warn", "no worker")
+
+
+def list_handlers(visit: UserContext) -> Response:
+    """List the handlers below a chart of their combined throughput."""
+    statistics = HandlerStatistics(visit.app.ledger, visit.actor)
+    since, window_us = _selected_range(visit)
+    summaries, pauses = statistics.summaries(window_us), _handler_pauses(visit)
+    return visit.page(
+        "handlers.html",
+        "handlers",
+        "Handlers",
+        state=str(bool(summaries)),
+        handlers=[(summary, _badge(summary, pauses.get(summary.name))) for summary in summaries],
+        throughput=time_charts.build_throughput(*statistics.throughput(window_us)),
+        bars=time_charts.stacked_bars,
+        percent=format_percent,
+        ranges=RANGES,
+        since=since,
+        link_range=None if since == _DEFAULT_RANGE else since,
+    )
+
+
+def show(visit: UserContext) -> Response:
+    """Render a handler's page."""
+    statistics = HandlerStatistics(visit.app.ledger, visit.actor)
+    since, window_us = _selected_range(visit)
+    detail = statistics.detail(visit.request.path_params["id"], window_us)
+    pause, span, periods = _handler_pauses(visit).get(detail.name), detail.span, detail.periods
+    return visit.page(
+        "handler.html",
+        "handlers",
+        f"Handler {detail.name}",
+        told=[str(pause.number)] if pause else [],
+        state=f"{pause and pause.paused_at} {bool(detail.total.attempts)} {bool(detail.total.failed)}",
+        handler=detail,
+        badge=_badge(detail, pause),
+        pause=pause,
+        throughput=time_charts.build_throughput(span, [(period.succeeded, period.failed) for period in periods]),
+        durations=time_charts.build_quantile_chart(span, periods),
+        errors=time_charts.build_error_chart(span, periods),
+        periods=[
+            (time_charts.period_label(at, span), period)
+            for at, period in zip(span.starts, periods, strict=True)
+            if period.attempts
+        ],
+        worker_badge=status_badge,
+        percent=format_percent,
+        ranges=RANGES,
+        since=since,
+    )
+
+
+def pause(visit: UserContext) -> Response:
+    """Pause the handler. Its deliveries do not expire while paused."""
+    scope, duration = _limit_scope(visit), visit.form.get("until", "")
+    visit.app.operations.pausing.pause(
+        scope,
+        reason=visit.form.get("reason", ""),
+        actor=visit.actor,
+        for_us=duration_us(duration, "until") if duration else None,
+        stop_age=True,
+    )
+    return visit.redirect(f"/handlers/{scope.name}")
+
+
+def resume(visit: UserContext) -> Response:
+    """Resume the handler."""
+    scope = _limit_scope(visit)
+    visit.app.operations.pausing.resume(scope, reason=visit.form.get("reason", ""), actor=visit.actor)
+    return visit.redirect(f"/handlers/{scope.name}")
+
+
+def format_percent(part: int, whole: int) -> str:
+    """Format a share as ``12.5%``. Only none and all are shown as 0% and 100%."""
+    percent = 100 * part / max(whole, 1)
+    if 0 < percent < 0.1:
+        return "<0.1%"
+    return ">99.9%" if 99.9 < percent < 100 else f"{round(percent, 1):g}%"
+
+
+def _limit_scope(visit: UserContext) -> Gate:
+    return Gate(GateKind.HANDLER, check_label(visit.request.path_params["id"], "handler"))
+
+
+def _selected_range(visit: UserContext) -> tuple[str, int]:
+    """Return the ``since`` parameter and its length in microseconds."""
+    since = visit.param("since") or _DEFAULT_RANGE
+    if since not in RANGES:
+        raise InvalidInput(f"since must be one of: {', '.join(RANGES)}", param="since")
+    return since, duration_us(since, "since")
+
+
+def _handler_pauses(visit: UserContext) -> dict[str, PauseView]:
+    return {pause.name: pause for pause in visit.pauses if pause.kind == GateKind.HANDLER.label}
+
+
+def _badge(handler: HandlerSummary | HandlerDetail, pause: PauseView | None) -> Badge | None:
+    """Return the reason that the handler's deliveries cannot start, if it is specific to the handler."""
+    if pause is not None:
+        return _PAUSED
+    return _NO_WORKER if handler.backlog.waiting.count and not handler.workers else None

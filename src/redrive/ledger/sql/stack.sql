@@ -1,0 +1,28 @@
+-- The stacks of failed attempts, and their retention.
+
+-- name: stack_store
+-- Insert a stack, or renew its used_at once an hour. In between, this takes no lock. close_failures_3 does the same.
+-- $1 digest $2 encoded stack $3 seq $4 now
+INSERT INTO {schema}.error_stack (stack, frames, seq, used_at)
+SELECT $1::bigint, $2::text, $3::bigint, $4::bigint
+WHERE NOT EXISTS (SELECT 1 FROM {schema}.error_stack WHERE stack = $1::bigint AND used_at > $4::bigint - 3600000000)
+ON CONFLICT (stack) DO UPDATE SET seq = excluded.seq, used_at = excluded.used_at
+
+-- name: old_stacks
+-- Stacks that were last used by a cutoff, and whose known delivery has been deleted. $1 cutoff
+SELECT e.stack, e.used_at FROM {schema}.error_stack e
+WHERE e.used_at <= $1::bigint AND (SELECT s.seq FROM {schema}.delivery_state s WHERE s.seq = e.seq) IS NULL
+
+-- name: old_stacks_used
+-- The stacks of a range of deliveries, each with the newest of those deliveries. $1 after $2 to
+SELECT stack, max(seq) FROM {schema}.attempt
+WHERE seq > $1::bigint AND seq <= $2::bigint AND stack IS NOT NULL
+GROUP BY stack
+
+-- name: stack_keep
+-- Record a remaining delivery that refers to a stack. $1 digest $2 seq
+UPDATE {schema}.error_stack SET seq = $2::bigint WHERE stack = $1::bigint
+
+-- name: purge_stack
+-- Delete a stack, unless it has been used again. $1 digest $2 cutoff
+DELETE FROM {schema}.error_stack WHERE stack = $1::bigint AND used_at <= $2::bigint
