@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,15 +13,18 @@ from tests.acceptance.cli_rig import ok
 from tests.acceptance.console_rig import BUSY, HOUR, OK, SECOND, ConsoleRig
 from tests.contract.test_failures import api, deploy, scenario
 
-from redrive import Context, Policy, Snooze
+from redrive import Context, Policy, Redrive, Snooze
 from redrive.client import Client
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.stack import ExceptionTrace, StackFrame, encode_stack
 from redrive.domain.units import DAY
+from redrive.insight.handlers import HandlerStatistics
 from redrive.insight.repeated_attempts import RepeatedAttempts, collapse_attempts
+from redrive.ledger.integrity.verify import verify
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.ledger.transfer.copy import copy_ledger
 
 __all__ = ["api", "scenario"]
 FILE = f"{__name__.replace('.', '/')}.py"
@@ -141,3 +145,22 @@ def test_a_pause_between_identical_attempts_stays_visible(scenario: ConsoleRig) 
     assert [kind for kind in kinds if kind in ("series", "paused", "resumed")] == [
         *("series", "paused", "resumed", "series")
     ]
+
+
+def test_ledger_copy_keeps_stacks_and_handler_statistics(tmp_path: Path, database: str) -> None:
+    def fail_once(url: str, key: str) -> str:
+        with Redrive(url, environment="test") as app:
+            app.handler("charge", policy=Policy(max_attempts=1))(charge)
+            app.init()
+            delivery_id = app.enqueue("charge", {"card": "a"}, key=key).delivery_id
+            app.run(burst=True)
+        return delivery_id
+
+    source = f"sqlite:///{tmp_path}/ledger.db"
+    copied = fail_once(source, "before")
+    assert copy_ledger(source, database, "test", actor="ada").rows["error_stack"] == 1
+    later = fail_once(database, "after")
+    with Redrive(database, environment="test") as app:
+        assert app.operations.attempts(copied)[0].stack == app.operations.attempts(later)[0].stack != ()
+        assert HandlerStatistics(app.ledger).detail("charge", DAY).total.categories == {"handler_error": 2}
+        assert verify(app.ledger).problems == ()

@@ -36,7 +36,7 @@ def print_timeline(session: CliSession, delivery_id: str, entries: Sequence[Time
 
 def _print_stack(session: CliSession, attempt: AttemptView, earlier_count: int) -> None:
     replay = f" of replay {attempt.generation}" if attempt.generation else ""
-    earlier = f" and {plural(earlier_count, 'earlier attempt')}" if earlier_count else ""
+    earlier = f" (same in {plural(earlier_count, 'earlier attempt')})" if earlier_count else ""
     session.out.line("")
     session.out.line(f"Stack of attempt {attempt.number}{replay}{earlier}, most recent call last:", style="bold")
     for trace in attempt.stack:

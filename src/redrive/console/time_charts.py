@@ -13,7 +13,7 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.handlers import HandlerStatistics
 from redrive.ledger.stats.handler_history import AttemptStatistics, PeriodRange
 
-_SCALE_STEPS: Final = (1, 2, 3, 4, 5, 10)
+_SCALE_STEPS: Final = (1, 2, 3, 4, 5, 6, 8, 10)
 """Leading digits of the value at a chart's middle grid line."""
 _MIN_BAR_PERCENT: Final = 1.5
 """Minimum height of a bar, so that a single failure is visible among many successes."""
@@ -121,7 +121,8 @@ def _build_chart(
     description: str,
 ) -> TimeChart:
     length_us = span.periods * span.period_us
-    axis = [*(period_label(span.start_at + length_us * third // 3, span) for third in range(3)), "now"]
+    ticks = [period_label(span.start_at + length_us * third // 3, span) for third in range(3)]
+    axis = [*(tick.rpartition(" ")[0] or tick for tick in ticks), "now"]  # a date needs no time
     tooltips = [text and f"{period_label(at, span)} UTC: {text}" for at, text in zip(span.starts, values, strict=True)]
     return TimeChart(paths, (format_value(2 * middle), format_value(middle)), axis, tooltips, description)
 

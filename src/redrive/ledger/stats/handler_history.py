@@ -51,6 +51,13 @@ class AttemptStatistics:
     categories: Counter[str] = field(default_factory=Counter)
     """Failed attempts by category."""
 
+    def add(self, other: AttemptStatistics) -> None:
+        """Add the attempts of another period or worker."""
+        self.succeeded += other.succeeded
+        self.failed += other.failed
+        self.histogram.update(other.histogram)
+        self.categories.update(other.categories)
+
     @property
     def attempts(self) -> int:
         """The number of succeeded and failed attempts."""
@@ -111,10 +118,8 @@ def read_history(tx: Tx, span: PeriodRange, handler: str) -> tuple[AttemptStatis
     """Return one handler's statistics for the whole range, and for each period."""
     total, periods = AttemptStatistics(), {start_at: AttemptStatistics() for start_at in span.starts}
     for start_at, succeeded, failed, buckets, categories in tx.rows(sql("handler_periods_of"), (*span.params, handler)):
-        histogram = {int(bucket): count for bucket, count in json.loads(buckets).items()}
-        for statistics in (total, periods[start_at]):
-            statistics.succeeded += succeeded
-            statistics.failed += failed
-            statistics.histogram.update(histogram)
-            statistics.categories.update(json.loads(categories))
+        histogram = Counter({int(bucket): count for bucket, count in json.loads(buckets).items()})
+        periods[start_at].add(AttemptStatistics(succeeded, failed, histogram, Counter(json.loads(categories))))
+    for period in periods.values():
+        total.add(period)
     return total, list(periods.values())
