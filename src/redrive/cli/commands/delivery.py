@@ -13,7 +13,6 @@ from rich.text import Text
 
 from redrive.cli.bulk import Ids, confirm_and_apply, is_id_file, select
 from redrive.cli.command import Reason, Yes, check_reason, command
-from redrive.cli.explain import entry_line
 from redrive.cli.filters import (
     LIST_FILTERS,
     After,
@@ -28,6 +27,7 @@ from redrive.cli.filters import (
 )
 from redrive.cli.output import escape_controls, format_ago, format_time, format_utc
 from redrive.cli.session import CliSession
+from redrive.cli.timeline_output import print_timeline
 from redrive.cli.values import read_seconds
 from redrive.domain.effect import Ambiguity
 from redrive.errors import InvalidInput, ResultUnavailable
@@ -261,7 +261,7 @@ def _print_payload(session: CliSession, delivery: str) -> None:
 
 def timeline(session: CliSession, delivery: Id) -> int | None:
     """Show a delivery's state, next step and full history."""
-    operations, output, now = session.operations, session.out, session.now()
+    operations, output = session.operations, session.out
     view, history, names = operations.show(delivery), operations.timeline(delivery), operations.destination_names()
     explanation = str(session.backend().insight.explain(delivery))
     if not output.is_table:
@@ -274,7 +274,7 @@ def timeline(session: CliSession, delivery: Id) -> int | None:
         return 0
     output.line(explanation, style="bold")
     output.line(f"{view.id}  {_subject_and_destination(view, names)}  tenant {view.tenant}", style="dim")
-    output.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, now) for entry in history])
+    print_timeline(session, view.id, history)
     return 0
 
 

@@ -31,6 +31,7 @@
       return;
     }
     for (const old of live) {
+      if (old.querySelector("details[open]") !== null) continue; // replacing it would collapse it
       const now = fresh.getElementById(old.id);
       if (now !== null && now.innerHTML !== old.innerHTML) old.replaceChildren(...now.childNodes);
     }
