@@ -77,7 +77,7 @@ bench-api: ## Benchmark REST API throughput and 200 concurrent clients
 
 bench-console: ## Benchmark each console page with a million deliveries
 	@tools/setup --bench
-	@$(PY) benchmarks/console.py
+	@$(PY) benchmarks/console.py $(ARGS)
 
 bench-portal: ## Benchmark each portal page with 10,000 tenants
 	@tools/setup --bench

@@ -1,16 +1,19 @@
 """How long each page of the console takes on a large ledger: ``make bench-console``.
 
-On a private, durable PostgreSQL server with a million deliveries, of which the newest 100,000 are dead; and with these
-in one plan, and in one redrive that is halfway; at last 250,000 more wait behind a pause. What counts is the median of
-seven requests. Exit status 1: a page, or a single statement, took longer than its bar.
+The ledger is on a private, durable PostgreSQL server. It has a million deliveries, 10,000 tenants with a destination
+each, and 50 handlers. Of the deliveries, 100,000 are dead letters and 60,000 are failing and in backoff. Most dead
+letters then go into one plan, which is replayed halfway. Finally, 250,000 more deliveries wait behind a pause.
 
-    python benchmarks/console.py [--deliveries 1000000] [--dead 100000]
+Each result is the median of seven requests. The exit status is 1 if a page or a single statement exceeds its threshold.
+
+    python benchmarks/console.py [--scale 0.05] [--deliveries 1000000] [--dead 100000] [--only /destinations]
 """
 
 from __future__ import annotations
 
 import argparse
 import html
+import math
 import re
 import sys
 import tempfile
@@ -20,13 +23,14 @@ from statistics import median
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
+import console_fill
 import growth_fill
 import psycopg
-from console_pages import pages
+from console_pages import pages, search_pages
 from postgres_server import benchmark_server, has_statements
 from starlette.testclient import TestClient
 
-from redrive import DestinationSettings, Redrive
+from redrive import Redrive
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
@@ -138,7 +142,7 @@ class PageTimer:
 
 
 def redrives(app: Redrive, timer: PageTimer) -> None:
-    """The pages of a plan of all that is dead, and of its release halfway."""
+    """Time the pages of a plan of most dead letters, and of its replay halfway."""
     page = timer.at("/redrives/new?handler=bill", "a new plan, while each is looked at")
     timer.at("/", "/ meanwhile")
     timer.late(page, "until each was")
@@ -159,17 +163,18 @@ def redrives(app: Redrive, timer: PageTimer) -> None:
     timer.at(page, "the same, halted")
 
 
-def outage(app: Redrive, timer: PageTimer, target: str) -> None:
+def outage(app: Redrive, timer: PageTimer, target: str, scale: float) -> None:
     """The pages of a destination that has taken nothing for long: very many wait, and some may have taken effect."""
-    waiting = growth_fill.fill(app.url, WAITING, "webhook", destination=target)
-    growth_fill.doubt(app.url, waiting[:IN_DOUBT])
+    count = math.ceil(WAITING * scale)
+    waiting = growth_fill.fill(app.url, count, "webhook", destination=target)
+    growth_fill.doubt(app.url, waiting[: math.ceil(IN_DOUBT * scale)])
     growth_fill.settle(app.url)
     app.operations.pausing.pause(Gate(GateKind.ALL), reason="benchmark")
-    timer.at("/deliveries?state=waiting&doubt=1", f"those in doubt, of {WAITING:,} that wait")
+    timer.at("/deliveries?state=waiting&doubt=1", f"those in doubt, of {count:,} that wait")
     timer.at(f"/deliveries?state=waiting&doubt=1&destination={target}", "the same of a destination")
     timer.at(f"/destinations/{target}", "its page")
     for action in ("retry", "cancel"):
-        timer.once(f"/bulk/{action}?state=waiting&destination={target}", f"preview: {action} {WAITING:,}")
+        timer.once(f"/bulk/{action}?state=waiting&destination={target}", f"preview: {action} {count:,}")
     timer.at("/pauses", "/pauses, with how many are in doubt")
 
 
@@ -177,21 +182,30 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--deliveries", type=int, default=1_000_000)
     parser.add_argument("--dead", type=int, default=100_000)
+    parser.add_argument("--failing", type=int, default=60_000, help="deliveries in backoff")
+    parser.add_argument("--tenants", type=int, default=10_000, help="tenants, each with one destination")
+    parser.add_argument("--scale", type=float, default=1.0, help="multiply every size by this, for a smoke run")
+    parser.add_argument("--only", help="time only the pages whose URL contains this text")
     args = parser.parse_args()
+    sizes = console_fill.Sizes(
+        *(math.ceil(size * args.scale) for size in (args.deliveries, args.dead, args.failing, args.tenants))
+    )
+    if min(sizes) < 1 or sizes.deliveries <= sizes.dead + sizes.failing:
+        parser.error("every size must be positive, and --deliveries must exceed --dead plus --failing")
     with tempfile.TemporaryDirectory() as folder, benchmark_server(Path(folder)) as server:
         url = server.url(server.create_database())
         growth_fill.prepare(url)
         with Redrive(url, recovery={"approve_over": "never"}) as app:
-            target = app.destinations.add("bank", DestinationSettings("https://example.com/hooks")).destination_id
-            growth_fill.fill(url, args.deliveries - args.dead, "bill", finished=True, destination=target)
-            growth_fill.fill(url, args.dead, "bill", dead=True, destination=target)
+            target = console_fill.fill(app, sizes)
             growth_fill.settle(url)
             timer = PageTimer(app)
-            for name, path in pages(app, target).items():
-                timer.late(timer.at(path, name))
-            timer.once("/bulk/discard?handler=bill", f"preview: discard {args.dead:,}")
-            redrives(app, timer)
-            outage(app, timer, target)
+            for name, path in (pages(app, target) | search_pages(app)).items():
+                if args.only is None or args.only in path:
+                    timer.late(timer.at(path, name))
+            if args.only is None:
+                timer.once("/bulk/discard?handler=bill", "preview: discard most dead letters")
+                redrives(app, timer)
+                outage(app, timer, target, args.scale)
             timer.close()
     if timer.slowest is not None:
         elapsed_ms, query = timer.slowest

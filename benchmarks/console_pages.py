@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from urllib.parse import quote
+
 from redrive import Redrive
 from redrive.domain.delivery import Disposition
 from redrive.ledger.queries.criteria import DeliveryFilter
@@ -26,4 +28,24 @@ def pages(app: Redrive, destination: str) -> dict[str, str]:
         "a delivery that was delivered": f"/deliveries/{delivered_id}",
         "a destination": f"/destinations/{destination}",
         "a destination's settings": f"/destinations/{destination}/settings",
+    }
+
+
+def search_pages(app: Redrive) -> dict[str, str]:
+    """Return the searches and lists whose cost depends on the number of tenants, for the ledger of ``console_fill``."""
+    tenant = app.operations.dead_letters(limit=1).items[0].tenant
+    searches = [
+        ("/deliveries", "handler:mail error:KeyError since:3h"),
+        ("/deliveries", "state:waiting status:503"),
+        ("/deliveries", f"tenant:{tenant} destination:orders"),
+        ("/deliveries", tenant),
+        ("/deliveries", "orders"),
+        ("/deliveries", "tenant:tenant-x"),
+        ("/destinations", tenant),
+        ("/destinations", "status:failing"),
+        ("/audit", tenant),
+    ]
+    paths = ["/destinations?page=100", "/deliveries?state=waiting", "/resends/new", f"/?tenant={tenant}"]
+    return {path: path for path in paths} | {
+        f"{path[1:]}: {text}": f"{path}?search={quote(text)}" for path, text in searches
     }

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from ipaddress import ip_network
@@ -74,12 +74,17 @@ class ConsoleRig:
         }
         return [by_destination[self.ids[name]] for name in names]
 
-    def work(self, answers: Outcome | Mapping[str, Outcome] = OK, took: int = 40_000) -> int:
+    def work(
+        self,
+        answers: Outcome | Mapping[str, Outcome] = OK,
+        took: int = 40_000,
+        handlers: Sequence[str] = ("job", "webhook"),
+    ) -> int:
         """Attempt all due deliveries and return the count. ``answers`` is one outcome, or one per destination."""
         names = {destination_id: name for name, destination_id in self.ids.items()}
         desk, count = self.desk, 0
         desk.change("UPDATE @worker SET seen_at = ?", desk.now)
-        while leases := desk.reserve(500):
+        while leases := desk.reserve(500, routes=[(handler, 1) for handler in handlers]):
             desk.pass_time(took)
             outcomes = [
                 (lease, answers.get(names.get(lease.destination, ""), OK) if isinstance(answers, Mapping) else answers)

@@ -309,6 +309,7 @@ def test_refresh_neither_resubmits_a_form_nor_hides_its_error(chromium: Browser,
         page.clock.install()
         page.goto(f"{address}/pauses")
         pausing.resume(Gate(GateKind.TENANT, "acme"), reason="somebody else was first")
+        page.locator("li", has_text="Tenant acme").locator("summary").click()
         page.locator("form", has_text="Resume acme").locator("[name=reason]").fill("moved")
         with page.expect_navigation():
             page.get_by_role("button", name="Resume acme").click()

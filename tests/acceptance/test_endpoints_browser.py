@@ -32,9 +32,9 @@ def test_operator_backfills_and_resends_events_and_removes_a_destination_in_a_br
 
             page.goto(f"{address}/destinations/{crm}")
             driver.press("Resend or backfill events", "link")
-            page.select_option("#backfill", "1")
-            page.fill("#since", "1d")
-            driver.press("Preview")
+            driver.press("Backfill missed events", "link")
+            driver.fill("search", "since:1d")
+            driver.press("Search")
             page.fill("#reason", "new endpoint")
             check("preview")
             driver.press("Request approval to send 12")

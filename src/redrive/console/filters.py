@@ -9,10 +9,12 @@ from enum import Enum
 from typing import Any, Final, TypeVar
 
 from redrive.console.request_context import RequestContext, UserContext
+from redrive.console.search_syntax import parse_whole_number
 from redrive.domain.instants import read_past
 from redrive.domain.outcome import Category
+from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import NO_DESTINATION, PARAMETERS, refuse_empty
+from redrive.ledger.queries.criteria import NO_DESTINATION, PARAMETERS, Parameter, refuse_empty
 from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL as NO_DESTINATION_LABEL
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.redrives import RedriveView
@@ -22,10 +24,19 @@ WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h":
 AMBIGUITY_CHOICES: Final[Mapping[str, str]] = {"1": "possible effect", "0": "known"}
 CATEGORIES: Final = tuple(category.value for category in Category)
 _QUERY_NAMES: Final = {"event_type": "event", "ambiguous": "doubt"}
-_PARAMETERS: Final = {_QUERY_NAMES.get(parameter.name, parameter.name): parameter for parameter in PARAMETERS}
+
+
+def url_name(parameter: Parameter) -> str:
+    """Return a filter parameter's name in console URLs."""
+    return _QUERY_NAMES.get(parameter.name, parameter.name)
+
+
+_PARAMETERS: Final = {url_name(parameter): parameter for parameter in PARAMETERS}
 """The filter parameters by their names in console URLs."""
 _MAIN_FILTERS: Final = ("tenant", "destination", "category", "since", "doubt")
-"""Parameters that the templates lay out themselves. The others appear under "More filters"."""
+"""Parameters that :func:`more_fields` omits."""
+_TYPO_SIMILARITY: Final = 0.8
+"""An unknown query parameter that is this similar to a filter's name is a typo. ``state`` and ``status`` are not."""
 _URL_EXPRESSIBLE_FIELDS: Final = {
     *(parameter.field for parameter in PARAMETERS),
     "state",
@@ -66,9 +77,7 @@ def _parse_parameter(visit: UserContext, name: str) -> Any:
     if parameter.kind is bool:
         return text != "0"
     if parameter.kind is int:
-        if not (text.isdecimal() and len(text) < 19 and int(text) <= parameter.maximum):
-            raise InvalidInput(f"{name} must be a whole number from 0 to {parameter.maximum:,}", param=name)
-        return int(text)
+        return parse_whole_number(text, name, parameter.maximum)
     return NO_DESTINATION if (name, text) == ("destination", NO_DESTINATION_LABEL) else text
 
 
@@ -90,8 +99,20 @@ def ambiguity_filter(visit: UserContext) -> bool | None:
     return value
 
 
+def refuse_mistyped_filters(visit: UserContext) -> None:
+    """Raise :class:`InvalidInput` for a query parameter that looks like a filter, but would be ignored."""
+    for name, text in visit.request.query_params.items():
+        if name in _PARAMETERS or not text:
+            continue
+        if name == "search":
+            raise InvalidInput("this page has no search box", param=name, hint="search on the Deliveries page instead")
+        if intended := _QUERY_NAMES.get(name) or closest_name(name.lower(), _PARAMETERS, _TYPO_SIMILARITY):
+            raise InvalidInput(f"the URL has an unknown filter, {name}", param=name, hint=f"replace it with {intended}")
+
+
 def common_filters(visit: UserContext) -> dict[str, Any]:
     """Return the filter arguments shared by deliveries and dead letters, limited to what the user may see."""
+    refuse_mistyped_filters(visit)
     values = {parameter.field: _parse_parameter(visit, name) for name, parameter in _PARAMETERS.items()}
     return {**values, "tenant": visit.tenant, "event_types": visit.event_types}
 
@@ -110,7 +131,7 @@ def delivery_ids(visit: UserContext) -> tuple[str, ...] | None:
 
 
 def more_fields() -> list[dict[str, Any]]:
-    """Describe the form fields under "More filters"."""
+    """Describe the less common filters as form fields. Kept for released callers; pages use the search box."""
     fields = []
     for name, parameter in _PARAMETERS.items():
         choices = (

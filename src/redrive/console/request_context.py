@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from functools import cache, cached_property
 from hashlib import sha256
@@ -272,8 +273,11 @@ class UserContext(RequestContext):
         if destination not in self.destinations:
             return destination or "jobs"
         tenant, name = self.destinations[destination]
-        is_ambiguous = sum(name == other_name for _, other_name in self.destinations.values()) > 1
-        return f"{name} of tenant {tenant}" if is_ambiguous else name
+        return f"{name} of tenant {tenant}" if self._destination_name_counts[name] > 1 else name
+
+    @cached_property
+    def _destination_name_counts(self) -> Counter[str]:
+        return Counter(name for _, name in self.destinations.values())
 
     def tenant_option(self, destination: str) -> list[str]:
         """Return the ``--tenant`` option that identifies a webhook destination, whatever the tenant setting is."""

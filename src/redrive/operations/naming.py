@@ -12,6 +12,7 @@ from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 
@@ -80,6 +81,9 @@ class Naming:
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:
         """Map destination IDs to (tenant, name) for destinations within the actor's tenants and event types."""
+        if is_unrestricted_actor(actor):  # every console page calls this, so do not read each destination's settings
+            names = self._ledger.read_sync(lambda tx: tx.rows(sql("destination_names")))
+            return {destination_id: (tenant, name) for destination_id, tenant, name in names}
         rows = self._ledger.read_sync(lambda tx: lookup.visible_destinations(tx, actor))
         return {row.destination_id: (row.tenant, row.name) for row in rows}
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import datetime
 from typing import Final
 
 from starlette.responses import Response, StreamingResponse
 
 from redrive.console import filters
-from redrive.console.filters import WINDOWS
 from redrive.console.request_context import UserContext
+from redrive.console.search import Search
+from redrive.console.search_syntax import SearchKey
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.units import DAY
 from redrive.operations.audit import AuditFilter, csv_lines
@@ -26,7 +28,20 @@ ACTIONS: Final = {
     "access": "permission denials",
 }
 SOURCES: Final = ("console", "cli", "api", "library")
-
+SEARCH: Final = Search(
+    "Audit log",
+    "audit",
+    (
+        SearchKey("actor", "the user or token that made the change"),
+        SearchKey("action", "an action such as gate.paused, or a prefix such as gate", examples=tuple(ACTIONS)),
+        SearchKey("target", "the ID or name of the destination, replay, tenant or other object"),
+        SearchKey("source", "the interface that was used, such as console or cli", examples=SOURCES),
+        SearchKey("since", "only entries at or after this time: a timestamp, or an age such as 2h", datetime),
+        SearchKey("until", "only entries before this time: a timestamp, or an age such as 2h", datetime),
+    ),
+    example="actor:ann action:gate since:24h",
+    text_help="part of an actor, target or reason",
+)
 
 _REPLAY_VERBS: Final = {
     "plan": "planned",
@@ -59,6 +74,8 @@ def _audit_filter(visit: UserContext) -> AuditFilter:
     require_permission(visit.actor, Role.VIEWER, "view the audit log", None)
     return AuditFilter(
         text=visit.param("q"),
+        actor=visit.param("actor"),
+        target=visit.param("target"),
         action=visit.param("action"),
         source=visit.param("source"),
         since=filters.parse_past_time(visit, "since", visit.now),
@@ -66,10 +83,10 @@ def _audit_filter(visit: UserContext) -> AuditFilter:
     )
 
 
+@SEARCH.handles
 def list_entries(visit: UserContext) -> Response:
     """List audit entries, newest first."""
-    names = ("q", "action", "source", "since", "until")
-    query = {name: text for name in names if (text := visit.param(name)) is not None}
+    query = SEARCH.params(visit)
     if (time_range := filters.time_range_params(visit)) is not None:
         return visit.redirect("/audit", **{**query, **time_range})
     page = visit.app.audit.list(_audit_filter(visit), after=visit.param("after"), limit=50)
@@ -86,9 +103,7 @@ def list_entries(visit: UserContext) -> Response:
         next=page.next,
         refused=REFUSED,
         did=describe_action,
-        actions=ACTIONS,
-        sources=SOURCES,
-        windows=WINDOWS,
+        search_box=SEARCH.box(visit, actor=(change.entry.actor for change in page.items)),
         query=query,
     )
 

@@ -11,12 +11,13 @@ from typing import Final, NamedTuple
 from starlette.responses import RedirectResponse, Response
 
 from redrive.console import filters
-from redrive.console.filters import AMBIGUITY_CHOICES, CATEGORIES, WINDOWS
 from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Badge
 from redrive.console.request_context import UserContext
+from redrive.console.search import DEAD_LETTER_KEYS, ID_PAGES, Search, filter_keys
+from redrive.console.search_syntax import SearchKey
 from redrive.domain.delivery import Disposition
 from redrive.domain.values import check_reason
-from redrive.errors import Conflict, InvalidInput
+from redrive.errors import Conflict, InvalidInput, RedriveError
 from redrive.insight.bounded_queries import BoundedQueries
 from redrive.insight.explanation import last_result, request_count
 from redrive.ledger.queries.filters import DeliveryFilter
@@ -62,7 +63,22 @@ _TIME_LIMIT_S: Final = 0.1
 """Time budget, in seconds, for counting the matches with each filter removed."""
 _COUNTABLE_FILTERS: Final = frozenset({"tenant", "destination", "handler"})
 """Filters for which unfinished deliveries can be counted cheaply."""
-_PREFIXES: Final = {"dlv": "deliveries", "rdr": "redrives", "dst": "destinations"}
+_MAX_NAMESAKES: Final = 20
+"""Maximum number of destinations listed when several tenants use the searched name."""
+SEARCH: Final = Search(
+    "Deliveries",
+    "deliveries",
+    (
+        SearchKey("state", "the tab to show, such as dead or waiting", choices=tuple(STATES)),
+        *filter_keys(DeliveryFilter),
+    ),
+    example="handler:mail error:KeyError since:3h",
+    text_help="a handler, tenant, destination, idempotency key, event ID or event type",
+    kept=("state",),
+    infers_keys=True,
+)
+_DEAD_TAB_SEARCH: Final = replace(SEARCH, keys=(SEARCH.keys[0], *DEAD_LETTER_KEYS))
+"""The same search, with help that says that ``since`` and ``until`` refer to the time of dead-lettering."""
 
 
 class DeliveryListRow(NamedTuple):
@@ -86,6 +102,7 @@ class DeliveryListRow(NamedTuple):
     """The sort key: when the delivery was dead-lettered or accepted."""
     hold: str | None = None
     """Why a waiting delivery is held. ``operator`` means a manual hold."""
+    handler: str = ""
 
     @property
     def in_doubt(self) -> bool:
@@ -114,6 +131,7 @@ class TextSearchResult(NamedTuple):
     """Number of matches in other tabs, if the current tab has none."""
 
 
+@SEARCH.handles
 def search(visit: UserContext) -> Response:
     """List deliveries, or redirect if the search text is an ID or a destination name."""
     search_text, state, after = visit.param("q"), visit.param("state") or "all", visit.param("after")
@@ -162,18 +180,26 @@ def search(visit: UserContext) -> Response:
         and state in ("due", "waiting")
         and (has_more_to_hold or any(row.hold is None for row in rows)),
         begun=has_more_to_hold,
-        alike=destination_matches,  # destinations whose name is the search text
+        alike=destination_matches[:_MAX_NAMESAKES],  # destinations whose name is the search text
+        alike_count=len(destination_matches),
         # Filters that the user could remove to get results.
         dropped=relaxed_filters
         if rows or next_cursor or search_text is not None
         else list(_relaxed_filter_counts(visit, state, query)),
-        windows=WINDOWS,
-        doubts=AMBIGUITY_CHOICES,
-        more_fields=filters.more_fields(),
-        categories=CATEGORIES,
-        tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
+        unknown_name=None if rows else _explain_unknown_name(visit),
+        search_box=(_DEAD_TAB_SEARCH if state == "dead" else SEARCH).box(
+            visit,
+            tenant=(row.tenant for row in rows),
+            handler=(row.handler for row in rows),
+            event_type=(row.what for row in rows if row.what != row.handler),
+        ),
         tenant=visit.tenant,
     )
+
+
+def _explain_unknown_name(visit: UserContext) -> RedriveError | None:
+    """Return an error with a spelling suggestion if a filter names an unknown handler, tenant or destination."""
+    return visit.app.operations.naming.unknown(filters.dead_filter(visit), actor=visit.actor)
 
 
 def _result_messages(visit: UserContext) -> list[str]:
@@ -186,7 +212,7 @@ def _result_messages(visit: UserContext) -> list[str]:
 
 def _text_search(visit: UserContext, search_text: str, state: str) -> TextSearchResult | Response:
     """Search by text. Return a redirect if the text identifies one object or an event type."""
-    if (kind := _PREFIXES.get(search_text[:3].lower()) if search_text[3:4] == "_" else None) is not None:
+    if (kind := ID_PAGES.get(search_text[:3].lower()) if search_text[3:4] == "_" else None) is not None:
         return visit.redirect(f"/{kind}/{search_text}")
     destination_matches = _find_destinations(visit, search_text, visit.param("state"))
     if len(destination_matches) == 1:
@@ -196,6 +222,13 @@ def _text_search(visit: UserContext, search_text: str, state: str) -> TextSearch
         # Default to the last day, because this search scans all deliveries.
         query = {**filters.filter_params(visit), "event": search_text, "since": visit.param("since") or "24h"}
         return visit.redirect("/deliveries", **query, state=visit.param("state"))
+    query = filters.filter_params(visit)
+    if key_matches and query.keys() - {"tenant"} and not search_text.lower().startswith("evt_"):
+        # The lookup by key applies no other filters, so continue as a filtered list.
+        name = "event_id" if any(delivery.event_key for delivery in key_matches) else "key"
+        if len(tenants := {delivery.tenant for delivery in key_matches}) == 1:
+            query["tenant"] = tenants.pop()  # makes the search indexed
+        return visit.redirect("/deliveries", **{**query, name: search_text}, state=visit.param("state"))
     rows = [_delivery_row(visit, delivery) for delivery in key_matches if _in_tab(visit, delivery, state)]
     return TextSearchResult(rows, destination_matches, 0 if rows else len(key_matches))
 
@@ -245,17 +278,17 @@ def _apply_to_each(visit: UserContext, operation: Callable[..., object], deliver
 def _find_destinations(visit: UserContext, name: str, state: str | None) -> list[tuple[str, str]]:
     """Find destinations by name, preferring the current tenant's, and return (display name, URL) pairs.
 
-    The URL is the destination's page, or its delivery list if a state tab is selected.
+    The URL is the destination's page, or its delivery list if a state tab is selected or other filters are set.
     """
     matches = {dst_id: tenant for dst_id, (tenant, dst_name) in visit.destinations.items() if dst_name == name}
-    links = []
+    links, query = [], filters.filter_params(visit)
     for destination_id, tenant in (
         {dst_id: tenant for dst_id, tenant in matches.items() if tenant == visit.tenant} or matches
     ).items():
         url = visit.href(f"/destinations/{destination_id}")
-        if state is not None or visit.event_types is not None:
-            tenant_filter = None if visit.tenant is None else tenant
-            url = visit.href("/deliveries", destination=destination_id, tenant=tenant_filter, state=state)
+        if state is not None or visit.event_types is not None or query.keys() - {"tenant"}:
+            params = {**query, "destination": destination_id, "tenant": None if visit.tenant is None else tenant}
+            url = visit.href("/deliveries", **params, state=state)
         links.append((visit.destination_label(destination_id), url))
     return links
 
@@ -362,6 +395,7 @@ def _dead_letter_row(visit: UserContext, dead_letter: DeadLetterView) -> Deliver
         word="failed",
         at=dead_letter.died_at,
         listed_at=dead_letter.died_at,
+        handler=dead_letter.handler,
     )
 
 
@@ -388,4 +422,5 @@ def _delivery_row(visit: UserContext, delivery: DeliveryView) -> DeliveryListRow
         at=at,
         listed_at=delivery.first_queued_at,
         hold=delivery.hold if is_held else None,
+        handler=delivery.handler,
     )

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
@@ -25,11 +26,14 @@ from redrive.console.pages.home import (
     status_badge,
     suggest_pause_reason,
 )
+from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
+from redrive.console.search import Search
+from redrive.console.search_syntax import SearchKey
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_reason, duration_us
-from redrive.errors import NotFound
+from redrive.errors import InvalidInput, NotFound
 from redrive.insight.overview import Overview
 from redrive.insight.situation import DestinationSummary, HealthLevel
 from redrive.insight.tuning.advice import Advice, advise
@@ -44,8 +48,24 @@ from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.url import parse_url
 
 _WINDOW_US: Final = 3 * 3_600_000_000
-_MAX_LISTED: Final = 500
 _HISTORY_ROWS: Final = 12
+_STATUS_LEVELS: Final = {
+    "failing": (HealthLevel.FAILS, HealthLevel.BREAKER),
+    "blocked": (HealthLevel.DISABLED, HealthLevel.PAUSED, HealthLevel.BLOCKED),
+    "healthy": (HealthLevel.WORKS,),
+    "paused": (HealthLevel.PAUSED,),
+    "disabled": (HealthLevel.DISABLED,),
+}
+SEARCH: Final = Search(
+    "Destinations",
+    "destinations",
+    (
+        SearchKey("tenant", "the tenant that owns the destination"),
+        SearchKey("status", "failing, blocked, healthy, paused or disabled", choices=tuple(_STATUS_LEVELS)),
+    ),
+    example="orders tenant:acme status:failing",
+    text_help="part of a destination’s name or tenant",
+)
 
 
 class LastTestResult(NamedTuple):
@@ -67,38 +87,55 @@ class RecoveryPanel(NamedTuple):
     chart: StepChart
 
 
+@SEARCH.handles
 def list_destinations(visit: UserContext) -> Response:
-    """List destinations, worst health level (``does``) first, under a count of failing and blocked ones."""
+    """List the matching destinations, least healthy first, under a count of failing and blocked ones."""
+    query, status = SEARCH.params(visit), visit.param("status")
+    if status is not None and status not in _STATUS_LEVELS:
+        raise InvalidInput(f"status must be one of: {', '.join(_STATUS_LEVELS)}", param="status")
+    words = query.get("q", "").casefold().split()
     destinations = [
         health for health in Overview(visit.app.ledger).destinations(tenant=visit.tenant) if health.destination
     ]
-    failing_count = sum(health.does >= HealthLevel.BREAKER for health in destinations)
-    blocked_count = sum(0 < health.does < HealthLevel.BREAKER for health in destinations)
-    parts = (
-        [
-            f"{failing_count} of {plural(len(destinations), 'destination')} "
-            f"{'is' if failing_count == 1 else 'are'} failing"
-        ]
-        if failing_count
-        else []
-    )
-    total_text = "" if parts else f" of {plural(len(destinations), 'destination')}"
-    parts += [f"{blocked_count}{total_text} {'is' if blocked_count == 1 else 'are'} blocked"] if blocked_count else []
+    matches = [health for health in destinations if _has_words(health, words)] if words else destinations
+    status_counts = _count_by_status(matches)
+    if status is not None:
+        matches = [health for health in matches if health.does in _STATUS_LEVELS[status]]
     return visit.page(
         "destinations.html",
         "destinations",
         "Destinations",
-        found=destinations[:_MAX_LISTED],
-        total=len(destinations),
-        title_text=", ".join(parts)
-        if parts
-        else "All destinations are healthy"
-        if destinations
-        else "No destinations yet",
+        page=paginate(visit, "/destinations", query, matches),
+        title_text=_list_headline(destinations, visit.tenant if visit.actor.tenants is None else None),
+        query=query,
+        status_counts=status_counts,
+        search_box=SEARCH.box(visit) if destinations or query else None,
         sign=status_badge,
         link=destination_param,
         why=unhealthy_reason,
     )
+
+
+def _has_words(health: DestinationSummary, words: Iterable[str]) -> bool:
+    text = f"{health.name} {health.tenant or ''}".casefold()
+    return all(word in text for word in words)
+
+
+def _count_by_status(destinations: Iterable[DestinationSummary]) -> dict[str, int]:
+    level_counts = Counter(health.does for health in destinations)
+    return {status: sum(level_counts[level] for level in levels) for status, levels in _STATUS_LEVELS.items()}
+
+
+def _list_headline(destinations: Sequence[DestinationSummary], tenant: str | None) -> str:
+    """Summarize the health of all destinations, or of those of the tenant that the user searched for."""
+    if not destinations:
+        return "No destinations yet" if tenant is None else f"Tenant {tenant} has no destinations"
+    counts, parts = _count_by_status(destinations), list[str]()
+    for status in ("failing", "blocked"):
+        if count := counts[status]:
+            total_text = "" if parts else f" of {plural(len(destinations), 'destination')}"
+            parts.append(f"{count:,}{total_text} {'is' if count == 1 else 'are'} {status}")
+    return ", ".join(parts) or f"All destinations{'' if tenant is None else f' of {tenant}'} are healthy"
 
 
 def unhealthy_reason(one: DestinationSummary) -> str:

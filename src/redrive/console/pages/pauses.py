@@ -6,24 +6,52 @@ from typing import Final
 
 from starlette.responses import Response
 
+from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
+from redrive.console.search import Search
+from redrive.console.search_syntax import SearchKey
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import InvalidInput
+from redrive.ledger.records import PauseView
 
 _KINDS: Final = {kind.label: kind for kind in GateKind}
 
+SEARCH: Final = Search(
+    "Pauses",
+    "",
+    (SearchKey("scope", f"the kind of pause: {', '.join(_KINDS)}", choices=tuple(_KINDS)),),
+    example="orders scope:destination",
+    text_help="part of a name, a reason or the user who paused",
+)
 
+
+@SEARCH.handles
 def list_pauses(visit: UserContext) -> Response:
-    """List the pauses visible to the user."""
+    """List the matching pauses that are visible to the user."""
+    query = SEARCH.params(visit)
+    words = query.get("q", "").casefold().split()
+    matches = [
+        pause
+        for pause in visit.pauses
+        if query.get("scope") in (None, pause.kind) and all(word in _searchable_text(visit, pause) for word in words)
+    ]
+    page = paginate(visit, "/pauses", query, matches)
     return visit.page(
         "pauses.html",
         "",
         "Pauses",
-        # This page lists every pause, so omit their banners.
-        told=[str(pause.number) for pause in visit.pauses],
-        state=" ".join(f"{pause.kind} {pause.name} {pause.paused_at}" for pause in visit.pauses),
-        found=visit.pauses,
+        told={str(pause.number) for pause in visit.pauses},  # this page lists the pauses, so omit their banners
+        state=" ".join(f"{pause.kind} {pause.name} {pause.paused_at}" for pause in page.rows),
+        page=page,
+        total=len(visit.pauses),
+        query=query,
+        search_box=SEARCH.box(visit) if len(visit.pauses) > 1 or query else None,
     )
+
+
+def _searchable_text(visit: UserContext, pause: PauseView) -> str:
+    owner_and_name = " ".join(visit.destinations.get(pause.name, ()))
+    return f"{pause.name} {owner_and_name} {pause.actor} {pause.reason}".casefold()
 
 
 def resume(visit: UserContext) -> Response:

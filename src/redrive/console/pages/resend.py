@@ -10,26 +10,37 @@ from redrive.console import filters
 from redrive.console.formatting import EXCLUSION_LABELS
 from redrive.console.pages.plan import parse_pacing
 from redrive.console.request_context import UserContext
+from redrive.console.search import Search, filter_keys
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
-from redrive.errors import Conflict, InvalidInput
+from redrive.errors import Conflict, InvalidInput, NotFound
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.times import format_iso
 from redrive.recovery.plans import DEFAULT_RATE
 from redrive.recovery.resend import Resend
 
-_PARAMETERS: Final = ("delivery", "destination", "event", "event_id", "since", "until", "backfill", "include")
+SEARCH: Final = Search(
+    "Resend events",
+    "redrives",
+    filter_keys(DeliveryFilter, "tenant", "destination", "event_type", "event_id", "since", "until"),
+    example="destination:orders since:3h",
+    kept=("backfill", "include"),
+)
+_PARAMETERS: Final = ("delivery", *(key.param for key in SEARCH.keys), *SEARCH.kept)
 _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
 
 
 def _selection(visit: UserContext) -> Resend | None:
     """Build the selection, with a fixed end time. Return None until the user has chosen a destination and a start."""
+    filters.refuse_mistyped_filters(visit)
     if delivery := visit.param("delivery"):
         return Resend(deliveries=(visit.app.operations.show(delivery, actor=visit.actor).id,))
     if not (visit.param("destination") and (visit.param("since") or visit.param("event_id"))):
         return None
     backfill = visit.param("backfill") == "1"
     return Resend(
+        tenant=visit.param("tenant"),
         destination=visit.param("destination"),
         event_type=visit.param("event"),
         event_id=visit.param("event_id"),
@@ -41,6 +52,7 @@ def _selection(visit: UserContext) -> Resend | None:
     )
 
 
+@SEARCH.handles
 def new(visit: UserContext) -> Response:
     """Render the filters and, once they are set, the preview."""
     query = {name: visit.param(name) for name in _PARAMETERS}
@@ -59,13 +71,25 @@ def new(visit: UserContext) -> Response:
             }
     except InvalidInput as exc:
         visit.error = visit.error or exc
+    except NotFound as exc:
+        if query["delivery"] is not None:
+            raise
+        visit.error = visit.error or exc  # an unknown destination, which the user can replace in the search box
     defaults = {
         "rate": DEFAULT_RATE.tokens,
         "canary": DEFAULT_CANARY_SIZE,
         "halt": f"{HALT_PERCENT}%",
         "attempts": DEFAULT_REPLAY_ATTEMPTS,
     }
-    return visit.page("resend.html", "redrives", "Resend events", query=query, defaults=defaults, **preview_variables)
+    return visit.page(
+        "resend.html",
+        "redrives",
+        "Resend events",
+        query=query,
+        defaults=defaults,
+        search_box=None if query["delivery"] else SEARCH.box(visit),
+        **preview_variables,
+    )
 
 
 def create(visit: UserContext) -> Response:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import heapq
-from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
@@ -12,7 +10,10 @@ from starlette.responses import Response
 from redrive.cleanup.report import SweepView, TenantView
 from redrive.console.formatting import Badge, capitalize_first, clock, format_duration, format_relative_time, plural
 from redrive.console.pages.home import Headline
+from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
+from redrive.console.search import Search
+from redrive.console.search_syntax import SearchKey
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.handlers import SWEEP
 from redrive.domain.schedule import CatchUp, Schedule, format_due_time
@@ -22,7 +23,7 @@ from redrive.scheduling.schedules import OccurrenceView, ScheduleView
 _RECENT_RUNS: Final = 14
 _DEFAULT_RUNS: Final = 30
 _MAX_RUNS: Final = 1_000
-_MAX_TENANTS: Final = 200
+_TOTALS: Final = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
 _OUTCOME_BADGES: Final = {
     "delivered": Badge("ok", "off", "complete"),
     "no_op": Badge("noop", "off", "nothing to do"),
@@ -64,6 +65,13 @@ _STATE_BADGES: Final = {
     "gone": Badge("noop", "off", "nothing to do: tenant removed"),
 }
 _STATE_ORDER: Final = list(_STATE_BADGES)
+TENANT_SEARCH: Final = Search(
+    "Sweep",
+    "sweeps",
+    (SearchKey("state", f"the tenant’s state: {', '.join(_STATE_ORDER)}", choices=tuple(_STATE_ORDER)),),
+    example="acme state:dead",
+    text_help="part of a tenant’s name",
+)
 
 
 class ScheduleRow(NamedTuple):
@@ -259,16 +267,20 @@ def format_sweep_duration(one: SweepView) -> str | None:
     return None if one.ended_at is None else format_duration(max(0, one.ended_at - one.began_at))
 
 
+@TENANT_SEARCH.handles
 def show(visit: UserContext) -> Response:
     """Render a sweep's page."""
     require_permission(visit.actor, Role.VIEWER, "view sweeps", None)
     sweeps = visit.app.sweeps
     view = sweeps.show(visit.request.path_params["id"])
     policy = sweeps.policy(view.policy)
-    totals = dict.fromkeys(("eligible", "deleted", "held", "narrowed", "failed", "remaining"), 0)
-    state_counts = Counter[str]()
-    tenants = _worst_tenants(sweeps.tenants(view.id), totals, state_counts)
+    tenants, query = sorted(sweeps.tenants(view.id), key=_problems_first), TENANT_SEARCH.params(visit)
+    totals = {name: sum(getattr(tenant, name) for tenant in tenants) for name in _TOTALS}
     failed_tenant = tenants[0] if tenants and tenants[0].state == "dead" else None
+    text = query.get("q", "").casefold()
+    matches = [
+        tenant for tenant in tenants if text in tenant.tenant.casefold() and query.get("state") in (None, tenant.state)
+    ]
     return visit.page(
         "sweep.html",
         "sweeps",
@@ -278,10 +290,12 @@ def show(visit: UserContext) -> Response:
         rule=policy,
         receipts=sweeps.receipts(view.id),
         headline=_sweep_headline(view, failed_tenant, visit.now, deletes=policy.deletes),
-        tenants=tenants,
+        page=paginate(visit, f"/sweeps/{view.id}", query, matches),
+        query=query,
+        search_box=TENANT_SEARCH.box(visit),
         totals=totals,
         broken=failed_tenant,
-        gone=state_counts["gone"],
+        gone=sum(tenant.state == "gone" for tenant in tenants),
         took=format_sweep_duration(view),
         states=_STATE_BADGES,
         admin=visit.has_role(Role.ADMIN),
@@ -295,22 +309,9 @@ def confirm(visit: UserContext) -> Response:
     return visit.redirect(f"/sweeps/{sweep}")
 
 
-def _worst_tenants(tenants: Iterable[TenantView], totals: dict[str, int], states: Counter[str]) -> list[TenantView]:
-    """Return the tenants to list on a sweep's page: those with problems first, then those with the most expired rows.
-
-    Also add every tenant's row counts to ``totals``, and count its state in ``states``.
-    """
-
-    def tally_tenants() -> Iterable[TenantView]:
-        for view in tenants:
-            for name in totals:
-                totals[name] += getattr(view, name)
-            states[view.state] += 1
-            yield view
-
-    return heapq.nsmallest(
-        _MAX_TENANTS, tally_tenants(), key=lambda view: (_STATE_ORDER.index(view.state), -view.eligible, view.tenant)
-    )
+def _problems_first(view: TenantView) -> tuple[int, int, str]:
+    """Return a sort key for a sweep's tenants: those with problems first, then those with the most expired rows."""
+    return _STATE_ORDER.index(view.state), -view.eligible, view.tenant
 
 
 def _sweep_headline(view: SweepView, failed_tenant: TenantView | None, now: int, *, deletes: bool) -> Headline:

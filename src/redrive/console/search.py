@@ -1,0 +1,254 @@
+"""The search box: converts a typed search to a page's query parameters, and displays those as removable chips."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import wraps
+from typing import Final, NamedTuple
+
+from starlette.responses import Response
+
+from redrive.console import filters
+from redrive.console.request_context import UserContext
+from redrive.console.search_syntax import SearchKey, Term, find_key, quote_value, split_terms, suggest_key
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.identity import is_id
+from redrive.errors import InvalidInput, NotFound, RedriveError
+from redrive.ledger.limits import gate_names
+from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL, PARAMETERS, DeadLetterFilter, DeliveryFilter
+
+TEXT_PARAM: Final = "q"
+"""The query parameter for the words of a search that are not filters."""
+ID_PAGES: Final = {"dlv": "deliveries", "rdr": "redrives", "dst": "destinations"}
+"""The page for each kind of ID. An event has no page of its own, so its deliveries are listed."""
+_WORD_PATTERNS: Final = {
+    "error": re.compile(r"[A-Z]\w*(Error|Exception)"),
+    "location": re.compile(r"\S+\.py(:\d+)?"),
+    "event_id": re.compile(r"evt_\S+"),  # an ID of the publisher's, such as Stripe's
+}
+"""The keys whose values can be recognized in a bare word."""
+Page = Callable[[UserContext], Response]
+
+
+def filter_keys(of: type[DeliveryFilter | DeadLetterFilter], *names: str) -> tuple[SearchKey, ...]:
+    """Return a key for each public filter parameter, or for those in ``names``."""
+    return tuple(
+        SearchKey.from_parameter(parameter, filters.url_name(parameter), of)
+        for parameter in PARAMETERS
+        if not names or parameter.name in names
+    )
+
+
+class Chip(NamedTuple):
+    """An active filter."""
+
+    key: str | None
+    """None for searched text."""
+    value: str
+    remove_url: str
+
+
+class SearchBox(NamedTuple):
+    """The argument of the ``search`` macro in ``parts.html``."""
+
+    search: Search
+    action: str
+    hidden: Mapping[str, str]
+    """The current parameters, to which a search adds."""
+    chips: Sequence[Chip]
+    clear_url: str
+    suggestions: Mapping[str, Sequence[str]]
+    """Values to suggest, by key name."""
+    text: str = ""
+    """The rejected input, if there is an ``error``."""
+    error: RedriveError | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Search:
+    """The searches that one page accepts. Decorate its view with :meth:`handles`, and render its :meth:`box`."""
+
+    title: str
+    nav: str
+    """The navigation entry that the page belongs to."""
+    keys: tuple[SearchKey, ...]
+    example: str
+    text_help: str | None = None
+    """What other words are matched against, through the ``q`` parameter. If None, they are rejected."""
+    kept: tuple[str, ...] = ()
+    """Parameters that have no chip and survive a search, such as the selected tab."""
+    infers_keys: bool = False
+    """Whether a bare word such as ``KeyError`` or a handler's name becomes the corresponding filter."""
+
+    def handles(self, page: Page) -> Page:
+        """Wrap a view so that it redirects a ``search`` parameter to the equivalent filter parameters.
+
+        An invalid search never reaches the view. Its error page has no results and no actions, so it cannot be mistaken
+        for a selection. If the view rejects a filter, the same page shows the chips, so that it can be replaced.
+        """
+
+        @wraps(page)
+        def view(visit: UserContext) -> Response:
+            text = visit.request.query_params.get("search")
+            if visit.stands is not None:
+                return page(visit)
+            try:
+                return page(visit) if text is None else self._redirect(visit, list(split_terms(text)))
+            except (InvalidInput, NotFound) as exc:
+                if text is None and exc.param not in self.params(visit).keys() - self.kept:  # not caused by a chip
+                    raise
+                box = self.box(visit)._replace(text=text or "", error=exc)
+                response = visit.page("search-error.html", self.nav, self.title, search_box=box)
+                response.status_code = exc.http_status
+                return response
+
+        return view
+
+    def params(self, visit: UserContext) -> dict[str, str]:
+        """Return the request's filters and searched text, for use in links."""
+        names = [*([TEXT_PARAM] if self.text_help else []), *(key.param for key in self.keys), *self.kept]
+        params = {name: text for name in names if (text := visit.param(name)) is not None}
+        if "tenant" in params and visit.tenant is not None:
+            params["tenant"] = visit.tenant
+        return params
+
+    def box(self, visit: UserContext, **seen_values: Iterable[str]) -> SearchBox:
+        """Describe the search box. ``seen_values`` maps key names to values on the page, which become suggestions."""
+        path, params = _page_path(visit), self.params(visit)
+        # A restricted user always views one tenant, so that filter cannot be removed.
+        fixed = (*self.kept, *(() if visit.actor.tenants is None else ("tenant",)))
+        chips = []
+        for name, text in params.items():
+            if name not in fixed:
+                remove_url = visit.href(path, **{other: value for other, value in params.items() if other != name})
+                key = find_key(name, self.keys)
+                label = visit.destination_label(text) if name == "destination" else key.decode(text) if key else text
+                chips.append(Chip(key.name if key else None, label, remove_url))
+        return SearchBox(
+            self,
+            action=visit.href(path).partition("?")[0],
+            hidden=visit.link_params | params,
+            chips=chips,
+            clear_url=visit.href(path, **{name: text for name, text in params.items() if name in fixed}),
+            suggestions={
+                key.name: key.suggestions or sorted(map(quote_value, set(seen_values.get(key.name, ()))))
+                for key in self.keys
+            },
+        )
+
+    def _redirect(self, visit: UserContext, terms: Sequence[Term]) -> Response:
+        """Redirect to the object with a pasted ID, or to this page with the terms added to its filters."""
+        if len(terms) == 1 and (object_id := _pasted_id(terms[0])):
+            if object_id.startswith("evt_"):
+                return visit.redirect("/deliveries", q=object_id)
+            return visit.redirect(f"/{ID_PAGES[object_id[:3]]}/{object_id}")
+        params, words = self.params(visit), list[str]()
+        term_by_param: dict[str, Term] = {}
+        for term in terms:
+            key = self._key_of(visit, term)
+            if key is None:
+                words.append(term.value)
+                continue
+            value = self._encode(visit, key, term)
+            if key.param in term_by_param and params[key.param] != value:
+                earlier = term_by_param[key.param].source
+                raise term.error(f"“{earlier}” already sets {key.name}", f"search for one {key.name} at a time")
+            params[key.param], term_by_param[key.param] = value, term
+        if "destination" in term_by_param:
+            params["destination"] = _resolve_destination(visit, term_by_param["destination"], params)
+        if words:
+            params[TEXT_PARAM] = " ".join(words)
+        return visit.redirect(_page_path(visit), **params)
+
+    def _key_of(self, visit: UserContext, term: Term) -> SearchKey | None:
+        """Return the key that a term sets, or None if it is text to search for."""
+        if term.key is None:
+            return self._key_of_word(visit, term)
+        if key := find_key(term.key, self.keys):
+            return key
+        if term.key[0] in "-!":
+            raise term.error("filters cannot be negated", "search for the value that you want instead")
+        suggestion = suggest_key(term.key, self.keys)
+        hints = [f"did you mean {suggestion}:{quote_value(term.value)}?"] if suggestion else []
+        hints += ["To search for this text, put it in quotes"] if self.text_help else []
+        raise term.error(f"{term.key} is not a filter on this page", " ".join(hints) or "use one of the filters below")
+
+    def _key_of_word(self, visit: UserContext, term: Term) -> SearchKey | None:
+        if not term.is_quoted:
+            name, _, value = term.value.partition("=")
+            if value and (key := find_key(name, self.keys)):
+                raise term.error("filters use a colon", f"did you mean {key.name}:{value}?")
+            if object_id := _pasted_id(term):
+                if key := find_key({"dst": "destination", "rdr": "redrive"}.get(object_id[:3], ""), self.keys):
+                    return key
+                raise term.error("this ID cannot be combined with filters", "search for the ID on its own")
+            if self.infers_keys and (key := self._infer_key(visit, term.value)):
+                return key
+        if self.text_help is None:
+            raise term.error("it has no key", f"write filters as key:value, for example {self.example}")
+        return None
+
+    def _infer_key(self, visit: UserContext, word: str) -> SearchKey | None:
+        """Return the key that a bare word is a value of, judging by its form or by the names in the ledger."""
+        for key in self.keys:
+            if word in key.choices or (key.name in _WORD_PATTERNS and _WORD_PATTERNS[key.name].fullmatch(word)):
+                return key
+        if visit.actor.is_unrestricted:  # the result would reveal names outside a restricted user's scope
+            for kind in (GateKind.HANDLER, GateKind.TENANT):
+                if (named_key := find_key(kind.label, self.keys)) and _is_known(visit, Gate(kind, word)):
+                    return named_key
+        if self.text_help is None and any(name == word for _, name in visit.destinations.values()):
+            return find_key("destination", self.keys)
+        return None
+
+    def _encode(self, visit: UserContext, key: SearchKey, term: Term) -> str:
+        """Validate a term's value and return it as a query parameter."""
+        if key.name == "tenant" and not visit.actor.may_access_tenant(term.value):
+            raise term.error(
+                "you cannot view this tenant", f"your tenants are {', '.join(sorted(visit.actor.tenants or ()))}"
+            )
+        if key.name == "redrive" and not (term.value.startswith("rdr_") and is_id(term.value)):
+            raise term.error("the value is not a replay ID", "a replay ID starts with rdr_")
+        try:
+            return key.encode(term.value, visit.now)
+        except InvalidInput as exc:
+            other = next((other for other in self.keys if term.value.lower() in other.choices), None)
+            raise term.error(exc.message, f"did you mean {other.name}:{term.value}?" if other else exc.hint) from None
+
+
+DEAD_LETTER_KEYS: Final = filter_keys(DeadLetterFilter)
+
+
+def _page_path(visit: UserContext) -> str:
+    """Return the displayed page's path, relative to the mount path and not percent-encoded."""
+    return visit.stands or str(visit.request.scope["path"]).removeprefix(visit.base)
+
+
+def _pasted_id(term: Term) -> str | None:
+    """Return the ID that a bare word is, or None. Raises :class:`InvalidInput` for an incomplete ID."""
+    prefix, underscore, tail = term.value.partition("_")
+    if term.key is not None or term.is_quoted or not underscore:
+        return None
+    if is_id(object_id := f"{prefix.lower()}_{tail}"):
+        return object_id
+    if prefix.lower() in ID_PAGES:
+        raise term.error("it is not a complete ID", f"an ID has 26 characters after {prefix.lower()}_")
+    return None
+
+
+def _is_known(visit: UserContext, scope: Gate) -> bool:
+    return visit.app.ledger.read_sync(lambda tx: gate_names.is_known_name(tx, scope))
+
+
+def _resolve_destination(visit: UserContext, term: Term, params: Mapping[str, str]) -> str:
+    """Convert a webhook destination's name to its ID. A job destination's name is returned unchanged."""
+    try:
+        destination = visit.app.operations.naming.destination_key(
+            term.value, tenant=params.get("tenant", visit.tenant), handler=params.get("handler"), actor=visit.actor
+        )
+    except InvalidInput as exc:
+        for_jobs = ", or handler:NAME for jobs" if exc.param == "destination" else ""
+        raise term.error(exc.message, f"add tenant:NAME for a webhook destination{for_jobs}") from None
+    return destination or NO_DESTINATION_LABEL
