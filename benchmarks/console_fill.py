@@ -17,14 +17,25 @@ from redrive import DestinationSettings, Redrive
 from redrive.domain import identity
 from redrive.domain.delivery import Disposition
 from redrive.domain.units import DAY, HOUR, SECOND
-from redrive.ledger.statements import sql
-from redrive.ledger.tx import Tx
-from redrive.webhooks.saving import insert_destination, new_destination_id
+from redrive.webhooks.saving import new_destination_id
 
 HANDLERS: Final = ("bill", "mail", *(f"job-{number:02}" for number in range(48)))
 INCIDENT_US: Final = 3 * HOUR
 SLICES: Final = 12
 """The incident is inserted in this many periods, so that successes and failures are interleaved."""
+DESTINATIONS: Final = """
+    INSERT INTO redrive.destination (destination_id, tenant, name, url, enabled, settings, created_at, updated_at,
+                                     policy_version, max_attempts, max_age)
+    SELECT n.id, n.tenant, n.name, d.url, 1, d.settings, d.created_at, d.updated_at, d.policy_version, d.max_attempts,
+           d.max_age
+    FROM unnest(%s::text[], %s::text[], %s::text[]) AS n (id, tenant, name), redrive.destination d
+    WHERE d.destination_id = %s
+"""
+WORKER: Final = f"""
+    INSERT INTO redrive.worker (name, host, pid, version, routes, started_at, seen_at, slots)
+    VALUES ('benchmark', 'host', 1, '0', %s, redrive.clock_us(), redrive.clock_us() + {DAY}, 100)
+"""
+"""A worker that counts as running for a day, without heartbeats."""
 FLOWS: Final = """
     CREATE TEMPORARY TABLE bench_flow (
       cohort integer, place integer, handler text, tenant text, destination text, route bigint, flow bigint,
@@ -122,8 +133,8 @@ def fill(app: Redrive, sizes: Sizes) -> str:
     Dead letters: ``bill`` is rejected for a tenth of the tenants, and another 3% of the destinations return 404.
     """
     tenants = [f"tenant-{number:05}" for number in range(sizes.tenants)]
-    webhooks = app.ledger.transact_sync(lambda tx, now: _register(tx, now, ["default", *tenants]))
-    busiest = webhooks.pop(0)
+    bank = app.destinations.add("bank", DestinationSettings("https://example.com/hooks")).destination_id
+    busiest, webhooks = ("webhook", "default", bank), _add_destinations(app.url, bank, tenants)
     jobs = [(HANDLERS[(n + k * 17) % len(HANDLERS)], tenant, "") for n, tenant in enumerate(tenants) for k in range(3)]
     unavailable, missing = webhooks[::33], webhooks[-1::-33]
     broken = {*unavailable, *missing}
@@ -147,20 +158,17 @@ def fill(app: Redrive, sizes: Sizes) -> str:
                 writer.insert(cohort, ending, count * (index + 1) // SLICES - count * index // SLICES, start, period)
                 start += period
         connection.execute(STREAKS)
-        connection.execute("UPDATE redrive.worker SET seen_at = seen_at + %s", (DAY,))  # stays alive without heartbeats
-    return busiest[2]
+        connection.execute(WORKER, (json.dumps([[handler, 1] for handler in ("webhook", TEMPLATE, *HANDLERS)]),))
+    return bank
 
 
-def _register(tx: Tx, now: int, tenants: Sequence[str]) -> list[Flow]:
-    """Register a worker, and a destination for each tenant. Every second destination has the same name."""
-    routes = json.dumps([[handler, 1] for handler in ("webhook", TEMPLATE, *HANDLERS)])
-    tx.rows(sql("worker_insert"), ("benchmark", "host", 1, "0", routes, now, 100, None))
-    settings, flows = DestinationSettings("https://example.com/hooks"), []
-    for number, tenant in enumerate(tenants):
-        name, destination = "orders" if number % 2 else f"hooks-{number}", new_destination_id()
-        insert_destination(tx, now, destination, settings, tenant=tenant, name=name, actor="benchmark", reason=None)
-        flows.append(("webhook", tenant, destination))
-    return flows
+def _add_destinations(url: str, original: str, tenants: Sequence[str]) -> list[Flow]:
+    """Give each tenant a copy of a destination. Every second copy has the same name."""
+    ids = [new_destination_id() for _ in tenants]
+    names = ["orders" if number % 2 else f"hooks-{number}" for number in range(len(tenants))]
+    with psycopg.connect(url) as connection:
+        connection.execute(DESTINATIONS, (ids, list(tenants), names, original))
+    return [("webhook", tenant, destination) for tenant, destination in zip(tenants, ids, strict=True)]
 
 
 class _Writer:

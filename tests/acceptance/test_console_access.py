@@ -303,8 +303,8 @@ def test_pages_do_not_change_with_work_that_the_user_may_not_see(
 
     The hidden work happens before, between and during the user's own deliveries.
     """
-    for page in ("deliveries", "redrives"):
-        monkeypatch.setattr(f"redrive.console.pages.{page}._PAGE", 1)
+    for page_size in ("deliveries._PAGE", "redrives._PAGE_SIZE"):
+        monkeypatch.setattr(f"redrive.console.pages.{page_size}", 1)
     monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)
     monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 3)
     hidden_tenant = "zoe" if restriction == "tenant" else "acme"

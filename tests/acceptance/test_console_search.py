@@ -26,7 +26,7 @@ from redrive.domain.units import HOUR
 from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.recovery.preview import Selection
 
-RAISED = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR, error="KeyError", location="app.py:12 in send")
+RAISED = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, error="KeyError", location="app.py:12 in send")
 ONCE = Policy(max_attempts=1, max_age=HOUR)
 SELECTION_PAGES = ["/deliveries", "/resends/new"]
 

@@ -32,7 +32,7 @@ def test_operator_backfills_and_resends_events_and_removes_a_destination_in_a_br
 
             page.goto(f"{address}/destinations/{crm}")
             driver.press("Resend or backfill events", "link")
-            driver.press("Backfill missed events", "link")
+            driver.press("Backfill missed", "link")
             driver.fill("search", "since:1d")
             driver.press("Search")
             page.fill("#reason", "new endpoint")

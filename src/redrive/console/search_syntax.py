@@ -74,9 +74,8 @@ class SearchKey:
     ) -> SearchKey:
         """Derive the key for a public filter parameter, in a search of deliveries or of dead letters."""
         choices = tuple(member.value for member in parameter.kind) if issubclass(parameter.kind, Enum) else ()
-        description = parameter.describe(of).removeprefix("Filter by ")
         kind = str if choices else parameter.kind
-        return cls(parameter.name, description, kind, choices, maximum=parameter.maximum, url_name=url_name)
+        return cls(parameter.name, parameter.describe(of), kind, choices, maximum=parameter.maximum, url_name=url_name)
 
     @property
     def param(self) -> str:

@@ -13,6 +13,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tx import Tx
 
 
@@ -35,6 +36,15 @@ class Naming:
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
+        self._cached_destinations: tuple[int, dict[str, tuple[str, str]]] | None = None
+
+    def _all_destinations(self, tx: Tx) -> dict[str, tuple[str, str]]:
+        """Map every destination's ID to (tenant, name). Most console pages need this, so it is cached by revision."""
+        revision, cached = destinations_table.revision(tx), self._cached_destinations
+        if cached is None or cached[0] != revision:
+            rows = tx.rows(sql("destination_names"))
+            cached = self._cached_destinations = revision, {row[0]: (row[1], row[2]) for row in rows}
+        return cached[1]
 
     @operation(Role.VIEWER, "resolve limit scopes", BY_TENANT)
     def resolve(
@@ -81,9 +91,8 @@ class Naming:
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:
         """Map destination IDs to (tenant, name) for destinations within the actor's tenants and event types."""
-        if is_unrestricted_actor(actor):  # every console page calls this, so do not read each destination's settings
-            names = self._ledger.read_sync(lambda tx: tx.rows(sql("destination_names")))
-            return {destination_id: (tenant, name) for destination_id, tenant, name in names}
+        if is_unrestricted_actor(actor):
+            return dict(self._ledger.read_sync(self._all_destinations))
         rows = self._ledger.read_sync(lambda tx: lookup.visible_destinations(tx, actor))
         return {row.destination_id: (row.tenant, row.name) for row in rows}
 

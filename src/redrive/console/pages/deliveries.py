@@ -181,12 +181,12 @@ def search(visit: UserContext) -> Response:
         and (has_more_to_hold or any(row.hold is None for row in rows)),
         begun=has_more_to_hold,
         alike=destination_matches[:_MAX_NAMESAKES],  # destinations whose name is the search text
-        alike_count=len(destination_matches),
+        more_alike=len(destination_matches) > _MAX_NAMESAKES,
         # Filters that the user could remove to get results.
         dropped=relaxed_filters
         if rows or next_cursor or search_text is not None
         else list(_relaxed_filter_counts(visit, state, query)),
-        unknown_name=None if rows else _explain_unknown_name(visit),
+        unknown_name=None if rows else _explain_unknown_handler(visit),
         search_box=(_DEAD_TAB_SEARCH if state == "dead" else SEARCH).box(
             visit,
             tenant=(row.tenant for row in rows),
@@ -197,9 +197,9 @@ def search(visit: UserContext) -> Response:
     )
 
 
-def _explain_unknown_name(visit: UserContext) -> RedriveError | None:
-    """Return an error with a spelling suggestion if a filter names an unknown handler, tenant or destination."""
-    return visit.app.operations.naming.unknown(filters.dead_filter(visit), actor=visit.actor)
+def _explain_unknown_handler(visit: UserContext) -> RedriveError | None:
+    """Return an error with a spelling suggestion if the handler is unknown. Tenants are too many to compare."""
+    return visit.app.operations.naming.unknown(DeliveryFilter(handler=visit.param("handler")), actor=visit.actor)
 
 
 def _result_messages(visit: UserContext) -> list[str]:
@@ -217,6 +217,8 @@ def _text_search(visit: UserContext, search_text: str, state: str) -> TextSearch
     destination_matches = _find_destinations(visit, search_text, visit.param("state"))
     if len(destination_matches) == 1:
         return RedirectResponse(destination_matches[0][1], 303)
+    if len(destination_matches) > _MAX_NAMESAKES:  # a common name, which is not worth a slow search for keys
+        return TextSearchResult([], destination_matches, 0)
     key_matches = _find_by_key(visit, search_text)
     if not key_matches and not destination_matches and "." in search_text:  # looks like an event type
         # Default to the last day, because this search scans all deliveries.
@@ -282,9 +284,8 @@ def _find_destinations(visit: UserContext, name: str, state: str | None) -> list
     """
     matches = {dst_id: tenant for dst_id, (tenant, dst_name) in visit.destinations.items() if dst_name == name}
     links, query = [], filters.filter_params(visit)
-    for destination_id, tenant in (
-        {dst_id: tenant for dst_id, tenant in matches.items() if tenant == visit.tenant} or matches
-    ).items():
+    matches = {dst_id: tenant for dst_id, tenant in matches.items() if tenant == visit.tenant} or matches
+    for destination_id, tenant in list(matches.items())[: _MAX_NAMESAKES + 1]:
         url = visit.href(f"/destinations/{destination_id}")
         if state is not None or visit.event_types is not None or query.keys() - {"tenant"}:
             params = {**query, "destination": destination_id, "tenant": None if visit.tenant is None else tenant}
