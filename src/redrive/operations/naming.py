@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
+from weakref import WeakKeyDictionary
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
@@ -15,6 +17,9 @@ from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tx import Tx
+
+_DESTINATION_CACHE: Final = WeakKeyDictionary[Ledger, tuple[int, dict[str, tuple[str, str]]]]()
+"""Each ledger's registry revision, and its destinations at that revision."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,14 +41,13 @@ class Naming:
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
-        self._cached_destinations: tuple[int, dict[str, tuple[str, str]]] | None = None
 
     def _all_destinations(self, tx: Tx) -> dict[str, tuple[str, str]]:
         """Map every destination's ID to (tenant, name). Most console pages need this, so it is cached by revision."""
-        revision, cached = destinations_table.revision(tx), self._cached_destinations
+        revision, cached = destinations_table.revision(tx), _DESTINATION_CACHE.get(self._ledger)
         if cached is None or cached[0] != revision:
             rows = tx.rows(sql("destination_names"))
-            cached = self._cached_destinations = revision, {row[0]: (row[1], row[2]) for row in rows}
+            cached = _DESTINATION_CACHE[self._ledger] = revision, {row[0]: (row[1], row[2]) for row in rows}
         return cached[1]
 
     @operation(Role.VIEWER, "resolve limit scopes", BY_TENANT)
