@@ -14,7 +14,7 @@ from httpx2 import Response
 from starlette.testclient import TestClient
 from tests.acceptance.cleanup_rig import SWEEP
 from tests.acceptance.console_rig import INVALID, ConsoleRig, console_rig, swept_app
-from tests.acceptance.test_console import link, visible
+from tests.acceptance.test_console import form, link, visible
 
 from redrive import Policy
 from redrive.app import JobSpec
@@ -28,7 +28,7 @@ from redrive.recovery.preview import Selection
 
 RAISED = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, error="KeyError", location="app.py:12 in send")
 ONCE = Policy(max_attempts=1, max_age=HOUR)
-SELECTION_PAGES = ["/deliveries", "/resends/new"]
+SELECTION_PAGES = ["/deliveries", "/errors", "/redrives/new", "/resends/new"]
 
 
 @pytest.fixture(scope="module")
@@ -185,6 +185,15 @@ def test_mistyped_url_parameter_does_not_widen_an_action(ops: TestClient, mistak
     for path in ("/bulk/discard", "/bulk/cancel"):
         assert ops.get(f"{path}?tenant=acme&{mistake}").status_code == 422
     assert ops.post(f"/deliveries/hold?tenant=acme&{mistake}", data={"reason": "x"}).status_code == 422
+
+
+def test_replay_page_previews_exactly_the_searched_selection(rig: ConsoleRig, ops: TestClient) -> None:
+    action, _ = form(search(ops, "/redrives/new", "mail KeyError").text, "Replay 1")
+    assert "handler=mail&error=KeyError" in action
+    assert search(ops, "/redrives/new", "crm").url.params["destination"] == rig.ids["crm"]
+    assert "“mial”" in error_of(search(ops, "/redrives/new", "mial"))
+    unknown = search(ops, "/redrives/new", "handler:mial")
+    assert (list(chips(unknown)), "mean mail?" in error_of(unknown)) == (["handler:mial"], True)
 
 
 def test_invalid_value_in_a_url_can_be_removed(ops: TestClient) -> None:

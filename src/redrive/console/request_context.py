@@ -37,8 +37,6 @@ THEME_COOKIE: Final = "redrive_theme"
 THEMES: Final = ("light", "dark")
 SEEN_FIELD_PREFIX: Final = "seen-"
 """Prefix of the hidden form fields that record the values that the page displayed."""
-_MAX_LISTED_DESTINATIONS: Final = 300
-"""Maximum number of destinations in a filter dropdown. The rest can be found by name."""
 
 
 @cache
@@ -326,10 +324,6 @@ class UserContext(RequestContext):
             called=self.destination_label,
             doubted=self.count_ambiguous,
             repeats_at=self.count_duplicate_reports,
-            names=[
-                (destination_id, self.destination_label(destination_id))
-                for destination_id in list(self.destinations)[:_MAX_LISTED_DESTINATIONS]
-            ],
             targets=self.describe_destinations,
             choices=self.tenant_choices,
             looks_at=self.tenant,

@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from starlette.responses import Response
 
 from redrive.console import filters
 from redrive.console.request_context import UserContext
+from redrive.console.search import DEAD_LETTER_KEYS, Search
 from redrive.insight.bounded_queries import BoundedQueries
 
+SEARCH: Final = Search(
+    "Dead letters by error", "deliveries", DEAD_LETTER_KEYS, example="handler:mail since:3h", infers_keys=True
+)
 
+
+@SEARCH.handles
 def list_error_groups(visit: UserContext) -> Response:
     """List the groups, largest first. Only the newest dead letters are counted unless the user asks for all."""
     dead_filter, query = filters.dead_filter(visit), filters.filter_params(visit)
@@ -24,5 +32,6 @@ def list_error_groups(visit: UserContext) -> Response:
         total=sum(group.count for group in groups),
         more=is_truncated,
         query=query,
+        search_box=SEARCH.box(visit, handler=(group.handler for group in groups)),
         options=filters.cli_options(query),
     )

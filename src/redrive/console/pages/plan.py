@@ -11,11 +11,11 @@ from typing import Any, Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.console import background_queries, filters
-from redrive.console.filters import AMBIGUITY_CHOICES, CATEGORIES, WINDOWS
 from redrive.console.formatting import EXCLUSION_LABELS, shorten_timestamps
 from redrive.console.pages.destinations import last_test_result
 from redrive.console.pages.redrives import check_duplicate_risk, preflight_checks
 from redrive.console.request_context import UserContext
+from redrive.console.search import DEAD_LETTER_KEYS, Search
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, ExclusionReason
@@ -32,6 +32,9 @@ from redrive.recovery.preview import PlanPreview, Selection
 
 _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
+SEARCH: Final = Search(
+    "New replay", "redrives", DEAD_LETTER_KEYS, example="handler:mail error:KeyError since:3h", infers_keys=True
+)
 
 
 def parse_selection(visit: UserContext) -> Selection:
@@ -176,6 +179,7 @@ def _cache_key(visit: UserContext, query: Mapping[str, str]) -> Hashable:
     )
 
 
+@SEARCH.handles
 def preview_plan(visit: UserContext) -> Response:
     """Preview a replay without changing anything. Large selections are inspected in the background."""
     selected, query = parse_selection(visit), filters.filter_params(visit)
@@ -281,14 +285,10 @@ def _render_preview(
             check_duplicate_risk(visit, shown_preview.groups, previewed_at or visit.now, shown_preview.ambiguities),
             *preflight_checks(visit, shown_preview, needs_approval),
         ],
-        windows=WINDOWS,
-        doubts=AMBIGUITY_CHOICES,
-        more_fields=filters.more_fields(),
+        search_box=None if selected.deliveries else SEARCH.box(visit),
         later=bool(shown_preview.selected and not current_preview.selected),  # replayable only after resuming
         kept=blockers[0] if blockers and not current_preview.selected else None,  # why nothing can be replayed
         **_blocked_destination(visit, current_preview),
-        categories=CATEGORIES,
-        tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
         takes=round(shown_preview.selected * 1e6 / DEFAULT_RATE.per_second),  # estimated microseconds
     )
 
