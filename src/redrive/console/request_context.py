@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from functools import cache, cached_property
 from hashlib import sha256
@@ -36,8 +37,6 @@ THEME_COOKIE: Final = "redrive_theme"
 THEMES: Final = ("light", "dark")
 SEEN_FIELD_PREFIX: Final = "seen-"
 """Prefix of the hidden form fields that record the values that the page displayed."""
-_MAX_LISTED_DESTINATIONS: Final = 300
-"""Maximum number of destinations in a filter dropdown. The rest can be found by name."""
 
 
 @cache
@@ -272,8 +271,11 @@ class UserContext(RequestContext):
         if destination not in self.destinations:
             return destination or "jobs"
         tenant, name = self.destinations[destination]
-        is_ambiguous = sum(name == other_name for _, other_name in self.destinations.values()) > 1
-        return f"{name} of tenant {tenant}" if is_ambiguous else name
+        return f"{name} of tenant {tenant}" if self._destination_name_counts[name] > 1 else name
+
+    @cached_property
+    def _destination_name_counts(self) -> Counter[str]:
+        return Counter(name for _, name in self.destinations.values())
 
     def tenant_option(self, destination: str) -> list[str]:
         """Return the ``--tenant`` option that identifies a webhook destination, whatever the tenant setting is."""
@@ -322,10 +324,6 @@ class UserContext(RequestContext):
             called=self.destination_label,
             doubted=self.count_ambiguous,
             repeats_at=self.count_duplicate_reports,
-            names=[
-                (destination_id, self.destination_label(destination_id))
-                for destination_id in list(self.destinations)[:_MAX_LISTED_DESTINATIONS]
-            ],
             targets=self.describe_destinations,
             choices=self.tenant_choices,
             looks_at=self.tenant,

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
+from weakref import WeakKeyDictionary
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
@@ -12,7 +14,12 @@ from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tx import Tx
+
+_DESTINATION_CACHE: Final = WeakKeyDictionary[Ledger, tuple[int, dict[str, tuple[str, str]]]]()
+"""Each ledger's registry revision, and its destinations at that revision."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +41,14 @@ class Naming:
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
+
+    def _all_destinations(self, tx: Tx) -> dict[str, tuple[str, str]]:
+        """Map every destination's ID to (tenant, name). Most console pages need this, so it is cached by revision."""
+        revision, cached = destinations_table.revision(tx), _DESTINATION_CACHE.get(self._ledger)
+        if cached is None or cached[0] != revision:
+            rows = tx.rows(sql("destination_names"))
+            cached = _DESTINATION_CACHE[self._ledger] = revision, {row[0]: (row[1], row[2]) for row in rows}
+        return cached[1]
 
     @operation(Role.VIEWER, "resolve limit scopes", BY_TENANT)
     def resolve(
@@ -80,6 +95,8 @@ class Naming:
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:
         """Map destination IDs to (tenant, name) for destinations within the actor's tenants and event types."""
+        if is_unrestricted_actor(actor):
+            return dict(self._ledger.read_sync(self._all_destinations))
         rows = self._ledger.read_sync(lambda tx: lookup.visible_destinations(tx, actor))
         return {row.destination_id: (row.tenant, row.name) for row in rows}
 
