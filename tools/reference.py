@@ -293,7 +293,8 @@ def command(path: str, item: Any) -> Iterator[str]:
     shared = {
         tuple(parameter.opts) for parameter in cli().params if parameter.name in (*COMMON_SETTINGS, *GLOBAL_OPTIONS)
     }
-    yield parameters(parameter for parameter in item.params if tuple(parameter.opts) not in shared)
+    own_parameters = getattr(item, "default_command", item).params
+    yield parameters(parameter for parameter in own_parameters if tuple(parameter.opts) not in shared)
     for name, child in getattr(item, "commands", {}).items():
         if not child.hidden:
             yield from command(f"{path} {name}", child)

@@ -17,6 +17,7 @@ from tests.acceptance.cli_rig import CliResult, Receiver, ok, receiver, run
 
 from redrive import AddressPolicy, Redrive
 from redrive.api import Api
+from redrive.cli.command_index import MOVED
 from redrive.cli.main import app as commands
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
@@ -56,16 +57,17 @@ DATABASE_ONLY_COMMANDS: Final = {
 
 @cache
 def all_commands() -> frozenset[str]:
-    """Every command: ``dead list``."""
+    """Return every command, such as ``dead list``, under the name with which it is registered."""
 
     def walk(group: Any, prefix: str) -> Iterator[str]:
         for name, command in group.commands.items():
             if getattr(command, "commands", None):
                 yield from walk(command, f"{prefix}{name} ")
-            if not getattr(command, "commands", None) or name == "worker":
+            if not getattr(command, "commands", None) or name == "worker" or hasattr(command, "default_command"):
                 yield prefix + name
 
-    return frozenset(walk(typer.main.get_command(commands), ""))
+    names = walk(typer.main.get_command(commands), "")
+    return frozenset(name for name in names if not name.startswith(tuple(MOVED.values())))
 
 
 class RemoteCli:
@@ -187,7 +189,7 @@ def check_deliveries(remote: RemoteCli) -> list[str]:
     assert len(listed) == 5
     (sent,) = (delivery for delivery in listed if delivery["event_id"] and delivery["disposition"] == "delivered")
     assert "delivered" in remote("delivery", "show", sent["id"]).out
-    remote.same("delivery", "timeline", sent["id"])
+    assert remote.same("delivery", "timeline", sent["id"]) == remote.same("show", sent["id"], "--timeline")
     assert remote("timeline", sent["event_id"]).out.count("accepted") == 3
     assert "added destination lost" in remote("timeline", "lost").out
     assert remote("dead", "count", "--status", "404", "-o", "json").json["total"] == 1

@@ -10,7 +10,7 @@ import typer
 from typer.testing import CliRunner
 
 from redrive.cli.command import COMMON_SETTINGS, SETTINGS
-from redrive.cli.command_index import SECTIONS
+from redrive.cli.command_index import SUMMARIES
 from redrive.cli.main import MODULES, app, application, lazy_application
 
 ROOT_COMMAND: Any = typer.main.get_command(app)
@@ -23,8 +23,8 @@ def invoke(cli: typer.Typer, arguments: str, **env: str) -> tuple[int, str, str]
 
 def test_static_cli_help_index_matches_the_summary_of_every_registered_command() -> None:
     assert {command.name for command in (*app.registered_commands, *app.registered_groups)} == set(MODULES)
-    indexed = {name: entry.summary for section in SECTIONS.values() for name, entry in section.items()}
-    assert indexed == {name: command.help.split("\n\n")[0] for name, command in ROOT_COMMAND.commands.items()}
+    visible = {name: command for name, command in ROOT_COMMAND.commands.items() if not command.hidden}
+    assert {name: command.help.split("\n\n")[0] for name, command in visible.items()} == SUMMARIES
 
 
 def test_global_cli_options_are_the_same_before_and_after_the_subcommand() -> None:
@@ -47,6 +47,9 @@ def test_global_cli_options_are_the_same_before_and_after_the_subcommand() -> No
         ("", 2),
         ("status --help", 0),
         ("-qo json dead list --help", 0),
+        ("replay --help", 0),
+        ("ledger audit list --help", 0),
+        ("policy --help", 0),
         ("stauts", 2),
         ("-o json dead lst", 2),
         ("status -o yaml", 2),
@@ -60,14 +63,14 @@ def test_lazily_loaded_cli_prints_the_same_output_as_the_fully_loaded_one(argume
 
 
 def test_lazily_loaded_cli_suggests_the_right_command_for_a_typo() -> None:
-    assert ("'status'" in invoke(lazy_application(), "stauts")[2]) == hasattr(ROOT_COMMAND, "suggest_commands")
+    assert "'status'" in invoke(lazy_application(), "stauts")[2]
 
 
 def test_help_flag_before_a_subcommand_lists_all_commands() -> None:
     assert invoke(application("status"), "--help status") == invoke(lazy_application(), "--help")
 
 
-@pytest.mark.parametrize(("line", "expected"), [("re", "resend"), ("dead li", "list"), ("-q status --d", "--due")])
+@pytest.mark.parametrize(("line", "expected"), [("re", "replay"), ("dead li", "list"), ("-q status --d", "--due")])
 def test_lazily_loaded_cli_offers_the_same_shell_completions_as_the_fully_loaded_one(line: str, expected: str) -> None:
     env = {"_REDRIVE_COMPLETE": "complete_zsh", "_TYPER_COMPLETE_ARGS": f"redrive {line}"}
     result = invoke(lazy_application(), "", **env)

@@ -18,10 +18,17 @@ TEXTS = (
     *(ROOT / "docs").rglob("*.md"),
     *(ROOT / "examples").rglob("*.*"),
     *ROOT.rglob("src/**/*.py"),
+    *ROOT.rglob("src/**/*.html"),
 )
 ROOT_COMMAND: Any = typer.main.get_command(app)
 COMMAND = re.compile(r"\bredrive((?: [a-z][a-z-]*)+)([^`\n\\#|\"']*)")
 OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
+
+
+HISTORY = re.compile(r"^#+ Renamed commands\n.*?(?=^#+ |\Z)|^## \[\d.*\Z", re.MULTILINE | re.DOTALL)
+"""The table of earlier names, and the changelog of released versions."""
+PROSE = re.compile(r"\b(?:a|the|any|each|every|older|newer|same|one|own|this|that|of|its|your|s) \Z", re.IGNORECASE)
+"""Text that makes ``redrive version`` a noun."""
 
 
 def takes_arguments(command: Any) -> bool:
@@ -37,6 +44,8 @@ def unknown_commands(text: str) -> list[str]:
             continue
         while words and command is not None and hasattr(command, "commands"):
             command = command.commands.get(words.pop(0))
+            if hasattr(command, "default_command") and not (words and words[0] in command.commands):
+                command = command.default_command
         params = () if command is None else command.params
         options = {"--help", *(name for parameter in params for name in (*parameter.opts, *parameter.secondary_opts))}
         if command is None or not options.issuperset(OPTION.findall(match[2])):
@@ -58,6 +67,30 @@ def test_every_cli_command_mentioned_in_docs_examples_or_messages_exists() -> No
     ]
 
 
+def hidden_commands(text: str) -> list[str]:
+    """Return the commands in ``text`` that ``--help`` does not list."""
+    hidden = []
+    for match in re.finditer(r"(?<![\w.-])redrive((?: [a-z][a-z-]*)+)", text):
+        command = ROOT_COMMAND
+        for word in match[1].split():
+            command = getattr(command, "commands", {}).get(word)
+            if command is not None and command.hidden and not PROSE.search(text[: match.start()][-12:]):
+                hidden.append(match[0])
+                break
+    return hidden
+
+
+def test_docs_examples_and_messages_use_only_visible_command_names() -> None:
+    texts = {}
+    for path in TEXTS:
+        text = path.read_text(encoding="utf-8", errors="replace")
+        joined = re.sub(r'"\n +f?"', "", text)  # a string that continues on the next line
+        texts[str(path.relative_to(ROOT))] = HISTORY.sub("", text) if path.suffix == ".md" else joined
+    assert {name: hidden for name, text in texts.items() if (hidden := hidden_commands(text))} == {}
+    sample = "redrive plan list, `redrive dead show`, redrive replay list, redrive dead list, the redrive version"
+    assert hidden_commands(sample) == ["redrive plan list", "redrive dead show"]
+
+
 def outline(command: Any) -> Any:
     """Its options and arguments, and its commands'."""
     options = [parameter.opts for parameter in command.params]
@@ -65,7 +98,7 @@ def outline(command: Any) -> Any:
 
 
 def test_lazily_loaded_command_has_all_its_options() -> None:
-    assert set(ROOT_COMMAND.commands) == set(MODULES)
+    assert set(ROOT_COMMAND.commands) == {*MODULES, "policy"}
     for word in MODULES:
         partial_app = typer.main.get_command(application(word))
         assert outline(partial_app.commands[word]) == outline(ROOT_COMMAND.commands[word])

@@ -122,7 +122,10 @@ class Broker(Protocol):
         ...
 
     async def setup(self) -> list[str]:
-        """Create the missing parts of the queue and its dead-letter path, and return a description of each."""
+        """Create the missing parts of the queue and its dead-letter path, and return a description of each.
+
+        In a dry run, only describe them.
+        """
         ...
 
     async def close(self) -> None:

@@ -23,6 +23,7 @@ from redrive.cleanup.tables import check_installed, statement
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.opening import is_postgres, is_same_ledger, reset_after_fork
 from redrive.process import fork
+from redrive.process.dry_run import stop_if_dry_run
 
 LONG_LOCK_TIMEOUT_MS: Final = 30_000
 """Lock timeout for transactions that wait for running batches while holding no row locks."""
@@ -114,10 +115,11 @@ class SweptDatabase:
     def write_transaction(
         self, *, lock_ms: int = LOCK_MS, statement_ms: int = STATEMENT_MS, idle_ms: int = IDLE_TIMEOUT_MS
     ) -> Iterator[Connection]:
-        """Open a write transaction, with timeouts that limit how long it blocks others."""
+        """Open a write transaction, with timeouts that limit how long it blocks others. A dry run rolls it back."""
         with self._write_turn, self._engine.connect() as db:
             self._begin_transaction(db, lock_ms, statement_ms + lock_ms, idle_ms)
             yield db
+            stop_if_dry_run()
             try:
                 db.commit()
             except sa.exc.DBAPIError:

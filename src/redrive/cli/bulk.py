@@ -14,6 +14,7 @@ from redrive.cli.session import CliSession
 from redrive.cli.values import read_payload
 from redrive.domain.text import as_utf8, tenants_text
 from redrive.errors import InvalidInput
+from redrive.process.dry_run import describe_change
 
 if TYPE_CHECKING:
     from redrive.recovery.bulk_report import BulkReport
@@ -72,6 +73,7 @@ def confirm_and_apply(
     if output.is_table:
         _print_preview(session, preview)
     if reason is not None and preview.has_effect:
+        describe_change(preview=preview.as_dict())
         output.confirm(
             f"{'retry' if preview.rate else 'permanently cancel'} {plural(preview.count, 'delivery')}?", yes=yes
         )

@@ -20,6 +20,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, get_args
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from redrive.cli.dry_run import DryRun, run_dry
+from redrive.cli.filter_help import COMMON_FILTER_NAMES, HelpAll, only_common_filters
 from redrive.cli.output import Output, OutputMode
 from redrive.errors import InvalidInput, NotFound, RedriveError
 
@@ -100,7 +102,10 @@ GLOBAL_OPTIONS: Final[Mapping[str, Any]] = {
 REMOTE: Final = ("redrive.client.", "redrive.cli.remote")
 """Module prefixes of the API client. Kept for compatibility."""
 WRITE_ERRNOS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
-_FLAG_DEFAULTS: Final = {"quiet": False, "verbose": 0, "no_input": False, "all_tenants": False}
+_FLAG_DEFAULTS: Final = {
+    "verbose": 0,
+    **dict.fromkeys(("quiet", "no_input", "all_tenants", "dry_run", "help_all"), False),
+}
 COMMON_SETTINGS: Final = tuple(_ROOT_SETTINGS)
 OPTIONS_WITH_VALUE: Final = frozenset(
     flag
@@ -144,11 +149,30 @@ class _Parameters:
 
 
 class CliCommand(_Parameters, TyperCommand):
-    """A command whose help shows flags without a type."""
+    """A command whose help shows flags without a type, and only the common filters."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        """Print the help."""
+        with only_common_filters(ctx):
+            super().format_help(ctx, formatter)
 
 
 class CliGroup(_Parameters, TyperGroup):
-    """A command group whose help shows flags without a type."""
+    """A command group whose help shows flags without a type, and which suggests only current names for a typo."""
+
+    def spellings(self) -> Mapping[str, str]:
+        """Map each name that a user may have meant to the command to suggest for it."""
+        return {name: name for name, child in self.commands.items() if not child.hidden}
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        """Return the command that ``args`` starts with, or fail with a suggestion."""
+        if args and args[0] not in self.commands and not args[0].startswith("-") and not ctx.resilient_parsing:
+            from difflib import get_close_matches
+
+            spellings = self.spellings()
+            matches = dict.fromkeys(repr(spellings[name]) for name in get_close_matches(args[0], spellings))
+            ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {', '.join(matches)}?" if matches else ""))
+        return super().resolve_command(ctx, args)
 
 
 def command(
@@ -159,6 +183,7 @@ def command(
     options: Mapping[str, Any] | None = None,
     hidden: bool = False,
     ledger_wide: bool = False,
+    changes: bool = False,
 ) -> Callable[[Callable[..., int | None]], Callable[..., None]]:
     """Return a decorator that registers ``function(session, ...)`` as a command of ``group``.
 
@@ -166,6 +191,8 @@ def command(
     :data:`GLOBAL_OPTIONS` options and the settings in :data:`COMMON_SETTINGS` and ``settings``, which the function
     reads from ``session.settings``. ``options`` maps more option names to annotations; their values are passed in one
     ``options`` dictionary. ``ledger_wide`` marks a report on all tenants, to which the tenant setting does not apply.
+    ``changes`` adds ``--dry-run``, under which the function runs up to its first change. See
+    :mod:`redrive.process.dry_run` for effects outside the ledger.
     """
     from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
 
@@ -175,8 +202,16 @@ def command(
         function_params.pop("options", None)
         flags = {name: setting_options()[name] for name in (*COMMON_SETTINGS, *settings)}
 
+        extra_options: dict[str, Any] = {}
+        if changes:
+            extra_options["dry_run"] = DryRun
+        if sum(parameter.field in (options or ()) for parameter in PARAMETERS) > len(COMMON_FILTER_NAMES):
+            extra_options["help_all"] = HelpAll
+
         @functools.wraps(function)
         def run(ctx: typer.Context, **arguments: Any) -> None:
+            arguments.pop("help_all", None)
+            is_dry_run = changes and arguments.pop("dry_run")
             filters = {parameter.name: arguments.get(parameter.field) for parameter in PARAMETERS}
             session = _build_session(ctx, arguments, flags)
             session.all_tenants |= ledger_wide
@@ -192,11 +227,14 @@ def command(
             def call() -> int | None:
                 if function_params.keys() & {"reason", "yes"}:  # the options of commands that change state
                     refuse_empty(filters)
+                if is_dry_run:
+                    return run_dry(session.out, lambda: function(session, **arguments))
                 return function(session, **arguments)
 
             raise typer.Exit(_run_command(ctx, session, call))
 
-        _set_signature(run, list(function_params.values()), {**(options or {}), **flags, **GLOBAL_OPTIONS})
+        all_options = {**(options or {}), **extra_options, **flags, **GLOBAL_OPTIONS}
+        _set_signature(run, list(function_params.values()), all_options)
         group.command(name, cls=CliCommand, help=_help_text(function), hidden=hidden)(run)
         return run
 

@@ -1,4 +1,8 @@
-"""The top-level commands, so that ``--help`` and shell completion can list them without importing their modules."""
+"""The layout of the commands, so that ``--help`` and shell completion can list them without importing their modules.
+
+A module registers each command under the name with which it was first released. :data:`MOVED` and :data:`FOLDED` give
+the current names, and the released ones remain as hidden aliases.
+"""
 
 from __future__ import annotations
 
@@ -8,74 +12,120 @@ from typing import Final, NamedTuple
 class CommandEntry(NamedTuple):
     """A command's module in :mod:`redrive.cli.commands`, and the first paragraph of its help.
 
-    ``tests/unit/test_cli_startup.py`` fails if a summary differs from the command's own.
+    A group without a module consists of :data:`MOVED` commands. ``tests/unit/test_cli_startup.py`` fails if a summary
+    differs from the command's own.
     """
 
-    module: str
+    module: str | None
     summary: str
 
 
 SECTIONS: Final = {
-    "Set up": {
+    "Set up and run": {
         "init": CommandEntry("setup", "Create the ledger, the database that stores deliveries."),
-        "migrate": CommandEntry("setup", "Upgrade the ledger's schema to this version of redrive."),
+        "up": CommandEntry("worker", "Run a worker and the web console in one process."),
+        "worker": CommandEntry("worker", "Run workers, or list the running ones."),
         "check": CommandEntry(
             "setup",
             "Check the ledger's connection, schema, settings, size, clock and privileges, and the configured queues.",
         ),
-        "rehearse": CommandEntry("rehearse", "Rehearse an outage and its recovery on your ledger."),
         "config": CommandEntry("setup", "Show every setting with its value and source."),
-        "queue": CommandEntry("queue", "Set up queues on RabbitMQ, SQS and Redis."),
-        "version": CommandEntry("setup", "Show the versions of redrive, Python and the database driver."),
-    },
-    "Run workers": {
-        "up": CommandEntry("worker", "Run a worker and the web console in one process."),
-        "worker": CommandEntry("worker", "Run workers, or list the running ones."),
-        "relay": CommandEntry("worker", "Signal due work to a broker, so that workers can scale to zero."),
     },
     "Send webhooks and run jobs": {
         "publish": CommandEntry("enqueue", "Publish an event to subscribed webhook destinations."),
         "destination": CommandEntry("destination", "Add, test and manage webhook destinations."),
-        "schema": CommandEntry("schema", "Manage the JSON Schemas that validate event payloads."),
         "enqueue": CommandEntry("enqueue", "Enqueue a job."),
         "schedule": CommandEntry("schedule", "Inspect, trigger or pause scheduled jobs."),
+        "queue": CommandEntry("queue", "Set up queues on RabbitMQ, SQS and Redis."),
     },
     "Monitor and troubleshoot": {
         "status": CommandEntry("status", "Show overall health, delivery counts, queues and workers."),
+        "show": CommandEntry("show", "Show a delivery, event, replay, destination or sweep, with its history."),
         "why": CommandEntry("why", "Explain why deliveries are not running."),
-        "delivery": CommandEntry("delivery", "List, inspect, hold or cancel deliveries."),
-        "timeline": CommandEntry("timeline", "Show the history of a delivery, event, destination or replay."),
+        "delivery": CommandEntry("delivery", "List, retry, resend, hold or cancel deliveries."),
         "doctor": CommandEntry("doctor", "Find endless retry loops and suggest fixes."),
-        "tune": CommandEntry("tune", "Recommend the smallest retry budget that the ledger's history supports."),
-        "simulate": CommandEntry("simulate", "Compare retry policies on a simulated workload."),
-        "figures": CommandEntry("why", "Show statistics on queue wait, tenant fairness and limit usage."),
-        "metrics": CommandEntry("metrics", "Print Prometheus metrics, or serve them with --listen."),
-        "envelope": CommandEntry("envelope", "Show the payload versions in use and the workers that decode them."),
+    },
+    "Recover from failures": {
+        "dead": CommandEntry("dead_import", "List, import, discard or correct dead letters (failed deliveries)."),
+        "replay": CommandEntry("replay", "Send dead letters again at a controlled rate."),
     },
     "Control traffic": {
         "pause": CommandEntry("pause", "Pause all deliveries, or those of one scope."),
         "resume": CommandEntry("pause", "Resume paused deliveries."),
-        "retry": CommandEntry("retry", "Retry waiting deliveries now, instead of after their backoff."),
         "limit": CommandEntry("limit", "Manage rate, concurrency and queue depth limits."),
+        "policy": CommandEntry(None, "Tune retry policies from history, or compare them in a simulation."),
     },
-    "Recover dead letters": {
-        "dead": CommandEntry("dead_import", "Inspect, import, discard or correct dead letters (failed deliveries)."),
-        "replay": CommandEntry("replay", "Send dead letters again at a controlled rate."),
-        "resend": CommandEntry("resend", "Send delivered events again, or backfill a new destination."),
-        "plan": CommandEntry("plan", "Create, review and approve replay plans."),
-        "release": CommandEntry("release", "Start, watch, halt or resume a planned replay."),
-    },
-    "Clean up your tables": {
+    "Administer": {
         "sweep": CommandEntry("sweep", "Delete expired rows from your tables, and review the results."),
-        "retention": CommandEntry("retention", "Draft, check and install cleanup policies for your tables."),
-    },
-    "Administer the ledger": {
+        "ledger": CommandEntry("ledger", "Migrate, verify, back up, purge, move or audit the ledger."),
         "token": CommandEntry("token", "Manage access tokens for the console and the API."),
-        "audit": CommandEntry("audit", "List, export and verify the audit log."),
-        "verify": CommandEntry("verify", "Check that each delivery's state matches its history."),
-        "backup": CommandEntry("backup", "Back up a SQLite ledger, even while workers run."),
-        "ledger": CommandEntry("ledger", "Move a SQLite ledger to PostgreSQL, or encrypt its secrets with a new key."),
-        "purge": CommandEntry("purge", "Delete finished deliveries past their retention period."),
     },
 }
 """The sections of ``--help`` in order, with their commands."""
+
+MOVED: Final = {
+    "plan create": "replay plan",
+    "plan list": "replay list",
+    "plan items": "replay items",
+    "plan diff": "replay diff",
+    "plan approve": "replay approve",
+    "plan reject": "replay reject",
+    "release start": "replay start",
+    "release watch": "replay watch",
+    "release report": "replay report",
+    "release halt": "replay halt",
+    "release resume": "replay resume",
+    "release set-rate": "replay set-rate",
+    "release end": "replay end",
+    "plan rules": "replay rules",
+    "retry": "delivery retry",
+    "resend": "delivery resend",
+    "retention suggest": "sweep suggest",
+    "retention check": "sweep check",
+    "retention install": "sweep install",
+    "retention uninstall": "sweep uninstall",
+    "migrate": "ledger migrate",
+    "verify": "ledger verify",
+    "backup": "ledger backup",
+    "purge": "ledger purge",
+    "audit": "ledger audit",
+    "rehearse": "ledger rehearse",
+    "schema": "destination schema",
+    "relay": "worker relay",
+    "envelope list": "worker versions",
+    "figures": "status stats",
+    "metrics": "status metrics",
+    "tune": "policy tune",
+    "simulate": "policy simulate",
+    "version": "config version",
+}
+"""The current name of each command or group that has moved, by registered name. Both names run the same function."""
+
+FOLDED: Final = dict.fromkeys(
+    ("timeline", "delivery timeline", "delivery show", "dead show", "plan show", "destination show", "sweep show"),
+    "show",
+)
+"""The hidden commands that keep their own output, and the command that covers each of them."""
+
+_HIDDEN_MODULES: Final = {
+    **{name: name for name in ("plan", "release", "retry", "resend", "retention", "verify", "backup", "purge")},
+    **{name: name for name in ("audit", "rehearse", "schema", "envelope", "metrics", "tune", "simulate", "timeline")},
+    "migrate": "setup",
+    "version": "setup",
+    "relay": "worker",
+    "figures": "why",
+}
+_ENTRIES: Final = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
+SUMMARIES: Final = {name: entry.summary for name, entry in _ENTRIES.items()}
+"""The summary of each visible top-level command, in the order of ``--help``."""
+MODULES: Final = {name: entry.module for name, entry in _ENTRIES.items() if entry.module} | _HIDDEN_MODULES
+"""The module that registers each top-level name."""
+TOP_LEVEL_NAMES: Final = (*SUMMARIES, *_HIDDEN_MODULES)
+
+
+def current_spelling(path: str) -> str:
+    """Return the current name of a command. A dissolved group, such as ``plan``, gives the one with its commands."""
+    if path in SUMMARIES:
+        return path
+    successors = (new.split()[0] for old, new in MOVED.items() if old.startswith(f"{path} "))
+    return MOVED.get(path) or FOLDED.get(path) or next(successors, path)

@@ -10,6 +10,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 from redrive.cli.session import CliSession
 from redrive.errors import ForbiddenAddress, InvalidInput
+from redrive.process.dry_run import describe_change
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import is_sensitive
 from redrive.webhooks.secrets import is_stored_ref
@@ -117,6 +118,7 @@ def new_secret(session: CliSession, path: str | None) -> Iterator[str | None]:
     except OSError as exc:
         raise InvalidInput(f"{file} cannot be created: {exc.strerror}", param="generate_secret") from None
     try:
+        describe_change(f"write a new signing secret to {file}")  # a dry run ends with an exception, which deletes it
         with os.fdopen(descriptor, "w", encoding="ascii") as stream:
             stream.write(generate_secret() + "\n")
             stream.flush()

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from redrive.cli.filter_help import FILTER_PANEL
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler, read_past
 from redrive.domain.delivery import Disposition
@@ -33,7 +34,8 @@ def filter_option(
 ) -> Any:
     """Declare an option in the help's Filters panel."""
     return Annotated[
-        annotation, typer.Option(name, *aliases, help=text, metavar=metavar, rich_help_panel="Filters", **option_kwargs)
+        annotation,
+        typer.Option(name, *aliases, help=text, metavar=metavar, rich_help_panel=FILTER_PANEL, **option_kwargs),
     ]
 
 

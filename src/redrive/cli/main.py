@@ -11,9 +11,9 @@ import contextlib
 import importlib
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import typer
 
@@ -29,14 +29,17 @@ from redrive.cli.command import (
     root,
     silence_stdout,
 )
-from redrive.cli.command_index import SECTIONS
+from redrive.cli.command_index import MODULES as MODULES
+from redrive.cli.command_index import SECTIONS, SUMMARIES, TOP_LEVEL_NAMES, current_spelling
+from redrive.cli.command_tree import arrange
 from redrive.cli.output import Output, OutputMode
 
 TEXT = """Webhooks, jobs and cleanup sweeps with durable retries, a dead-letter queue and safe replay.
 
 To send a first webhook, run redrive init, redrive destination add, redrive publish and redrive up.
 
-Durations (TIME) have a unit, as in 500ms, 30s, 15m, 2h or 7d. Add --help to any command for its options."""
+Durations (TIME) have a unit, as in 500ms, 30s, 15m, 2h or 7d. Add --help to any command for its options, and \
+--dry-run to check a change without making it."""
 
 
 class _UnloadedCommand(CliCommand):
@@ -46,25 +49,46 @@ class _UnloadedCommand(CliCommand):
 class RootGroup(CliGroup):
     """The top-level group. Reports every failure as a message and an exit code instead of a traceback.
 
-    A command that the application has not registered is imported when the command line names it.
+    It arranges the registered commands as :mod:`redrive.cli.command_index` says. A command that the application has not
+    registered is imported when the command line names it.
     """
 
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
-        for title, section in SECTIONS.items():
-            for name, entry in section.items():
-                command: Any = self.commands.setdefault(name, _UnloadedCommand(name, help=entry.summary))
-                command.rich_help_panel = title
+        self._registered: dict[str, Any] = dict(self.commands)
+        self.commands = {}
+        for name in TOP_LEVEL_NAMES:
+            is_loaded = name in self._registered or name not in MODULES
+            self._place(name, self._arrange(name) if is_loaded else _UnloadedCommand(name, help=SUMMARIES.get(name)))
+
+    def _arrange(self, name: str) -> Any:
+        return arrange(name, self._find_registered(name) if name in MODULES else None, self._find_registered)
+
+    def _place(self, name: str, command: Any) -> None:
+        command.hidden = name not in SUMMARIES
+        command.rich_help_panel = next((title for title, section in SECTIONS.items() if name in section), None)
+        self.commands[name] = command
+
+    def _find_registered(self, path: str) -> Any:
+        """Return the command that a module registers at ``path``, such as ``replay list``. Import it if necessary."""
+        name, _, subcommand = path.partition(" ")
+        if name not in self._registered:
+            group: Any = typer.main.get_command(application(name))
+            self._registered = {**group._registered, **self._registered}
+        return self._registered[name].commands[subcommand] if subcommand else self._registered[name]
 
     def list_commands(self, ctx: Any) -> list[str]:
-        """Return the names of the commands, in the order of the help sections."""
-        return list(MODULES)
+        """Return the names of the visible commands, in the order of the help sections."""
+        return list(SUMMARIES)
+
+    def spellings(self) -> Mapping[str, str]:
+        """Map each name that a user may have meant to the command to suggest for it."""
+        return {name: current_spelling(name) for name in TOP_LEVEL_NAMES}
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Import the command that ``args`` starts with, before it is run or its options are completed."""
         if args and isinstance(self.commands.get(args[0]), _UnloadedCommand):
-            group: Any = typer.main.get_command(application(args[0]))
-            self.add_command(group.commands[args[0]])
+            self._place(args[0], self._arrange(args[0]))
         return super().resolve_command(ctx, args)
 
     def main(self, args: Sequence[str] | None = None, *extra_args: Any, **extra: Any) -> Any:
@@ -137,9 +161,6 @@ def _print_version(value: bool) -> None:
 Version = Annotated[
     bool, typer.Option("--version", help="Print the version and exit", is_eager=True, callback=_print_version)
 ]
-
-MODULES: Final = {name: entry.module for section in SECTIONS.values() for name, entry in section.items()}
-"""The module that implements each top-level command."""
 
 
 def lazy_application() -> typer.Typer:

@@ -20,6 +20,7 @@ from redrive.domain.text import plural as plural
 from redrive.errors import RedriveError
 from redrive.ledger.times import format_ago as format_ago
 from redrive.ledger.times import format_utc as format_utc
+from redrive.process.dry_run import current_dry_run, describe_change
 from redrive.process.running_job import running_job
 
 if TYPE_CHECKING:
@@ -133,6 +134,8 @@ class Output:
 
     def document(self, data: Any) -> None:
         """Print one JSON document, on a single line in ``jsonl`` mode."""
+        if current_dry_run() is not None and isinstance(data, dict):
+            data = {**data, "dry_run": True}
         indent = 2 if self.mode is OutputMode.JSON else None
         self._write(json.dumps(data, indent=indent, allow_nan=False) + "\n")
 
@@ -251,8 +254,12 @@ class Output:
             )
 
     def confirm(self, question: str, *, yes: bool) -> None:
-        """Prompt for confirmation. Raise :class:`NotConfirmed` if the user declines or cannot be prompted."""
-        if yes:
+        """Prompt for confirmation. Raise :class:`NotConfirmed` if the user declines or cannot be prompted.
+
+        A dry run does not prompt. It reports the question as a change, so start the question with a verb.
+        """
+        describe_change(question.rpartition("?")[0] or question)
+        if yes or current_dry_run() is not None:
             return
         if not self.is_table or self.no_input or not sys.stdin.isatty() or not self.err.is_terminal:
             raise NotConfirmed(

@@ -52,6 +52,26 @@ def create(
     return create_sqlite(url, environment, LedgerClock(clock), finish=finish, force=force)
 
 
+def check_creation(url: str, environment: str) -> bool:
+    """Make the checks of :func:`create` without changing anything, and return whether the ledger already exists."""
+    if is_postgres(url):
+        from redrive.ledger.postgres import migrate as postgres
+
+        with _postgres_connection(url) as (conn, parsed):
+            postgres.script(conn, parsed, environment)
+            return postgres.read_schema_version(conn, parsed) > 0
+    from redrive.ledger.sqlite.connect import connect, path_of, read_schema_version
+    from redrive.ledger.sqlite.ledger import check_directory
+
+    file = path_of(url)
+    check_directory(file)
+    if not file.exists():
+        return False
+    migration_script(url, environment)
+    with FORK_LOCK, closing(connect(file)) as connection:
+        return read_schema_version(connection, file) > 0
+
+
 def pending_migrations(url: str) -> PendingMigrations:
     """Return an existing ledger's pending migrations, split between ``migrate`` and ``migrate --finish``.
 

@@ -13,7 +13,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
 
 from redrive import tracing
 from redrive.domain.identity import Key, Unique, from_text
@@ -26,6 +26,7 @@ from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, P
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
+from redrive.process.dry_run import current_dry_run
 from redrive.process.running_job import running_job
 from redrive.process.threads import call_within, to_daemon_thread
 from redrive.producer.hooks import Hooks
@@ -56,7 +57,7 @@ def _webhooks() -> ModuleType:
 
 def _emit_spans(request: WriteRequest[T], results: T, started_ns: int) -> T:
     """Emit a span for each new delivery and return ``results`` unchanged."""
-    if tracing.active is not None:
+    if tracing.active is not None and current_dry_run() is None:
         result_list: Any = results
         if isinstance(request, EnqueueRequest):
             named_results = [(item.handler, result) for item, result in zip(request.items, result_list, strict=True)]
@@ -189,6 +190,10 @@ class Producer:
                     resolved_url = self.place
                     ledger = self._ledger = opening.open_ledger(resolved_url, self.environment, self._clock)
                     self._place, self._in_use = resolved_url, True
+        if (report := current_dry_run()) is not None:
+            from redrive.operations.dry_run import DryRunLedger
+
+            return cast("Ledger", DryRunLedger(ledger, report))
         return ledger
 
     def close(self) -> None:

@@ -8,12 +8,13 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import TypeVar
 
 from redrive.errors import Conflict, RedriveError, TooMuchWaiting
+from redrive.process.dry_run import current_dry_run
 
 T = TypeVar("T")
 
 
 class RejectionCounter:
-    """Thread-safe counts of rejected calls, by error code."""
+    """Thread-safe counts of rejected calls, by error code. Dry runs neither add to them nor reset them."""
 
     def __init__(self) -> None:
         self._counts: dict[str, int] = {}
@@ -53,6 +54,9 @@ class RejectionCounter:
 
         Do not use this with a caller's transaction, where a rollback would lose them.
         """
+        if current_dry_run() is not None:
+            yield {}
+            return
         with self._lock:
             counts, self._counts = self._counts, {}
         try:
@@ -62,6 +66,8 @@ class RejectionCounter:
             raise
 
     def _add(self, counts: dict[str, int]) -> None:
+        if current_dry_run() is not None:
+            return
         with self._lock:
             for code, count in counts.items():
                 self._counts[code] = self._counts.get(code, 0) + count

@@ -19,6 +19,7 @@ from redrive.errors import ForbiddenAddress, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
+from redrive.process.dry_run import current_dry_run, stop_if_dry_run
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.guard import AddressPolicy
@@ -102,7 +103,8 @@ def test(
     try:
         probe_result = send(ledger, guard, destination, lease, signing)
     except RedriveError as exc:
-        record(ok=False, status=None, error=exc.code)
+        if current_dry_run() is None:
+            record(ok=False, status=None, error=exc.code)
         raise
     outcome = probe_result.outcome
     record(
@@ -138,6 +140,9 @@ async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledD
     sender = Sender()
     try:
         handler = WebhookHandler(catalog, sender, {}, ignore_gone)
+        if current_dry_run() is not None:  # skips the application's scheme, which may send requests of its own
+            handler.request(lease, compiled, lease.payload, _NoLease(), None, ())
+            stop_if_dry_run("send a test event")
         added = await handler.scheme_headers(lease, compiled, lease.payload)
         request = handler.request(lease, compiled, lease.payload, _NoLease(), None, added.headers)
         started_at = time.monotonic()

@@ -27,6 +27,7 @@ from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.origin import RETURN_EXCHANGE, Topology, locate_origin
 from redrive.domain.outcome import DELIVERED, Outcome
+from redrive.process.dry_run import current_dry_run
 
 _PROPERTIES: Final = (
     *("content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration"),
@@ -229,7 +230,7 @@ class RabbitMqAdapter:
             *await self._declare_if_missing("queue", queue, arguments=dlx_arguments),
             *await self._declare_if_missing("exchange", exchange, exchange_type="topic"),
         ]
-        if queue and exchange:
+        if queue and exchange and current_dry_run() is None:
             async with self._connection.temporary(exchange) as channel:
                 await channel.call("queue_bind", queue, exchange, self._settings.routing_key)
         return created
@@ -241,8 +242,9 @@ class RabbitMqAdapter:
             async with self._connection.temporary(name) as channel:
                 await channel.call(f"{kind}_declare", name, passive=True)
                 return []
-        async with self._connection.temporary(name) as channel:
-            await channel.call(f"{kind}_declare", name, durable=True, **options)
+        if current_dry_run() is None:
+            async with self._connection.temporary(name) as channel:
+                await channel.call(f"{kind}_declare", name, durable=True, **options)
         return [f"{kind} {name}"]
 
     async def close(self) -> None:

@@ -17,6 +17,7 @@ from redrive.bridge.limits import STREAM_BODY
 from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, Outcome
+from redrive.process.dry_run import current_dry_run
 
 
 class RedisStreamAdapter:
@@ -133,6 +134,8 @@ class RedisStreamAdapter:
         groups = await self._list_groups(stream)
         if self._settings.group in groups:
             return False
+        if current_dry_run() is not None:
+            return True
         try:
             await self._client.xgroup_create(
                 stream, self._settings.group, self._start_id(stream, groups), mkstream=True

@@ -29,6 +29,7 @@ from redrive.bridge.limits import SQS_ATTRIBUTES, SQS_BYTES, max_bytes, sqs_attr
 from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, Category, Outcome
+from redrive.process.dry_run import current_dry_run
 from redrive.process.threads import DaemonExecutor
 
 _MAX_BATCH_SIZE: Final = 10
@@ -223,6 +224,8 @@ class SqsAdapter:
         if dead is None:
             return await self._create_if_missing(queue)
         created = await self._create_if_missing(dead, MessageRetentionPeriod=str(_DEAD_RETENTION_S))
+        if current_dry_run() is not None:  # the dead-letter queue may have no ARN yet
+            return created + await self._create_if_missing(queue)
         policy = {
             "deadLetterTargetArn": (await self._get_attributes(dead))["QueueArn"],
             "maxReceiveCount": _MAX_RECEIVES,
@@ -233,9 +236,10 @@ class SqsAdapter:
         try:
             await self._get_attributes(queue)
         except QueueMissing:
-            fifo = {"FifoQueue": "true"} if self._settings.is_fifo else {}
-            response = await self._call("create_queue", QueueName=queue, Attributes=attributes | fifo)
-            self._urls[queue] = response["QueueUrl"]
+            if current_dry_run() is None:
+                fifo = {"FifoQueue": "true"} if self._settings.is_fifo else {}
+                response = await self._call("create_queue", QueueName=queue, Attributes=attributes | fifo)
+                self._urls[queue] = response["QueueUrl"]
             return [f"queue {queue}"]
         return []
 

@@ -64,7 +64,7 @@ def list_(
 ) -> int | None:
     """List audit log entries, newest first.
 
-    Example: redrive audit list --action gate.paused --since 7d
+    Example: redrive ledger audit list --action gate.paused --since 7d
     """
     audit, filters = session.backend().audit, _build_filter(session, options)
     result_pages = iter_pages(
@@ -141,7 +141,7 @@ def verify(session: CliSession, checkpoint: Kept = None) -> int | None:
         output.line(f"the audit log is intact: {plural(report.entries, 'entry')}{checkpoint_note}", style="green")
         if not checkpoint:
             output.note(
-                "detecting truncation requires an earlier checkpoint; create one with: redrive audit checkpoint"
+                "detecting truncation requires an earlier checkpoint; create one with: redrive ledger audit checkpoint"
             )
         return 0
     for failure in report.wrong:

@@ -15,7 +15,7 @@ File = Annotated[Path, typer.Argument(help="Path of the backup, which must not e
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "backup")(backup)
+    command(app, "backup", changes=True)(backup)
 
 
 def backup(session: CliSession, file: File) -> int | None:
@@ -26,7 +26,7 @@ def backup(session: CliSession, file: File) -> int | None:
     Restoring a backup repeats the deliveries that were completed after it was made, so follow the restore procedure in
     the manual.
 
-    Example: redrive backup ledger-backup.db
+    Example: redrive ledger backup ledger-backup.db
     """
     from redrive.ledger import opening
 

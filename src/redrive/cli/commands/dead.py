@@ -32,7 +32,7 @@ from redrive.insight.explanation import last_result
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, ErrorGroup
 
-group = typer.Typer(help="Inspect, import, discard or correct dead letters (failed deliveries).", no_args_is_help=True)
+group = typer.Typer(help="List, import, discard or correct dead letters (failed deliveries).", no_args_is_help=True)
 FILTERS: Mapping[str, Any] = {
     **filter_options(DeadLetterFilter),
     "state": filter_option(DeadLetterState | None, "--state", "Filter by dead letter state (default: open)", None),
@@ -198,7 +198,7 @@ def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None)
         output.note(empty_result_message(session, "dead letter", filters))
     else:
         _print_error_table(session, error_groups)
-        output.note(f"{plural(total, 'dead letter')} in total; see one: redrive dead show {error_groups[0].example}")
+        output.note(f"{plural(total, 'dead letter')} in total; see one: redrive show {error_groups[0].example}")
         output.note("to list, replay or discard one group, pass its --handler, --error and --location")
     return 0
 

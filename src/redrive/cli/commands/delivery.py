@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from functools import partial
 from typing import Annotated, Any
@@ -34,9 +34,9 @@ from redrive.errors import InvalidInput, ResultUnavailable
 from redrive.insight.explanation import ExplanationInput, last_result, request_count
 from redrive.insight.reasons import StateReason
 from redrive.ledger.limits.pauses import ActivePauses
-from redrive.ledger.records import DeliveryView
+from redrive.ledger.records import DeliveryView, PauseView
 
-group = typer.Typer(help="List, inspect, hold or cancel deliveries.", no_args_is_help=True)
+group = typer.Typer(help="List, retry, resend, hold or cancel deliveries.", no_args_is_help=True)
 Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
 
 
@@ -192,25 +192,33 @@ def show(
     if payload:
         _print_payload(session, delivery)
         return 0
-    operations, now = session.operations, session.now()
-    view, names = operations.show(delivery), operations.destination_names()
+    view = session.operations.show(delivery)
     explanation = str(session.backend().insight.explain(delivery))
-    is_waiting = view.disposition == "waiting"
-    pauses = (
-        operations.pausing.active_pauses().for_delivery(view.handler, view.destination, view.tenant)
-        if is_waiting
-        else ()
-    )
     if not session.out.is_table:
-        pause_records = [pause.as_dict() for pause in pauses]
+        pause_records = [pause.as_dict() for pause in _pauses_of(session, view)]
         document = {
-            **with_destination_name(view.as_dict(), names),
+            **with_destination_name(view.as_dict(), session.operations.destination_names()),
             "paused": bool(pause_records),
             "pauses": pause_records,
         }
         session.out.document({**document, "explanation": explanation})
         return 0
     session.out.line(explanation)
+    print_details(session, view)
+    session.out.note(f"full history: redrive show {view.id}")
+    return 0
+
+
+def _pauses_of(session: CliSession, view: DeliveryView) -> Sequence[PauseView]:
+    if view.disposition != "waiting":
+        return ()
+    return session.operations.pausing.active_pauses().for_delivery(view.handler, view.destination, view.tenant)
+
+
+def print_details(session: CliSession, view: DeliveryView) -> None:
+    """Print a delivery's fields."""
+    operations, now = session.operations, session.now()
+    names, pauses = operations.destination_names(), _pauses_of(session, view)
     pairs: list[tuple[str, Any]] = [
         ("delivery", view.id),
         ("state", session.out.format_state(_state_label(view, paused=bool(pauses)))),
@@ -227,11 +235,9 @@ def show(
         ("effect", f"{view.effect}{f' ({view.ambiguity})' if view.ambiguity else ''}".replace("_", " ")),
         ("content type", view.content_type),
     ]
-    if view.disposition == "leased" and (progress := operations.progress(delivery)):
+    if view.disposition == "leased" and (progress := operations.progress(view.id)):
         pairs.append(("progress", str(progress)))
     session.out.print_fields(pairs)
-    session.out.note(f"full history: redrive delivery timeline {view.id}")
-    return 0
 
 
 def _print_result(session: CliSession, delivery: str) -> None:
@@ -357,6 +363,6 @@ def release(session: CliSession, delivery: Id, reason: Reason) -> int | None:
 command(group, "list", options=LIST_FILTERS)(list_)
 command(group, "show", settings=("actor", "tenant"))(show)
 command(group, "timeline", settings=("tenant",))(timeline)
-command(group, "hold", settings=("actor", "tenant"))(hold)
-command(group, "release", settings=("actor", "tenant"))(release)
-command(group, "cancel", settings=("actor",), options=LIST_FILTERS)(cancel_selection)
+command(group, "hold", settings=("actor", "tenant"), changes=True)(hold)
+command(group, "release", settings=("actor", "tenant"), changes=True)(release)
+command(group, "cancel", settings=("actor",), options=LIST_FILTERS, changes=True)(cancel_selection)

@@ -22,6 +22,7 @@ from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.records import format_span
+from redrive.process.dry_run import describe_change
 from redrive.webhooks.observation import TransportFailure
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
@@ -245,6 +246,7 @@ def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
     """
     destination = session.backend().destinations.get(name)
     load_signing(session, destination.settings)
+    describe_change(destination=destination.name)
     result = session.backend().destinations.test(
         destination.destination_id, tenant=destination.tenant, actor=session.actor, reason=reason
     )
@@ -333,6 +335,7 @@ def remove(
         )
     if reason is not None:
         check_reason(reason)
+        describe_change(preview=affected.as_dict())
         output.confirm(f"remove {destination.name} permanently?", yes=yes)
         affected = destinations.remove(destination.destination_id, reason=reason, actor=session.actor)
     if not output.is_table:
@@ -425,12 +428,12 @@ def _print_secret_note(session: CliSession, options: Mapping[str, Any]) -> None:
         session.out.note(f"the signing secret is in {file} (mode 0600); the receiver needs it to verify signatures")
 
 
-command(group, "add", settings=_SETTINGS, options=ADD_OPTIONS)(add)
-command(group, "change", settings=_SETTINGS, options=OPTIONS)(change)
+command(group, "add", settings=_SETTINGS, options=ADD_OPTIONS, changes=True)(add)
+command(group, "change", settings=_SETTINGS, options=OPTIONS, changes=True)(change)
 command(group, "list", settings=("tenant",))(list_)
 command(group, "show", settings=("tenant",))(show)
-command(group, "test", settings=("tenant", "actor", "allowed_private", "allowed_ports"))(probe)
-command(group, "enable", settings=("tenant", "actor"))(enable)
-command(group, "disable", settings=("tenant", "actor"))(disable)
-command(group, "remove", settings=("tenant", "actor"))(remove)
-command(group, "rotate-secret", settings=("tenant", "actor"))(rotate_secret)
+command(group, "test", settings=("tenant", "actor", "allowed_private", "allowed_ports"), changes=True)(probe)
+command(group, "enable", settings=("tenant", "actor"), changes=True)(enable)
+command(group, "disable", settings=("tenant", "actor"), changes=True)(disable)
+command(group, "remove", settings=("tenant", "actor"), changes=True)(remove)
+command(group, "rotate-secret", settings=("tenant", "actor"), changes=True)(rotate_secret)

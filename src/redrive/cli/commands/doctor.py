@@ -130,7 +130,7 @@ def _print_diagnosis(session: CliSession, diagnosis: Diagnosis, *, from_ledger: 
         for at, text in timeline(suspect.delivery):
             output.line(f"   {format_utc(at) if at is not None else ' ' * 20}  {text}")
         if from_ledger and suspect.delivery.budgets:
-            output.line(f"   redrive delivery timeline {suspect.delivery.budgets[-1].job}")
+            output.line(f"   redrive show {suspect.delivery.budgets[-1].job}")
     if len(diagnosis.suspects) > _MAX_SHOWN:
         output.note(f"and {len(diagnosis.suspects) - _MAX_SHOWN:,} more with fewer attempts: -o json has them all")
     if not diagnosis.suspects:

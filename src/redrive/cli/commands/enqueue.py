@@ -30,6 +30,7 @@ from redrive.domain.pending import IfPending
 from redrive.domain.policy import JOBS, Policy
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHandler
+from redrive.process.dry_run import stop_if_dry_run
 
 Scope = Annotated[
     str | None,
@@ -42,8 +43,8 @@ _HANDLER = typer.Argument(
 
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
-    command(app, "enqueue", settings=("tenant", "max_payload", "actor"), options=POLICY_OPTIONS)(enqueue)
-    command(app, "publish", settings=("tenant", "max_payload", "actor", "check_schemas"))(publish)
+    command(app, "enqueue", settings=("tenant", "max_payload", "actor"), options=POLICY_OPTIONS, changes=True)(enqueue)
+    command(app, "publish", settings=("tenant", "max_payload", "actor", "check_schemas"), changes=True)(publish)
 
 
 def enqueue(
@@ -166,6 +167,11 @@ def enqueue(
         if exc.param == "policy" and policy is None:
             exc.hint = "pass retry options, such as --max-attempts 5 --unknown hold, or --default-policy"
         raise
+    changes = [f"enqueue a {handler} job for tenant {session.tenant}"] if job.created else []
+    changes += [f"cancel {job.replaced}, which the new job replaces"] if job.replaced else []
+    if not changes:
+        changes.append(f"return the existing job {job.delivery_id}")
+    stop_if_dry_run(*changes, delivery=job.delivery_id, created=job.created)
     exceeded_limits = _exceeded_limits(session, [job.delivery_id]) if job.created else []
     if not session.out.is_table:
         document = {"delivery": job.delivery_id, "created": job.created, "over_ceiling": exceeded_limits}
@@ -180,7 +186,7 @@ def enqueue(
         session.out.note(f"it replaces {job.replaced}")
     elif job.state and not job.created:
         session.out.note(f"the existing job is {job.state}")
-    session.out.note(f"track it with: redrive delivery timeline {job.delivery_id}")
+    session.out.note(f"track it with: redrive show {job.delivery_id}")
     return 0
 
 
@@ -329,6 +335,14 @@ def publish(
         if exc.code == "payload_invalid" and exc.hint is None and is_not_json:
             exc.hint = "if the payload is not JSON, pass its media type, such as --content-type text/plain"
         raise
+    stop_if_dry_run(
+        f"publish {event_type} to {plural(len(publication.deliveries), 'destination')}"
+        if publication.created
+        else f"return the existing event {publication.event_id}",
+        event=publication.event_id,
+        created=publication.created,
+        deliveries=list(publication.deliveries),
+    )
     exceeded_limits = _exceeded_limits(session, publication.deliveries) if publication.created else []
     if not session.out.is_table:
         document = {
@@ -356,7 +370,7 @@ def publish(
     if not publication.deliveries and destination is not None:
         session.out.note(
             f"{destination} did not subscribe to {event_type} when it was published, so nothing is sent. "
-            f"See: redrive destination show {shlex.quote(destination)} --tenant {shlex.quote(session.tenant)}"
+            f"See: redrive show {shlex.quote(destination)} --tenant {shlex.quote(session.tenant)}"
         )
     elif not publication.deliveries:
         session.out.note(
@@ -364,5 +378,5 @@ def publish(
             "nothing is sent. See: redrive destination list"
         )
     else:
-        session.out.note(f"track it with: redrive delivery timeline {publication.deliveries[0]}")
+        session.out.note(f"track it with: redrive show {publication.deliveries[0]}")
     return 0

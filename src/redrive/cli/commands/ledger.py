@@ -12,9 +12,7 @@ from redrive.cli.commands.verify import print_report
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 
-group = typer.Typer(
-    help="Move a SQLite ledger to PostgreSQL, or encrypt its secrets with a new key.", no_args_is_help=True
-)
+group = typer.Typer(help="Migrate, verify, back up, purge, move or audit the ledger.", no_args_is_help=True)
 Target = Annotated[str, typer.Option("--to", help="URL of a new or empty PostgreSQL ledger", metavar="URL")]
 LedgerOnly = Annotated[
     bool, typer.Option("--ledger-only", help="Proceed even if the file has other tables, which stay in SQLite")
@@ -66,7 +64,8 @@ def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reaso
         )
     else:
         output.note(
-            "to check the SQLite ledger, run: redrive verify; to return to it, run: redrive ledger reopen --reason TEXT"
+            "to check the SQLite ledger, run: redrive ledger verify; "
+            "to return to it, run: redrive ledger reopen --reason TEXT"
         )
     return session.status
 
@@ -120,6 +119,6 @@ def rekey(session: CliSession, reason: WhyNot = None) -> int | None:
     return session.status
 
 
-command(group, "copy", settings=("actor",))(copy)
-command(group, "reopen", settings=("actor",))(reopen)
-command(group, "rekey", settings=("actor",), ledger_wide=True)(rekey)
+command(group, "copy", settings=("actor",), changes=True)(copy)
+command(group, "reopen", settings=("actor",), changes=True)(reopen)
+command(group, "rekey", settings=("actor",), ledger_wide=True, changes=True)(rekey)

@@ -175,7 +175,7 @@ def _blocks_text(view: GateView) -> str:
     return ", ".join(parts) or "-"
 
 
-command(group, "set", settings=("actor",), options=GATE_OPTIONS)(set_)
-command(group, "clear", settings=("actor",), options=GATE_OPTIONS)(clear)
-command(group, "unblock", settings=("actor",), options=GATE_OPTIONS)(unblock)
+command(group, "set", settings=("actor",), options=GATE_OPTIONS, changes=True)(set_)
+command(group, "clear", settings=("actor",), options=GATE_OPTIONS, changes=True)(clear)
+command(group, "unblock", settings=("actor",), options=GATE_OPTIONS, changes=True)(unblock)
 command(group, "list", ledger_wide=True)(list_)

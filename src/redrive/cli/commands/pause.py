@@ -26,7 +26,7 @@ class PauseAgeOption(enum.StrEnum):
 
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
-    command(app, "pause", settings=("actor",), options=GATE_OPTIONS)(pause)
+    command(app, "pause", settings=("actor",), options=GATE_OPTIONS, changes=True)(pause)
     command(app, "resume", settings=("actor",), options=GATE_OPTIONS)(resume)
 
 

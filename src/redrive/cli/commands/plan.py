@@ -32,6 +32,7 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.domain.values import utc_us
 from redrive.ledger.records import format_span
+from redrive.process.dry_run import describe_change
 
 group = typer.Typer(help="Create, review and approve replay plans.", no_args_is_help=True)
 Digest = Annotated[
@@ -46,7 +47,7 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
     Shows which deliveries are included and why others are excluded. Without --reason, this is only a preview. A large
     plan needs a second person's approval before it can start.
 
-    Example: redrive plan create --destination orders --since 3h --reason 'receiver fixed'
+    Example: redrive replay plan --destination orders --since 3h --reason 'receiver fixed'
     """
     plans, replay_pacing = session.backend().plans, build_pacing(options)
     selected = build_selection(session, options, deliveries)
@@ -61,14 +62,15 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
             session.out.document(preview.as_dict())
         return 0
     check_reason(reason)
+    describe_change(f"save a plan to replay {plural(preview.selected, 'delivery')}", preview=preview.as_dict())
     view = plans.create(selected, reason=reason, actor=session.actor, pacing=replay_pacing, seen=preview)
     if not session.out.is_table:
         session.out.document(replay_json(session, view))
         return 0
     session.out.line(format_replay(view, session.now()), style="bold")
     if view.awaits_approval:
-        session.out.note(f"a second person must approve it: redrive plan approve {view.id} --reason ...")
-    session.out.note(f"start it{' after approval' if view.awaits_approval else ''}: redrive release start {view.id}")
+        session.out.note(f"a second person must approve it: redrive replay approve {view.id} --reason ...")
+    session.out.note(f"start it{' after approval' if view.awaits_approval else ''}: redrive replay start {view.id}")
     return 0
 
 
@@ -83,7 +85,7 @@ def list_(
         session.out.records({**view.as_dict(), "state": view.standing(now).value} for view in replays)
         return 0
     if not replays:
-        session.out.note("no replay plans; create one with: redrive plan create")
+        session.out.note("no replay plans; create one with: redrive replay plan")
         return 0
     rows = [
         (
@@ -212,7 +214,7 @@ def approve(session: CliSession, redrive: Redrive, reason: Reason, digest: Diges
     """
     check_reason(reason)
     view = session.backend().plans.approve(redrive, reason=reason, actor=session.actor, digest=digest)
-    print_replay_change(session, view, f"approved by {view.approver}; start it with: redrive release start {view.id}")
+    print_replay_change(session, view, f"approved by {view.approver}; start it with: redrive replay start {view.id}")
     return 0
 
 
@@ -258,15 +260,15 @@ def rules(
     if session.out.is_table and session.api_client is None and not session.app().ledger.read_sync(is_stored):
         threshold = "never" if approval_limit is None else approval_limit
         session.out.note("this threshold is not stored in the ledger, so it applies only with this configuration")
-        session.out.note(f"to enforce it everywhere: redrive plan rules --approve-over {threshold} --reason policy")
+        session.out.note(f"to enforce it everywhere: redrive replay rules --approve-over {threshold} --reason policy")
     return 0
 
 
-command(group, "create", settings=("actor",), options={**SELECTION, **PACING})(create)
+command(group, "create", settings=("actor",), options={**SELECTION, **PACING}, changes=True)(create)
 command(group, "list", settings=("tenant",))(list_)
 command(group, "show", settings=("tenant",))(show)
 command(group, "items", settings=("tenant",))(items)
 command(group, "diff", settings=("tenant",))(diff)
-command(group, "approve", settings=("actor", "tenant"))(approve)
-command(group, "reject", settings=("actor", "tenant"))(reject)
-command(group, "rules", settings=("actor",))(rules)
+command(group, "approve", settings=("actor", "tenant"), changes=True)(approve)
+command(group, "reject", settings=("actor", "tenant"), changes=True)(reject)
+command(group, "rules", settings=("actor",), changes=True)(rules)

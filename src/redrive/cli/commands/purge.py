@@ -33,7 +33,7 @@ def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, rea
     Uses the retention setting, which workers also apply about once an hour. Safe while workers run. Open dead letters
     are never deleted. A deleted delivery with a key leaves a tombstone, so that the key is still deduplicated.
 
-    Example: redrive purge --retention delivered=90d --dry-run
+    Example: redrive ledger purge --retention delivered=90d --dry-run
     """
     # The application may define its own retention rules.
     rules = session.app(handlers=not session.settings.is_set("retention")).retention

@@ -14,6 +14,7 @@ from redrive.bridge.settings import QueueSettings
 from redrive.cli.command import command
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, NotFound
+from redrive.process.dry_run import stop_if_dry_run
 
 group = typer.Typer(help="Set up queues on RabbitMQ, SQS and Redis.", no_args_is_help=True)
 Name = Annotated[str, typer.Argument(help="Name of the queue in the configuration", metavar="NAME")]
@@ -49,6 +50,7 @@ def setup(session: CliSession, name: Name, show_definitions: Definitions = False
             output.note(f"queue {name} needs no setup")
         return 0
     created = asyncio.run(_create_on_broker(queue))
+    stop_if_dry_run(*(f"create {part}" for part in created), queue=name)
     if not output.is_table:
         output.document({"queue": name, "created": created})
         return 0
@@ -78,4 +80,4 @@ async def _create_on_broker(queue: QueueSettings) -> list[str]:
         await broker.close()
 
 
-command(group, "setup")(setup)
+command(group, "setup", changes=True)(setup)

@@ -28,6 +28,7 @@ from redrive.cli.values import read_seconds
 from redrive.domain.gates import Rate
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.redrives import RedriveView
+from redrive.process.dry_run import current_dry_run, describe_change, stop_if_dry_run
 
 _CHECK_S: Final = 2.0
 """Seconds between checks for blocked destinations and missing workers while watching."""
@@ -38,11 +39,11 @@ Some = Annotated[str | None, typer.Argument(help="Replay ID (rdr_...); omit with
 def start(session: CliSession, redrive: Redrive) -> int | None:
     """Start a planned replay.
 
-    Returns immediately. Running workers, or redrive release watch, requeue the deliveries at the planned rate.
+    Returns immediately. Running workers, or redrive replay watch, requeue the deliveries at the planned rate.
     """
     view = session.backend().releases.start(redrive, actor=session.actor, attended=is_interactive())
     print_replay_change(session, view)
-    session.out.note(f"see: redrive release watch {view.id}")
+    session.out.note(f"see: redrive replay watch {view.id}")
     return 0
 
 
@@ -52,7 +53,12 @@ def watch(session: CliSession, redrive: Redrive, wait: Wait = "1m") -> int | Non
     Ctrl-C stops watching without halting the replay. Exits with 5 if deliveries failed again or were not sent, or if
     the replay halted automatically. Exits with 8 if it has not finished.
     """
-    view, stopped = watch_and_report(session, redrive, read_seconds(wait, "wait"))
+    wait_s = read_seconds(wait, "wait")
+    if current_dry_run() is not None:
+        view = session.backend().plans.show(redrive)
+        changes = [f"requeue {plural(view.progress.remaining, 'delivery')}"] if view.state == "releasing" else []
+        stop_if_dry_run(*changes)
+    view, stopped = watch_and_report(session, redrive, wait_s)
     return EXIT_INTERRUPTED if stopped else replay_exit_code(view)
 
 
@@ -63,8 +69,8 @@ def follow_replay(session: CliSession, view: RedriveView, wait_s: float) -> int:
         return EXIT_INTERRUPTED if stopped else replay_exit_code(view)
     if session.out.is_table:
         session.out.line(format_replay(view, session.now()), style="bold")
-        session.out.note(f"a second person must approve it: redrive plan approve {view.id} --reason ...")
-        session.out.note(f"then start it: redrive release start {view.id}")
+        session.out.note(f"a second person must approve it: redrive replay approve {view.id} --reason ...")
+        session.out.note(f"then start it: redrive replay start {view.id}")
     else:
         session.out.document(replay_json(session, view))
     return 8  # the replay has not finished
@@ -111,12 +117,12 @@ def halt(
 
     Deliveries that were already attempted keep retrying. To stop those too, use redrive pause.
 
-    Example: redrive release halt --all --reason 'receiver overloaded'
+    Example: redrive replay halt --all --reason 'receiver overloaded'
     """
     check_reason(reason)
     if (redrive is None) is not every:
         raise InvalidInput(
-            "pass either one replay ID or --all", param="id", hint="list replay IDs with: redrive plan list"
+            "pass either one replay ID or --all", param="id", hint="list replay IDs with: redrive replay list"
         )
     releases = session.backend().releases
     if redrive is not None:
@@ -129,6 +135,7 @@ def halt(
                 f"{view.progress.in_flight:,} had already started and will keep retrying; redrive pause stops them too"
             )
         return 0
+    describe_change("halt all running replays")
     halted_ids = releases.halt_all(reason=reason, actor=session.actor)
     if not session.out.is_table:
         session.out.document({"halted": halted_ids})
@@ -203,10 +210,10 @@ def _interruptible() -> Iterator[threading.Event]:
         signal.signal(signal.SIGINT, previous_handler)
 
 
-command(group, "start", settings=("actor", "tenant"))(start)
-command(group, "watch", settings=("tenant",))(watch)
-command(group, "halt", settings=("actor", "tenant"))(halt)
-command(group, "resume", settings=("actor", "tenant"))(resume)
-command(group, "set-rate", settings=("actor", "tenant"))(set_rate)
-command(group, "end", settings=("actor", "tenant"))(end)
+command(group, "start", settings=("actor", "tenant"), changes=True)(start)
+command(group, "watch", settings=("tenant",), changes=True)(watch)
+command(group, "halt", settings=("actor", "tenant"), changes=True)(halt)
+command(group, "resume", settings=("actor", "tenant"), changes=True)(resume)
+command(group, "set-rate", settings=("actor", "tenant"), changes=True)(set_rate)
+command(group, "end", settings=("actor", "tenant"), changes=True)(end)
 command(group, "report", settings=("tenant",))(report)

@@ -23,11 +23,12 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
+from redrive.process.dry_run import describe_change
 
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "replay", settings=("actor",), options={**SELECTION, **PACING})(replay)
+    command(app, "replay", settings=("actor",), options={**SELECTION, **PACING}, changes=True)(replay)
 
 
 def replay(
@@ -46,6 +47,8 @@ def replay(
     Each delivery gets a small new retry budget and keeps its ID and payload, so that receivers can deduplicate it.
     Deliveries known to have taken effect are excluded. Ctrl-C halts the replay, and unsent deliveries remain dead
     letters.
+
+    To have a replay reviewed before it starts, save it with redrive replay plan.
 
     Exits with 5 if deliveries failed again, were not sent or were excluded, and with 8 if the replay has not finished.
 
@@ -66,6 +69,7 @@ def replay(
             session.out.note("preview only; pass --reason to replay these deliveries")
         return 5 if reason is not None and preview.left_out else 0
     check_reason(reason)
+    describe_change(preview=preview.as_dict())
     session.out.confirm(f"replay {plural(preview.selected, 'delivery')} at {replay_pacing.rate}?", yes=yes)
     view = plans.create(
         selected,
@@ -90,5 +94,5 @@ def _suggest_retry(session: CliSession, filters: DeadLetterFilter, options: dict
             if options[parameter.field] is not None
         )
         session.out.note(
-            f"matching deliveries are still waiting; to skip their backoff, run: redrive retry {filter_args}"
+            f"matching deliveries are still waiting; to skip their backoff, run: redrive delivery retry {filter_args}"
         )

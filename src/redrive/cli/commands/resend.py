@@ -16,6 +16,7 @@ from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, read_seconds
 from redrive.domain.instants import read_past
 from redrive.domain.recovery import ExclusionReason
+from redrive.process.dry_run import describe_change
 
 _OPTIONS: Final = {
     "destination": filter_option(
@@ -28,7 +29,7 @@ _OPTIONS: Final = {
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "resend", settings=("actor",), options=_OPTIONS)(resend)
+    command(app, "resend", settings=("actor",), options=_OPTIONS, changes=True)(resend)
 
 
 def resend(
@@ -68,7 +69,7 @@ def resend(
 
     Exits with 5 if deliveries failed or could not be sent, and with 8 if the resend has not finished.
 
-    Example: redrive resend --destination orders --since 3h --reason 'receiver restored from backup'
+    Example: redrive delivery resend --destination orders --since 3h --reason 'receiver restored from backup'
     """
     from redrive.recovery.resend import Resend
 
@@ -104,6 +105,7 @@ def resend(
             session.out.note("preview only; pass --reason to send these events")
         return status
     check_reason(reason)
+    describe_change(preview=preview.as_dict())
     session.out.confirm(f"send {plural(preview.selected, 'event')} at {replay_pacing.rate}?", yes=yes)
     view = plans.create(selection, reason=reason, actor=session.actor, pacing=replay_pacing, seen=preview, start=True)
     return follow_replay(session, view, wait_s) or status

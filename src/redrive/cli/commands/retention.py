@@ -11,10 +11,11 @@ from redrive.cli.commands.sweep_output import print_impact
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import Conflict
+from redrive.process.dry_run import current_dry_run, describe_change
 
 group = typer.Typer(help="Draft, check and install cleanup policies for your tables.", no_args_is_help=True)
 EXIT_BLOCKED = 5
-NO_POLICY = "there is no policy yet: draft one with redrive retention suggest TABLE"
+NO_POLICY = "there is no policy yet: draft one with redrive sweep suggest TABLE"
 _Sql = Annotated[bool, typer.Option("--sql", help="Print the SQL for your own migrations, and change nothing")]
 _Database = Annotated[
     str | None,
@@ -105,6 +106,8 @@ def install(
     sweeps = session.app(handlers=True).sweeps
     if sql:
         return _print_sql(session, sweeps.install_sql(database=database, forget=forget or ()))
+    if current_dry_run() is not None and (script := sweeps.install_sql(database=database, forget=forget or ())):
+        describe_change("create or upgrade redrive's tables and triggers; --sql prints the statements", sql=script)
     policy_names = sweeps.install(database=database, forget=forget or (), allow_published=allow_published)
     if not session.out.is_table:
         session.out.document({"policies": list(policy_names)})
@@ -163,5 +166,5 @@ def _print_sql(session: CliSession, script: str) -> int:
 
 command(group, "suggest")(suggest)
 command(group, "check")(check)
-command(group, "install")(install)
-command(group, "uninstall", settings=("actor",))(uninstall)
+command(group, "install", changes=True)(install)
+command(group, "uninstall", settings=("actor",), changes=True)(uninstall)

@@ -28,7 +28,7 @@ def set_(
 
     A delivery whose payload fails validation is dead-lettered as payload_invalid instead of being sent.
 
-    Example: redrive schema set order.paid @order-paid.schema.json
+    Example: redrive destination schema set order.paid @order-paid.schema.json
     """
     from redrive.webhooks.schemas import MAX_SCHEMA_BYTES
 
@@ -64,7 +64,7 @@ def remove(session: CliSession, event_type: EventType, reason: WhyNot = None) ->
     destinations = session.backend().destinations
     schemas = destinations.schemas()
     if event_type not in schemas:
-        hint = did_you_mean(event_type, schemas, "see: redrive schema list")
+        hint = did_you_mean(event_type, schemas, "see: redrive destination schema list")
         raise NotFound(f"event type {event_type!r} has no schema", param="event_type", hint=hint)
     destinations.set_schema(event_type, None, actor=session.actor, reason=reason)
     if session.out.is_table:
@@ -74,6 +74,6 @@ def remove(session: CliSession, event_type: EventType, reason: WhyNot = None) ->
     return 0
 
 
-command(group, "set", settings=("actor",))(set_)
+command(group, "set", settings=("actor",), changes=True)(set_)
 command(group, "list")(list_)
-command(group, "remove", settings=("actor",))(remove)
+command(group, "remove", settings=("actor",), changes=True)(remove)

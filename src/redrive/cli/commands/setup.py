@@ -17,6 +17,7 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.checks import CheckResult, check_retention, ok, warning
+from redrive.process.dry_run import current_dry_run, stop_if_dry_run
 from redrive.queues import broker
 from redrive.queues.url import DATABASE
 
@@ -34,8 +35,8 @@ Force = Annotated[
 
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
-    command(app, "init")(init)
-    command(app, "migrate")(migrate)
+    command(app, "init", changes=True)(init)
+    command(app, "migrate", changes=True)(migrate)
     command(app, "check", settings=("retention", "mechanism"))(check)
     command(app, "config", settings=[name for name in setting_options() if name not in COMMON_SETTINGS])(config)
     command(app, "version")(version)
@@ -56,6 +57,8 @@ def init(session: CliSession) -> int | None:
     from redrive.ledger.tables.retention import history_start
 
     app = session.app()
+    if current_dry_run() is not None:
+        _describe_init(session)
     migrations = opening.create(app.url, app.environment)
     pending_migrations = opening.pending_migrations(app.url).held
     path = opening.path(app.url)
@@ -106,7 +109,7 @@ def migrate(session: CliSession, sql: ShowSql = False, finish: Finish = False, f
     Idempotent, and safe while workers run. Migrations that are incompatible with older versions are postponed: once
     every worker is upgraded, run the command again with --finish.
 
-    Example: redrive migrate --sql
+    Example: redrive ledger migrate --sql
     """
     from redrive.ledger import opening
 
@@ -122,6 +125,8 @@ def migrate(session: CliSession, sql: ShowSql = False, finish: Finish = False, f
             session.out.document({"pending": bool(text), "sql": text})
         return 0
     opening.pending_migrations(app.url)  # Fail if the ledger is missing, instead of creating it.
+    if current_dry_run() is not None:
+        _describe_migrations(app.url, app.environment, finish=finish, force=force)
     applied_labels = [
         migration.label for migration in opening.create(app.url, app.environment, finish=finish, force=force)
     ]
@@ -146,10 +151,35 @@ def migrate(session: CliSession, sql: ShowSql = False, finish: Finish = False, f
     return 0
 
 
+def _describe_init(session: CliSession) -> None:
+    """End a dry run of ``init``, which must not create the file or the schema."""
+    from redrive.config.settings import FILE
+    from redrive.config.starter import has_config_file
+    from redrive.ledger import opening
+
+    app = session.app()
+    if opening.check_creation(app.url, app.environment):
+        _describe_migrations(app.url, app.environment)
+    changes = [f"create ledger {opening.path(app.url) or opening.redact_url(app.url)} for {app.environment!r}"]
+    if not app.has_explicit_retention and not has_config_file(session.settings) and not Path(FILE).exists():
+        changes.append(f"write {FILE}")
+    stop_if_dry_run(*changes, created=True)
+
+
+def _describe_migrations(url: str, environment: str, *, finish: bool = False, force: bool = False) -> None:
+    """End a dry run with the migrations that would be applied to an existing ledger."""
+    from redrive.ledger import opening
+
+    opening.migration_script(url, environment, finish, force)  # checks the environment and the running workers
+    pending = opening.pending_migrations(url)
+    labels = [migration.label for migration in (*pending.todo, *(pending.held if finish else ()))]
+    stop_if_dry_run(*(f"apply migration {label}" for label in labels), steps=labels)
+
+
 def _note_pending_migrations(session: CliSession, migrations: Sequence[SchemaMigration]) -> None:
     if migrations:
         session.out.note(f"breaking migrations are pending: {', '.join(migration.label for migration in migrations)}")
-        session.out.note(f"once every worker runs redrive {__version__}, run: redrive migrate --finish")
+        session.out.note(f"once every worker runs redrive {__version__}, run: redrive ledger migrate --finish")
 
 
 def check(session: CliSession) -> int | None:

@@ -20,6 +20,7 @@ from redrive.cli.values import read_instant
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.errors import InvalidInput
 from redrive.ledger.records import format_span
+from redrive.process.dry_run import current_dry_run, describe_change
 
 if TYPE_CHECKING:
     from redrive.cleanup.forecast import Forecast
@@ -111,6 +112,11 @@ def run(session: CliSession, policy: Policy, at: At = None, no_counts: NoCounts 
     _refuse_other_tenants(session, policy, as_of)
     should_count = session.out.is_table and not no_counts and not any(finding.stops for finding in sweeps.check(policy))
     impact = sweeps.impact(policy, as_of) if should_count else None
+    if impact is not None and current_dry_run() is not None:
+        print_impact(session.out, impact)
+    elif not no_counts and not session.out.is_table and current_dry_run() is not None:
+        describe_change(impact=sweeps.impact(policy, as_of).as_dict())
+    describe_change(f"start a sweep of {policy}")
     sweep = sweeps.run(policy, as_of, actor=session.actor)
     _print_summary(session, sweep)  # first, because scripts read the sweep ID from the first line
     if impact is not None:
@@ -265,6 +271,7 @@ def verify(session: CliSession, sweep: Sweep) -> int | None:
 def cancel(session: CliSession, sweep: Sweep, reason: Reason) -> int | None:
     """Cancel a sweep. It deletes nothing after this command returns."""
     check_reason(reason)
+    describe_change(f"cancel sweep {sweep}")
     _print_summary(session, _sweeps(session).cancel(sweep, reason=reason, actor=session.actor))
     return 0
 
@@ -272,6 +279,7 @@ def cancel(session: CliSession, sweep: Sweep, reason: Reason) -> int | None:
 def resume(session: CliSession, sweep: Sweep, reason: WhyNot = None) -> int | None:
     """Resume a sweep that was cancelled, or interrupted while starting."""
     _refuse_other_tenants(session, sweep.partition(":")[0])
+    describe_change(f"resume sweep {sweep}")
     view = _sweeps(session).resume(sweep, reason=reason, actor=session.actor)
     _print_summary(session, view)
     return EXIT_UNCONFIRMED if view.awaits_confirmation else 0
@@ -296,7 +304,7 @@ def _print_problem(session: CliSession, view: SweepView) -> None:
     if view.awaits_confirmation:
         session.out.line(f"to proceed, run: redrive sweep confirm {view.id} --reason TEXT")
     elif view.blocked:
-        session.out.line(f"to list the references, run: redrive retention check {view.policy}")
+        session.out.line(f"to list the references, run: redrive sweep check {view.policy}")
 
 
 def _state_text(view: SweepView) -> str:
@@ -328,14 +336,14 @@ def _forecast_text(estimate: Forecast) -> str:
 
 
 command(group, "plan")(plan)
-command(group, "run", settings=("actor",))(run)
-command(group, "confirm", settings=("actor",))(confirm)
+command(group, "run", settings=("actor",), changes=True)(run)
+command(group, "confirm", settings=("actor",), changes=True)(confirm)
 command(group, "forecast")(forecast)
 command(group, "list")(list_)
 command(group, "show")(show)
 command(group, "report")(report)
 command(group, "verify")(verify)
-command(group, "cancel", settings=("actor",))(cancel)
-command(group, "resume", settings=("actor",))(resume)
-command(group, "restore", settings=("actor",))(restore)
+command(group, "cancel", settings=("actor",), changes=True)(cancel)
+command(group, "resume", settings=("actor",), changes=True)(resume)
+command(group, "restore", settings=("actor",), changes=True)(restore)
 command(group, "export", settings=("actor",))(export)

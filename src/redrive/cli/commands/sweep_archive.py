@@ -11,6 +11,7 @@ from redrive.cli.command import WhyNot, Yes, check_reason
 from redrive.cli.output import Cell, Output, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.ledger.times import format_span
+from redrive.process.dry_run import current_dry_run, describe_change
 
 if TYPE_CHECKING:
     from redrive.cleanup.archive_report import ArchiveView
@@ -59,7 +60,7 @@ def restore(
     }
     if reason is not None:
         check_reason(reason)
-    if reason is None or not yes:
+    if reason is None or not yes or current_dry_run() is not None:
         report = sweeps.preview_restore(sweep, **options)
         if output.is_table or reason is None:
             _print_report(output, report)
@@ -67,6 +68,7 @@ def restore(
             if output.is_table and report.restored:
                 output.note("preview only; pass --reason to restore the rows")
             return 0
+        describe_change(preview=report.as_dict())
         output.confirm(f"restore {plural(report.restored, 'record')} of {plural(report.tenants, 'tenant')}?", yes=yes)
     report = sweeps.restore(sweep, reason=reason, **options, actor=session.actor)
     _print_report(output, report)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -89,6 +90,12 @@ def list_(session: CliSession) -> int | None:
     if not tokens:
         session.out.note("no tokens; create one with: redrive token create --role operator")
         return 0
+    print_tokens(session, tokens)
+    return 0
+
+
+def print_tokens(session: CliSession, tokens: Sequence[TokenView]) -> None:
+    """Print a table of tokens."""
     now = session.now()
     rows = [
         (
@@ -103,7 +110,6 @@ def list_(session: CliSession) -> int | None:
         for view in tokens
     ]
     session.out.table(("ID", "WHO", "ROLE", "TENANTS", "EVENTS", "STATE", "EXPIRES"), rows)
-    return 0
 
 
 def _describe_work(token: TokenView) -> str:
@@ -126,6 +132,6 @@ def revoke(
     return 0
 
 
-command(group, "create", settings=("actor",))(create)
+command(group, "create", settings=("actor",), changes=True)(create)
 command(group, "list")(list_)
-command(group, "revoke", settings=("actor",))(revoke)
+command(group, "revoke", settings=("actor",), changes=True)(revoke)

@@ -24,7 +24,7 @@ Repair = Annotated[
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "verify", settings=("actor",))(verify)
+    command(app, "verify", settings=("actor",), changes=True)(verify)
 
 
 def verify(session: CliSession, repair_clock: Repair = False, reason: WhyNot = None) -> int | None:

@@ -103,7 +103,7 @@ def why(
             f"{capacity.describe_drain_time(load)}"
         )
     if explanation.delivery is not None:
-        output.note(f"full history: redrive delivery timeline {explanation.delivery}")
+        output.note(f"full history: redrive show {explanation.delivery}")
     return 0
 
 

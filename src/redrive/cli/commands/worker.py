@@ -147,13 +147,15 @@ def relay(session: CliSession) -> int | None:
     recovery, but no deliveries. Use the same application and settings as the workers. You do not need this command
     while at least one worker runs permanently.
 
-    Example: redrive relay --app shop.tasks:app --mechanism redis://localhost:6379/0
+    Example: redrive worker relay --app shop.tasks:app --mechanism redis://localhost:6379/0
     """
     from redrive.runtime.dedicated_relay import run
 
     session.out.set_log_format(session.settings.log_format)
     app = session.app(handlers=True)
-    session.out.note(f"redrive relay: {app.ledger.where} ({app.environment}), mechanism {redacted(app.mechanism)}")
+    session.out.note(
+        f"redrive worker relay: {app.ledger.where} ({app.environment}), mechanism {redacted(app.mechanism)}"
+    )
     with _application_logs(session, app):
         run(app)
     return 0
@@ -265,7 +267,7 @@ def _exit_reason(session: CliSession, app: Redrive, burst_result: BurstResult | 
     if other_due.count:
         return (
             f"nothing that this worker executes is {'left to do' if until_idle else 'due'} ({other_due} due for "
-            "handlers that it does not have: redrive envelope list)"
+            "handlers that it does not have: redrive worker versions)"
         )
     idle_text = "nothing is left to do" if until_idle else "nothing is due"
     live_replays = app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
@@ -273,7 +275,7 @@ def _exit_reason(session: CliSession, app: Redrive, burst_result: BurstResult | 
     return (
         idle_text
         if running_replay is None
-        else f"{idle_text}, but a replay is still running: redrive release watch {running_replay}"
+        else f"{idle_text}, but a replay is still running: redrive replay watch {running_replay}"
     )
 
 

@@ -14,6 +14,7 @@ from redrive.ledger.sqlite import migrate
 from redrive.ledger.sqlite.connect import connect, match_file_permissions, path_of, translate_errors
 from redrive.ledger.sqlite.structure import find_corruption
 from redrive.ledger.sqlite.tx import RawTx
+from redrive.process.dry_run import stop_if_dry_run
 
 
 def backup(url: str, environment: str, copy: Path) -> None:
@@ -44,6 +45,7 @@ def _write_copy(conn: sqlite3.Connection, path: Path, copy: Path) -> None:
     os.close(handle)
     temp_path = Path(name)
     try:
+        stop_if_dry_run(f"copy the ledger to {copy}", file=str(copy))
         match_file_permissions(path, temp_path)
         with translate_errors(copy), closing(sqlite3.connect(temp_path)) as target:
             target.execute("PRAGMA synchronous = FULL")

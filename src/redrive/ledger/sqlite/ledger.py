@@ -10,6 +10,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from redrive.domain import identity
@@ -59,6 +60,16 @@ _MAX_READERS = 4
 _WAKEUP_POINTS: Final = frozenset({"enqueue", "operator"})
 
 
+def check_directory(path: Path) -> None:
+    """Raise :class:`LedgerError` unless the ledger file exists or can be created."""
+    if not path.parent.is_dir():
+        raise LedgerError(f"the directory {path.parent} does not exist", param="ledger", hint="create it first")
+    if not path.exists() and not os.access(path.parent, os.W_OK | os.X_OK):
+        raise LedgerReadOnly(
+            f"the directory {path.parent} cannot be written", param="ledger", hint="check its permissions"
+        )
+
+
 def create(
     url: str, environment: str, clock: LedgerClock | None = None, *, finish: bool = False, force: bool = False
 ) -> list[SchemaMigration]:
@@ -67,12 +78,7 @@ def create(
     ``finish`` also applies breaking migrations. See :func:`redrive.ledger.sqlite.migrate.apply`.
     """
     path = path_of(url)
-    if not path.parent.is_dir():
-        raise LedgerError(f"the directory {path.parent} does not exist", param="ledger", hint="create it first")
-    if not path.exists() and not os.access(path.parent, os.W_OK | os.X_OK):
-        raise LedgerReadOnly(
-            f"the directory {path.parent} cannot be written", param="ledger", hint="check its permissions"
-        )
+    check_directory(path)
     with FORK_LOCK, contextlib.closing(connect(path, create=True)) as conn:
         if read_schema_version(conn, path):
             migrate.check_environment(conn, path, environment)  # fail before changing anything

@@ -1,0 +1,33 @@
+"""The ``--dry-run`` option and its report."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated
+
+import typer
+
+from redrive.cli.output import Output
+from redrive.process.dry_run import dry_run
+
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Check the command and show its changes, without making them")]
+_NOTHING_CHANGED = "dry run: nothing was changed"
+
+
+def run_dry(output: Output, function: Callable[[], int | None]) -> int | None:
+    """Call ``function`` up to its first change, print what it would change, and return the exit code."""
+    with dry_run() as report:
+        status = function()
+        output.note(_NOTHING_CHANGED)  # it had nothing to change, and has printed its own result
+        return status
+    if not output.is_table:
+        output.document(report.as_dict())
+        return 0
+    for change in report.changes:
+        output.line(f"would {change}", style="bold")
+    for entry in report.audit_entries:
+        output.line(f"would record: {entry['did']}" + (f" ({entry['change']})" if entry["change"] else ""))
+    if not report.changes and not report.audit_entries:
+        output.line("the command would succeed")
+    output.note(_NOTHING_CHANGED)
+    return 0

@@ -1,0 +1,49 @@
+"""Keeps the less common filters out of ``--help``. They still work, and ``--help-all`` lists them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Annotated, Any, Final
+
+import typer
+
+FILTER_PANEL: Final = "Filters"
+COMMON_FILTER_NAMES: Final = ("tenant", "destination", "handler", "error", "status", "since")
+_ALWAYS_SHOWN: Final = (*COMMON_FILTER_NAMES, "state", "help_all")
+_SHOW_ALL: Final = "redrive.help_all"
+
+
+def _print_full_help(ctx: typer.Context, value: bool) -> bool:
+    if value and not ctx.resilient_parsing:
+        ctx.meta[_SHOW_ALL] = True
+        typer.echo(ctx.get_help())
+        raise typer.Exit
+    return value
+
+
+HelpAll = Annotated[
+    bool,
+    typer.Option(
+        "--help-all",
+        help="Show this help with all filters, such as --event-type, --category and --until",
+        is_eager=True,
+        callback=_print_full_help,
+        rich_help_panel=FILTER_PANEL,
+    ),
+]
+
+
+@contextlib.contextmanager
+def only_common_filters(ctx: Any) -> Iterator[None]:
+    """Hide the other filters during the block, if the command has ``--help-all`` and it was not passed."""
+    filters = [param for param in ctx.command.params if param.rich_help_panel == FILTER_PANEL and not param.hidden]
+    should_hide = any(param.name == "help_all" for param in filters) and not ctx.meta.get(_SHOW_ALL)
+    uncommon_filters = [param for param in filters if should_hide and param.name not in _ALWAYS_SHOWN]
+    for param in uncommon_filters:
+        param.hidden = True
+    try:
+        yield
+    finally:
+        for param in uncommon_filters:
+            param.hidden = False
