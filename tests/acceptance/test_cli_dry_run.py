@@ -89,10 +89,10 @@ class Operator:
         return dump(self.shop.url), files - {"__pycache__"}, len(self.hooks.seen)
 
     def dry(self, line: str, code: int = 0, **options: Any) -> CliResult:
-        """Run a command with ``--dry-run`` in both output formats, and return the JSON run."""
+        """Run a command with ``--dry-run -o json``. Over the API, also check the text output."""
         before = self.state()
-        table = run(*shlex.split(line), "--dry-run", **options)
         result = run(*shlex.split(line), "--dry-run", "-o", "json", **options)
+        table = run(*shlex.split(line), "--dry-run", **options) if self.is_remote else result
         assert (table.code, result.code) == (code, code), (line, table, result)
         assert self.state() == before, line
         if code == 0:
@@ -147,7 +147,7 @@ def operator(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest
     shop.engine.dispose()
 
 
-@pytest.mark.full_except("sqlite", "api")
+@pytest.mark.full_except("sqlite")
 def test_dry_run_of_every_changing_command_predicts_it_and_changes_nothing(operator: Operator) -> None:
     check_destinations(operator)
     check_deliveries(operator)
