@@ -16,11 +16,13 @@ _NOTHING_CHANGED = "dry run: nothing was changed"
 
 def run_dry(output: Output, function: Callable[[], int | None]) -> int | None:
     """Call ``function`` up to its first change, print what it would change, and return the exit code."""
+    status: int | None = None
     with dry_run() as report:
-        status = function()
-        output.note(_NOTHING_CHANGED)  # it had nothing to change, and has printed its own result
+        status = function() or 0
+    if status is not None:  # it had nothing to change, and has printed its own result
+        output.note(_NOTHING_CHANGED)
         return status
-    if not output.is_table:
+    if not output.is_table:  # type: ignore[unreachable]  # dry_run() may leave the block early
         output.document(report.as_dict())
         return 0
     for change in report.changes:

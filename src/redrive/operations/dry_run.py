@@ -56,9 +56,9 @@ class DryRunLedger:
         An operation that returns False without an audit entry has declined to act, so its caller continues.
         """
         rollback = self._try(operation, point)
+        result: T = rollback.result
         if rollback.result is not False or rollback.audit_entries:
             self._stop(rollback)
-        result: T = rollback.result
         return result
 
     def submit(self, order: WriteRequest[T], rejected: Mapping[str, int]) -> T:
