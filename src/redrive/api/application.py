@@ -34,6 +34,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import as_utf8
 from redrive.errors import Forbidden, NotFound, PayloadInvalid, PayloadTooLarge, RedriveError, Unauthenticated
+from redrive.process.dry_run import dry_run
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
@@ -186,12 +187,21 @@ class Api:
         """Parse the parameters and run the route's view, in a thread unless it is async.
 
         A request can reduce its own role, tenants or event types with the ``restrict`` parameter. It is then authorized
-        again.
+        again. With ``dry_run``, a request that would change something returns a report instead.
         """
         params = await self._read_params(request, route)
         if RESTRICT_PARAMETER in params:
             caller.restrict(params.pop(RESTRICT_PARAMETER))
             route.operation.authorize(caller.actor)
+        if route.method == "GET" or route.operation.customers or not _pop_dry_run(params):
+            return await self._run_view(route, caller, params)
+        with dry_run() as report:
+            result = await self._run_view(route, caller, params)
+            value = result.value if isinstance(result, TaggedResponse) else result
+            return {**serialize_response(value), "dry_run": True}
+        return report.as_dict()  # type: ignore[unreachable]  # dry_run() may leave the block early
+
+    async def _run_view(self, route: ApiRoute, caller: Caller, params: dict[str, Any]) -> Any:
         if route.is_async:
             return await route.act(caller, route.fields.read(params, "", caller))
         return await run_in_threadpool(lambda: route.act(caller, route.fields.read(params, "", caller)))
@@ -232,6 +242,14 @@ class Api:
         if not isinstance(parsed_body, dict):
             raise errors.BadRequest("the body must be an object")
         return parsed_body
+
+
+def _pop_dry_run(params: dict[str, Any]) -> bool:
+    """Remove the ``dry_run`` parameter and return its value."""
+    value = params.pop("dry_run", False)
+    if not isinstance(value, bool):
+        raise errors.BadRequest("dry_run must be true or false", param="dry_run")
+    return value
 
 
 def _api_actor(host_actor: Actor) -> Actor:

@@ -19,6 +19,9 @@ Authenticate every request with a bearer token from `redrive token create`. A to
 some tenants or event types. A `customer` token can only manage one tenant's endpoints. Each operation lists the access
 that it requires.
 
+Add `"dry_run": true` to the body of a request to check it without changing anything. The response then has
+`"dry_run": true`. The operations for customers' endpoints do not accept it.
+
 Timestamps are ISO 8601 in UTC. Fields ending in `_us` are durations in microseconds. Paths and fields use `redrive` for
 a replay of dead letters."""
 

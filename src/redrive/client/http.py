@@ -20,6 +20,7 @@ from redrive.domain.actor import Actor, Role, has_limited_scope
 from redrive.domain.identity import from_text, is_id
 from redrive.domain.payload import canonical_json
 from redrive.errors import ConfigError, LedgerUnavailable, NotFound, RedriveError, TooMuchWaiting
+from redrive.process.dry_run import current_dry_run, stop_if_dry_run
 
 API_PREFIX: Final = "/api/v1"
 _ID_PREFIXES: Final = {"delivery": "dlv", "redrive": "rdr"}
@@ -111,7 +112,14 @@ class Http:
     def post(self, path: str, body: Mapping[str, Any], *, repeat: bool = False, method: str = "POST") -> Any:
         """Send a JSON request and return the decoded body. ``repeat`` marks it as idempotent and safe to retry."""
         fields = {name: value for name, value in {**body, "restrict": self._restriction}.items() if value is not None}
-        return self._request(method, quote(path), canonical_json(fields), idempotent=repeat)
+        if (report := current_dry_run()) is None:
+            return self._request(method, quote(path), canonical_json(fields), idempotent=repeat)
+        # A server without dry runs rejects an unknown field, whereas it would ignore a header and make the change.
+        document = self._request(method, quote(path), canonical_json({**fields, "dry_run": True}), idempotent=repeat)
+        if "audit_entries" in document:
+            report.audit_entries += document["audit_entries"]
+            stop_if_dry_run(*document["changes"])
+        return document
 
     def close(self) -> None:
         """Close the idle connections. A later request opens a new one."""

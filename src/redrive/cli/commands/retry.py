@@ -25,7 +25,7 @@ RetryRate = Annotated[
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "retry", settings=("actor",), options=LIST_FILTERS)(retry)
+    command(app, "retry", settings=("actor",), options=LIST_FILTERS, changes=True)(retry)
 
 
 def retry(

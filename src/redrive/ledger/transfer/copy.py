@@ -29,6 +29,7 @@ from redrive.ledger.times import format_span
 from redrive.ledger.transfer import source as sqlite
 from redrive.ledger.transfer import tables
 from redrive.ledger.transfer.statements import statement
+from redrive.process.dry_run import current_dry_run, stop_if_dry_run
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,11 +92,18 @@ def copy_ledger(
                 hint="a second copy would run the same work twice; "
                 "to abandon the first, run: redrive ledger reopen --reason TEXT",
             )
-        if not schema_exists:
+        is_dry_run = current_dry_run() is not None
+        if not schema_exists and not is_dry_run:
             migrate.apply(conn, address, environment)
-        migrate.check(conn, address)
-        migrate.check_environment(conn, address, environment)
+        if schema_exists or not is_dry_run:
+            migrate.check(conn, address)
+            migrate.check_environment(conn, address, environment)
         counts = tables.count_rows(source, ledger_tables)
+        if schema_exists and is_dry_run:
+            tables.check_empty(target, counts.keys())
+        stop_if_dry_run(
+            f"copy {sum(counts.values()):,} rows to {address.where}", "make the SQLite ledger read-only", rows=counts
+        )
 
         target.run("BEGIN ISOLATION LEVEL READ COMMITTED")
         target.run(sql("transaction_settings"), ("" if clock is None else str(clock()),))

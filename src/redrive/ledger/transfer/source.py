@@ -17,6 +17,7 @@ from redrive.ledger.sqlite.tx import RawTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.transfer.statements import statement
+from redrive.process.dry_run import stop_if_dry_run
 
 
 class Retirement(NamedTuple):
@@ -79,5 +80,6 @@ def reopen(url: str, environment: str, *, actor: str, reason: str) -> bool:
             return False
         tx.run(statement("reopen"))
         append_audit(tx, advance_clock(tx, wall_us()), actor, "ledger.reopened", "ledger", reason)
+        stop_if_dry_run()
         tx.run("COMMIT")
     return True

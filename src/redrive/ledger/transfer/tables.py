@@ -41,10 +41,10 @@ def count_rows(source: RawTx, tables: Iterable[str]) -> dict[str, int]:
 def load(source: RawTx, target: PsycopgTx, counts: Mapping[str, int], progress: Callable[[int, int], None]) -> None:
     """Copy the tables in ``counts`` within the target's open transaction."""
     _check_columns(source, target, counts)
-    _check_empty(target, counts.keys())  # before locking, so that a mistaken URL does not stall a live ledger
+    check_empty(target, counts.keys())  # before locking, so that a mistaken URL does not stall a live ledger
     for table in counts:
         target.run(statement("lock", table))
-    _check_empty(target, counts.keys())
+    check_empty(target, counts.keys())
     copied_rows, total = 0, sum(counts.values())
     for table in counts:
         target.run(statement("disable_triggers", table))
@@ -80,7 +80,7 @@ def _check_columns(source: RawTx, target: PsycopgTx, tables: Iterable[str]) -> N
             raise LedgerVersion(f"columns exist only on {database}: {', '.join(sorted(extra))}", hint=_SCHEMA_HINT)
 
 
-def _check_empty(target: PsycopgTx, tables: Set[str]) -> None:
+def check_empty(target: PsycopgTx, tables: Set[str]) -> None:
     if nonempty_tables := [table for table in sorted(tables - _SEEDED) if target.rows(statement("any_row", table))]:
         raise Conflict(
             f"the target ledger is not empty: it has rows in {', '.join(nonempty_tables)}",
