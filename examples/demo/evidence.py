@@ -162,7 +162,7 @@ class CrossCheck:
         lines.append(Line("bad signatures", len(badly_signed), "a request whose signature does not verify"))
         with Redrive(f"sqlite:///{folder / LEDGER}", environment=ENVIRONMENT) as app:
             verified = app.operations.verify()
-        lines.append(Line("redrive verify", verified.total, "a delivery state that does not match its history"))
+        lines.append(Line("redrive ledger verify", verified.total, "a delivery state that does not match its history"))
         problems = [
             *map(str, report.problems),
             *(f"signature: {request['delivery']}: {request['signature']}" for request in badly_signed),

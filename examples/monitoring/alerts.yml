@@ -98,7 +98,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: A replay was halted, manually or because too many deliveries failed again.
-          action: redrive plan list
+          action: redrive replay list
           runbook: docs/metrics.md#redrivereleasehalted
 
       - alert: RedriveLeasesExpiring
@@ -136,7 +136,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: The overdue rows of policy {{ $labels.policy }} cannot be counted.
-          action: redrive retention check {{ $labels.policy }}
+          action: redrive sweep check {{ $labels.policy }}
           runbook: docs/metrics.md#redrivesweepmetricsdown
 
       # Each environment seen in the last week is checked separately.

@@ -235,7 +235,7 @@ tests:
           - exp_labels: {severity: ticket, state: halted}
             exp_annotations:
               summary: A replay was halted, manually or because too many deliveries failed again.
-              action: redrive plan list
+              action: redrive replay list
               runbook: docs/metrics.md#redrivereleasehalted
 
   - name: workers that die
@@ -315,7 +315,7 @@ tests:
           - exp_labels: {severity: ticket, policy: notes}
             exp_annotations:
               summary: The overdue rows of policy notes cannot be counted.
-              action: redrive retention check notes
+              action: redrive sweep check notes
               runbook: docs/metrics.md#redrivesweepmetricsdown
 
   - name: a sudden outage, beside old failures, an expired series and a healthy environment

@@ -16,7 +16,7 @@ spec:
       containers:
         - name: relay
           image: shop
-          command: ["redrive", "relay", "--app", "shop:app"]
+          command: ["redrive", "worker", "relay", "--app", "shop:app"]
           envFrom:
             - secretRef: {name: shop}
 ---

@@ -242,7 +242,7 @@ class NotALedger(LedgerError):
 
 
 class LedgerVersion(LedgerError):
-    """The ledger's schema is too old (run ``redrive migrate``) or too new (upgrade redrive) for this version."""
+    """The ledger's schema is too old (run ``redrive ledger migrate``) or too new (upgrade redrive) for this version."""
 
     code = "ledger_version"
 

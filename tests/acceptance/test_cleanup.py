@@ -148,7 +148,7 @@ def test_sweep_run_suggests_retention_install_when_the_bookkeeping_tables_are_mi
     Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")
     refused = run("sweep", "run", "notes")
-    assert (refused.code, "redrive retention install" in refused.err) == (2, True)
+    assert (refused.code, "redrive sweep install" in refused.err) == (2, True)
 
 
 def test_unopenable_database_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""`redrive audit`: what an operator and a cron job see of it."""
+"""`redrive ledger audit`: what an operator and a cron job see of it."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_audit_export_writes_the_requested_format_to_stdout() -> None:
 def test_audit_verify_detects_a_truncated_log_only_when_given_a_checkpoint(folder: Path) -> None:
     intact = ok("audit", "verify")
     assert "intact: 3 entries" in intact.out
-    assert "redrive audit checkpoint" in intact.err
+    assert "redrive ledger audit checkpoint" in intact.err
     line = ok("audit", "checkpoint").out
     (folder / "kept").write_text(line, "utf-16")  # as Windows saves it
     (folder / "redrive-audit-checkpoint.txt").write_text(line)

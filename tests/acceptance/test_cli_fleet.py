@@ -76,7 +76,7 @@ def test_burst_worker_exits_0_and_prints_when_the_next_job_is_due(ledger: str, t
 def test_exiting_worker_reports_work_due_for_other_handlers(ledger: str, tmp_path: Path) -> None:
     for number in range(3):
         enqueue(str(number), handler="else")
-    note = "(3 due for handlers that it does not have: redrive envelope list)"
+    note = "(3 due for handlers that it does not have: redrive worker versions)"
     result = call("worker", *JOBS, "--burst", cwd=tmp_path)
     assert (result.code, result.out.count("\n")) == (0, 1)
     assert result.out.startswith("no pending")

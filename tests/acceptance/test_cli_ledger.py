@@ -129,8 +129,8 @@ def test_migrate_runs_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch
     first = assert_no_password(run("migrate"))
     assert first.out == f"applied 1 migration: {ADDING.label}\n"
     assert f"pending: {CONTRACT.label}" in first.err
-    assert f"once every worker runs redrive {__version__}, run: redrive migrate --finish" in first.err
-    assert "redrive migrate --finish" in run_check()["second phase"]["advice"]
+    assert f"once every worker runs redrive {__version__}, run: redrive ledger migrate --finish" in first.err
+    assert "redrive ledger migrate --finish" in run_check()["second phase"]["advice"]
     query(
         ledger,
         "INSERT INTO redrive.worker (name, host, pid, version, routes, started_at, seen_at)"

@@ -1,4 +1,4 @@
-"""``redrive metrics``: printed once, or served to Prometheus."""
+"""``redrive status metrics``: printed once, or served to Prometheus."""
 
 from __future__ import annotations
 

@@ -285,11 +285,11 @@ def test_replay_report_suggests_resuming_only_while_the_approval_is_valid(shop: 
         rig.app.releases.halt(plan, reason="wrong secret")
         env = {"REDRIVE_LEDGER": rig.desk.url, "REDRIVE_ENVIRONMENT": "test"}
         watch = ("release", "watch", plan, "--wait", "0s")
-        assert f"redrive release resume {plan}" in run(*watch, env=env).err
+        assert f"redrive replay resume {plan}" in run(*watch, env=env).err
         rig.desk.pass_time(2 * HOUR)
         rig.publish()
         stderr = run(*watch, env=env).err
-        assert ("release resume" in stderr, f"redrive release end {plan}" in stderr) == (False, True)
+        assert ("release resume" in stderr, f"redrive replay end {plan}" in stderr) == (False, True)
 
 
 @pytest.mark.promise("redrive-by-people")

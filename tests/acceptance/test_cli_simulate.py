@@ -1,4 +1,4 @@
-"""``redrive simulate`` and its HTML report, in a directory without a ledger."""
+"""``redrive policy simulate`` and its HTML report, in a directory without a ledger."""
 
 from __future__ import annotations
 

@@ -373,7 +373,7 @@ def test_completion_knows_commands_destinations_and_handlers(folder: Path) -> No
         return sorted(result.stdout.split())
 
     assert complete("redrive dest") == ["destination"]
-    assert complete("redrive destination show or") == ["orders"]
+    assert complete("redrive show or") == ["orders"]
     assert complete("redrive destination test o") == ["orders", "other"]
     assert complete("redrive enqueue w") == ["work"]
     script = subprocess.run(

@@ -33,7 +33,7 @@ LINES = (
     "false successes",
     "unfinished",
     "bad signatures",
-    "redrive verify",
+    "redrive ledger verify",
 )
 
 

@@ -133,7 +133,7 @@ def test_the_tutorial_delivers_one_webhook_and_replays_another(tmp_path: Path, e
         (dead_letter, {"order": "A-2", "total_cents": 900}),
     ], errors
     assert re.search(rf"{delivery}.*delivered|delivered.*{delivery}", printed), printed
-    timeline = shell(f"redrive delivery timeline {delivery}", tmp_path, environ)
+    timeline = shell(f"redrive show {delivery}", tmp_path, environ)
     assert "delivered" in timeline
     assert "204" in timeline
 

@@ -56,7 +56,7 @@ def eligible_by_tenant(url: str, **options: str) -> dict[str, int]:
 
 
 def age_findings(url: str, **options: str) -> list[tuple[bool, str]]:
-    """What ``redrive retention check`` says of the age column."""
+    """What ``redrive sweep check`` says of the age column."""
     policy = {"table": "note", "tenant": "tenant", "age": "age", "keep": "180d", "holds": False, **options}
     with Redrive(url, cleanup={"notes": policy}) as app:
         app.init()

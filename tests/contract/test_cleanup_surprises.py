@@ -107,7 +107,7 @@ def test_clock_that_was_ahead_does_not_expire_rows_early(swept: Swept) -> None:
     with swept.app(Clock(datetime.now(UTC) + timedelta(days=30)), notes=NOTES) as app:
         with pytest.raises(ConfigError, match=r"ahead .*clock") as raised:
             app.sweeps.run("notes")
-        assert "redrive verify --repair-clock" in str(raised.value.hint)
+        assert "redrive ledger verify --repair-clock" in str(raised.value.hint)
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")

@@ -218,7 +218,7 @@ def test_abandoned_replay_plan_is_reported(where: Path | str) -> None:
         plan = plans.create(Selection(), reason="mended", actor="ann")
         assert stuck_plan_findings() == []
         harness.pass_time(plan.expires_at - plan.created_at - HOUR // 2)
-        assert stuck_plan_findings() == [("awaiting approval", f"redrive plan approve {plan.id} --reason ...")]
+        assert stuck_plan_findings() == [("awaiting approval", f"redrive replay approve {plan.id} --reason ...")]
         plans.approve(plan.id, reason="seen", actor="bob")
         Releases(harness.ledger).start(plan.id)
         assert stuck_plan_findings() == []
@@ -229,14 +229,14 @@ def test_abandoned_replay_plan_is_reported(where: Path | str) -> None:
         unapproved_plan = Plans(harness.ledger).create(Selection(), reason="mended", start=True)
         Releases(harness.ledger).halt(unapproved_plan.id, reason="wrong secret")
         harness.pass_time(2 * HOUR)
-        assert stuck_plan_findings() == [("halted", f"redrive release resume {unapproved_plan.id} --reason ...")]
+        assert stuck_plan_findings() == [("halted", f"redrive replay resume {unapproved_plan.id} --reason ...")]
         Releases(harness.ledger).end(unapproved_plan.id, reason="planned anew")
         plans.create(
             Selection(DeadLetterFilter(destination="job", generation=0, ambiguous=False)), reason="x", actor="ann"
         )
         harness.pass_time(3 * HOUR)
         filter_flags = "--destination job --not-ambiguous --generation 0"
-        assert stuck_plan_findings() == [("it expired", f"redrive plan create {filter_flags}")]
+        assert stuck_plan_findings() == [("it expired", f"redrive replay plan {filter_flags}")]
         harness.pass_time(48 * HOUR)
         assert stuck_plan_findings() == []
 

@@ -235,7 +235,7 @@ def test_a_user_that_may_not_create_is_told_what_to_grant(database: str, role: s
         opening.create(role, ENVIRONMENT)
     grant, _, remaining_hint = str(caught.value.hint).partition(": ")[2].partition("; ")
     assert grant.startswith("GRANT CREATE ON DATABASE")
-    assert "redrive migrate --sql" in remaining_hint
+    assert "redrive ledger migrate --sql" in remaining_hint
     query(database, "CREATE SCHEMA redrive")
     with pytest.raises(LedgerReadOnly) as caught:
         opening.create(role, ENVIRONMENT)
@@ -258,7 +258,7 @@ def test_a_user_that_does_not_own_the_schema_cannot_migrate_it(
     query(database, f"GRANT SELECT ON ALL TABLES IN SCHEMA redrive TO {name}")
     with pytest.raises(LedgerReadOnly, match="owner") as caught:
         opening.create(role, ENVIRONMENT)
-    assert "redrive migrate --sql" in str(caught.value.hint)
+    assert "redrive ledger migrate --sql" in str(caught.value.hint)
     script = opening.migration_script(role, ENVIRONMENT)
     with psycopg.connect(database) as conn:
         conn.execute(script.encode())
@@ -298,7 +298,7 @@ def test_migration_preserves_existing_rows(database: str, monkeypatch: pytest.Mo
     patch_migrations(monkeypatch, *ALL, ADDING)
     with pytest.raises(LedgerVersion, match="this release needs") as caught:
         assert_opens(database)
-    assert caught.value.hint == "run: redrive migrate"
+    assert caught.value.hint == "run: redrive ledger migrate"
     assert opening.create(database, ENVIRONMENT) == [ADDING]
     assert_opens(database)
     assert query(database, "SELECT * FROM redrive.identity ORDER BY seq") == before
@@ -410,7 +410,7 @@ def test_migrate_updates_changed_functions_without_a_migration(
         if state == "failed":
             with pytest.raises(LedgerVersion, match=r"lacks functions.*: told") as caught:
                 assert_opens(database)
-            assert caught.value.hint == "run: redrive migrate"
+            assert caught.value.hint == "run: redrive ledger migrate"
         else:  # An earlier body will do for now.
             assert_opens(database)
         (finding,) = [
@@ -418,7 +418,7 @@ def test_migrate_updates_changed_functions_without_a_migration(
             for check_result in opening.run_checks(database, ENVIRONMENT)
             if check_result.check == "functions"
         ]
-        assert (finding.state, finding.advice) == (state, "run: redrive migrate")
+        assert (finding.state, finding.advice) == (state, "run: redrive ledger migrate")
         assert [step.label for step in opening.pending_migrations(database).todo] == ["functions"]
         if marker == "first":
             assert [step.label for step in opening.create(database, ENVIRONMENT)] == ["functions"]

@@ -120,7 +120,7 @@ def test_large_replay_keeps_to_its_rate_in_every_second(harness: LedgerHarness) 
     peak_per_second = max(sum(begin <= at < begin + SECOND for at in starts) for begin in set(starts))
     assert peak_per_second <= 400 + rate.default_burst
     last = History(harness.ledger).redrive(plan.id)[-1]
-    assert last.text == f"showing the first {MAX_ENTRIES} of {total:,} deliveries; see: redrive plan items {plan.id}"
+    assert last.text == f"showing the first {MAX_ENTRIES} of {total:,} deliveries; see: redrive replay items {plan.id}"
     assert_consistent(harness)
 
 
@@ -137,4 +137,4 @@ def test_destination_history_says_when_it_omits_older_dead_letters_and_replays(
         entry.text for entry in History(harness.ledger).dead_letters("job") if entry.kind == "cut"
     )
     assert mentions(dead_letter_note, "2 dead letters", "redrive dead list --destination job")
-    assert mentions(replay_note, "2 replays", "redrive plan list")
+    assert mentions(replay_note, "2 replays", "redrive replay list")

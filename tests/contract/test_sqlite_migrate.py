@@ -81,7 +81,7 @@ def test_migration_is_applied_to_an_existing_ledger(tmp_path: Path, monkeypatch:
     patch_migrations(monkeypatch, FIRST, ADDING)
     with pytest.raises(LedgerVersion, match="schema 1, this release needs 2") as caught:
         SqliteLedger(url(tmp_path), ENVIRONMENT)
-    assert caught.value.hint == "run: redrive migrate"
+    assert caught.value.hint == "run: redrive ledger migrate"
     assert opening.pending_migrations(url(tmp_path)) == ((ADDING,), ())
     assert create(url(tmp_path), ENVIRONMENT) == [ADDING]
     SqliteLedger(url(tmp_path), ENVIRONMENT).close()
@@ -197,7 +197,7 @@ def test_migrations_after_a_pending_breaking_one_wait_for_migrate_finish(
     assert create(url(tmp_path), ENVIRONMENT) == []
     with pytest.raises(LedgerVersion, match="schema 2, this release needs 4") as caught:
         SqliteLedger(url(tmp_path), ENVIRONMENT)
-    assert "redrive migrate --finish" in str(caught.value.hint)
+    assert "redrive ledger migrate --finish" in str(caught.value.hint)
     assert create(url(tmp_path), ENVIRONMENT, finish=True) == [CONTRACT, LATER]
 
 

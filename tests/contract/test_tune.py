@@ -1,4 +1,4 @@
-"""``redrive tune`` and the console's recovery curve, on ledgers with known answers."""
+"""``redrive policy tune`` and the console's recovery curve, on ledgers with known answers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``redrive rehearse`` with real processes: beside a fleet, with planted faults, and when interrupted."""
+"""``redrive ledger rehearse`` with real processes: beside a fleet, with planted faults, and when interrupted."""
 
 from __future__ import annotations
 

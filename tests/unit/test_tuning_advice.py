@@ -1,4 +1,4 @@
-"""Follows the advice of ``redrive tune``, and checks that it loses nothing."""
+"""Follows the advice of ``redrive policy tune``, and checks that it loses nothing."""
 
 from __future__ import annotations
 

@@ -134,9 +134,7 @@ class Archiver:
         table_columns = live_columns(self._db, node.table)
         columns = list(dict.fromkeys(names or table_columns))
         for name in set(columns) - set(table_columns):
-            raise ConfigError(
-                f"{node.table} has no column {name}", param="cleanup", hint="run: redrive retention check"
-            )
+            raise ConfigError(f"{node.table} has no column {name}", param="cleanup", hint="run: redrive sweep check")
         values: list[ColumnElement[Any]] = [sa.column(quoted_name(name, True)) for name in columns]
         if node.path:
             path_to_root = tuple(reversed(node.path))

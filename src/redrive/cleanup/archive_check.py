@@ -48,7 +48,7 @@ def find_abandoned_archives(db: Connection, policy: RetentionPolicy) -> list[Pol
             policy.name,
             False,
             f"{records:,} archived records of {name} are not erased, because that policy is not configured here",
-            f"add [cleanup.{name}] again with enabled = false, until redrive sweep show reports that they are erased",
+            f"add [cleanup.{name}] again with enabled = false, until redrive show reports that they are erased",
         )
         for name, records in db.execute(remaining.where(ARCHIVE.c.records > 0, ARCHIVE.c.policy.not_in(configured)))
     ]

@@ -119,7 +119,7 @@ def process_batch(
     if not rows.graph.can_continue_sweep(sweep.subject):
         return _postpone_partition(db, partition, now, versions)
     if not rows.graph.unique:
-        raise ConfigError(f"the key of {policy.table} is not unique", param="key", hint="run: redrive retention check")
+        raise ConfigError(f"the key of {policy.table} is not unique", param="key", hint="run: redrive sweep check")
     # Ledger time may be ahead, so a row must also have expired by the clock of its own database.
     as_of = min(sweep.due_at, own_time(db))
     cutoff_at = min(sweep.cutoff_at, as_of - policy.keep_us)

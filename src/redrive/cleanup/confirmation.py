@@ -20,7 +20,7 @@ def load_unconfirmed_sweep(db: Connection, policy: RetentionPolicy, sweep: str) 
     """Return a sweep's row. Raises :class:`Conflict` unless it can be confirmed."""
     row = load_sweep(db, sweep)
     if not awaits_confirmation(row):
-        raise Conflict(f"{sweep} does not await confirmation", param="sweep", hint=f"see: redrive sweep show {sweep}")
+        raise Conflict(f"{sweep} does not await confirmation", param="sweep", hint=f"see: redrive show {sweep}")
     if row.policy_version != policy.version:
         hint = f"start a new sweep: redrive sweep run {policy.name}"
         raise Conflict(f"the policy has changed since {sweep} was counted", param="sweep", hint=hint)

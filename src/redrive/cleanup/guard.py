@@ -84,7 +84,7 @@ def hold_version(db: Connection, holds: Holds | None, tenant: str) -> int | None
         raise ConfigError(
             f"{holds.table} lacks the triggers that make a sweep wait for new holds",
             param="cleanup",
-            hint="run: redrive retention install; until then nothing is deleted",
+            hint="run: redrive sweep install; until then nothing is deleted",
         )
     if needs_merging:  # writers merge the rows too, but only under READ COMMITTED
         db.execute(sa.select(sa.func.redrive_merge_hold_changes()))

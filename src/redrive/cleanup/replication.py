@@ -11,8 +11,8 @@ from sqlalchemy import Connection
 from redrive.cleanup.tables import SWEEP, dialect_of, statement
 
 FIX: Final = (
-    "apply the output of `redrive retention install --sql` to every subscriber, then run"
-    " `redrive retention install --allow-published`; or publish only your own tables"
+    "apply the output of `redrive sweep install --sql` to every subscriber, then run"
+    " `redrive sweep install --allow-published`; or publish only your own tables"
 )
 
 

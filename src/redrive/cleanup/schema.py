@@ -32,7 +32,7 @@ def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
 def guarded_tables(db: Connection, policy: RetentionPolicy) -> list[Holds]:
     """Return the legal hold and retention period tables that need a trigger to make writes wait for a running batch.
 
-    If the policy does not fit the schema, return the hold tables that it declares. ``retention check`` reports the
+    If the policy does not fit the schema, return the hold tables that it declares. ``sweep check`` reports the
     fault, which must not prevent the installation for other policies.
     """
     try:

@@ -92,7 +92,7 @@ class _Draft:
 
     def write(self, name: str, database: str | None) -> str:
         self._add_comment("Review each option, add this policy to redrive.toml, and run:")
-        self._lines += [f"#   redrive retention install && redrive retention check {name}", f"[cleanup.{name}]"]
+        self._lines += [f"#   redrive sweep install && redrive sweep check {name}", f"[cleanup.{name}]"]
         self._set_option("table", self._table)
         if database is not None and re.search(r"://[^/]*:.*@|password=", database):
             self._set_option("database", "env:DATABASE_URL", "Set this variable to the URL, which contains a password.")

@@ -97,7 +97,8 @@ class Sweeps:
             raise InvalidInput(
                 "the ledger's own retention is not a cleanup policy",
                 param="policy",
-                hint="run it with redrive purge, preview it with --dry-run, and verify it with redrive audit verify",
+                hint="run it with redrive ledger purge, preview it with --dry-run, "
+                "and verify it with redrive ledger audit verify",
             )
         return self.policy(name)
 

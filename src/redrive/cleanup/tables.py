@@ -210,7 +210,7 @@ def check_installed(db: Connection, policy: RetentionPolicy | None = None) -> No
             f"table {table.name}" if column is next(iter(table.c)) else f"column {table.name}.{column.name}"
         )
         raise ConfigError(
-            f"the swept database has no {missing_object}", param="cleanup", hint="run: redrive retention install"
+            f"the swept database has no {missing_object}", param="cleanup", hint="run: redrive sweep install"
         )
 
 

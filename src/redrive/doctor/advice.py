@@ -55,7 +55,7 @@ def _longer_age_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
 
 def _timeline_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
     """Return the command that shows the history of the job that made the latest series of attempts."""
-    return f"redrive timeline {delivery.budgets[-1].job}"
+    return f"redrive show {delivery.budgets[-1].job}"
 
 
 _COMMANDS: Final[Mapping[Rule, Callable[[AdviceTarget, LoggedDelivery], str]]] = {
@@ -82,4 +82,4 @@ def chosen_again(selection: Mapping[str, Any]) -> str:
     if "event_types" in selection:
         return "redrive dead count"
     options = [param.option(param.encode(selection[param.field])) for param in PARAMETERS if param.field in selection]
-    return f"redrive plan create {' '.join(options)}" if options else "redrive dead count"
+    return f"redrive replay plan {' '.join(options)}" if options else "redrive dead count"

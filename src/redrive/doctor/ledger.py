@@ -186,7 +186,9 @@ def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
         evidence = (
             "no worker is running" if not live_workers else f"no running worker handles envelope version {version}"
         )
-        finding = DoctorFinding(Rule.NO_WORKER, evidence, "redrive envelope list" if live_workers else "redrive worker")
+        finding = DoctorFinding(
+            Rule.NO_WORKER, evidence, "redrive worker versions" if live_workers else "redrive worker"
+        )
         yield ProblemGroup(
             (finding,), LoggedDelivery("", f"handler {handler}", ()), waiting_count, 0, of_destination=True
         )
@@ -214,13 +216,13 @@ def _stuck_reason(view: RedriveView, now: int) -> tuple[str, str] | None:
         return f"{cause} at {clock(view.expires_at)}, before the replay finished", chosen_again(view.selection)
     if view.awaits_approval and 2 * now > view.created_at + view.expires_at:  # past half of its lifetime
         period_text = f"since {clock(view.created_at)}, expires at {clock(view.expires_at)}"
-        return f"awaiting approval {period_text}", f"redrive plan approve {view.id} --reason ..."
+        return f"awaiting approval {period_text}", f"redrive replay approve {view.id} --reason ..."
     since = view.decided_at or view.started_at or now
     if view.state is ReplayState.HALTED and now - since > HOUR:
         reason = f"halted since {clock(since)}: {view.decided_why}"
-        return reason, f"redrive release resume {view.id} --reason ..."
+        return reason, f"redrive replay resume {view.id} --reason ..."
     # Dividing nanoseconds by 500 gives twice the expected duration, in microseconds.
     if view.state is ReplayState.RELEASING and now - since > HOUR + view.selected * view.pace.interval_ns // 500:
         reason = f"releasing since {clock(since)}, more than twice as long as expected at its rate"
-        return reason, f"redrive release watch {view.id}"
+        return reason, f"redrive replay watch {view.id}"
     return None

@@ -37,7 +37,7 @@ def find_loops(links: Sequence[JobLink]) -> Iterator[tuple[str, int, DoctorFindi
         yield (
             handler,
             job_count,
-            DoctorFinding(Rule.ENQUEUE_LOOP, evidence, f"redrive timeline {to_text('dlv', last_job)}"),
+            DoctorFinding(Rule.ENQUEUE_LOOP, evidence, f"redrive show {to_text('dlv', last_job)}"),
         )
 
 

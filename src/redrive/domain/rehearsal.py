@@ -1,4 +1,4 @@
-"""The tenants that ``redrive rehearse`` reserves. Diagnosis and tuning leave out their staged failures."""
+"""The tenants that ``redrive ledger rehearse`` reserves. Diagnosis and tuning leave out their staged failures."""
 
 from __future__ import annotations
 

@@ -54,7 +54,7 @@ def check_schema_version(known: Sequence[SchemaMigration], version: int) -> Iter
         yield failed(
             "schema",
             version_text,
-            f"run: redrive migrate (pending: {', '.join(migration.label for migration in pending)})",
+            f"run: redrive ledger migrate (pending: {', '.join(migration.label for migration in pending)})",
         )
     elif version > newest:
         yield warning("schema", version_text, "a newer release is in use on this ledger; upgrade redrive on this host")

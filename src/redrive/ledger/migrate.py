@@ -4,9 +4,9 @@ redrive has its own small runner so that it does not interfere with the applicat
 expand/contract pattern. A migration marked ``-- breaking`` belongs to the second (contract) phase and locks out
 releases that predate it. All other migrations are additive, so older releases keep working.
 
-To deploy without downtime, run ``redrive migrate``, which stops before the first pending breaking migration. Then
-replace the workers one by one and run ``redrive migrate --finish``. A release can use a ledger on which only breaking
-migrations are pending.
+To deploy without downtime, run ``redrive ledger migrate``, which stops before the first pending breaking migration.
+Then replace the workers one by one and run ``redrive ledger migrate --finish``. A release can use a ledger on which
+only breaking migrations are pending.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from redrive.errors import Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerV
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
-FINISH_COMMAND: Final = "redrive migrate --finish"
+FINISH_COMMAND: Final = "redrive ledger migrate --finish"
 _MAX_NAMED_WORKERS: Final = 5
 _RELEASE: Final = re.compile(r"v?(\d+(?:\.\d+)*)(?:[.\-_]?(a|b|rc|dev|post)(\d*))?(?:\+.*)?")
 _PHASES: Final = ("dev", "a", "b", "rc", None, "post")
@@ -50,7 +50,7 @@ class SchemaMigration:
 
     @property
     def breaking(self) -> bool:
-        """Whether this migration locks out older releases, and therefore waits for ``redrive migrate --finish``."""
+        """Whether this migration locks out older releases, and so waits for ``redrive ledger migrate --finish``."""
         return any(line.strip() == "-- breaking" for line in self.text.splitlines())
 
     @property
@@ -60,7 +60,7 @@ class SchemaMigration:
 
 
 class PendingMigrations(NamedTuple):
-    """Pending migrations: ``todo`` can be applied now, and ``held`` waits for ``redrive migrate --finish``."""
+    """Pending migrations: ``todo`` can be applied now, and ``held`` waits for ``redrive ledger migrate --finish``."""
 
     todo: tuple[SchemaMigration, ...]
     held: tuple[SchemaMigration, ...]
@@ -103,13 +103,13 @@ def pending_migrations(known: Sequence[SchemaMigration], version: int, *, finish
 def check_usable(known: Sequence[SchemaMigration], version: int, where: str) -> None:
     """Raise :class:`LedgerVersion` if the ledger lacks a migration that this release requires.
 
-    Breaking migrations, which lock out older releases, wait for ``migrate --finish``. They are required only if a
+    Breaking migrations lock out older releases and wait for ``ledger migrate --finish``. They are required only if a
     compatible migration follows them.
     """
     required_version = max(migration.version for migration in known if not migration.breaking or migration.version == 1)
     if version >= required_version:
         return
-    hint = "run: redrive migrate" if version else "run: redrive init"
+    hint = "run: redrive ledger migrate" if version else "run: redrive init"
     if any(migration.version <= required_version for migration in pending_migrations(known, version).held):
         hint = f"run: {FINISH_COMMAND} (an earlier release's second phase was never finished)"
     raise LedgerVersion(

@@ -73,7 +73,7 @@ def check_creation(url: str, environment: str) -> bool:
 
 
 def pending_migrations(url: str) -> PendingMigrations:
-    """Return an existing ledger's pending migrations, split between ``migrate`` and ``migrate --finish``.
+    """Return an existing ledger's pending migrations, split between ``migrate`` and ``ledger migrate --finish``.
 
     Raises :class:`~redrive.errors.NotFound` if the ledger does not exist, and :class:`~redrive.errors.LedgerError` if
     the database is not a ledger or its schema is too new.
@@ -140,7 +140,7 @@ def backup(url: str, environment: str, copy: Path) -> None:
     if is_postgres(url):
         schema = _parse_url(url).schema
         raise InvalidInput(
-            "redrive backup copies SQLite ledgers only",
+            "redrive ledger backup copies SQLite ledgers only",
             param="ledger",
             hint=f"on PostgreSQL: pg_dump --format=custom --schema={schema} --file={copy} and the database's URL",
         )

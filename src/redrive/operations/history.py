@@ -97,7 +97,7 @@ class History:
                 ):
                     entries += _audit_entries(tx, replay.id, actor)
             if len(replays) == MAX_RECENT and is_unrestricted_actor(actor):
-                text = f"only the latest {MAX_RECENT} replays were searched; see: redrive plan list"
+                text = f"only the latest {MAX_RECENT} replays were searched; see: redrive replay list"
                 entries.append(TimelineEntry(replays[-1].created_at, "cut", text, {"told": MAX_RECENT}))
             return sorted(entries, key=lambda entry: entry.at)
 
@@ -129,7 +129,7 @@ class History:
             if replay.selected > MAX_ENTRIES:
                 text = (
                     f"showing the first {MAX_ENTRIES} of {replay.selected:,} deliveries; "
-                    f"see: redrive plan items {replay.id}"
+                    f"see: redrive replay items {replay.id}"
                 )
                 entries.append(
                     TimelineEntry(entries[-1].at, "cut", text, {"told": MAX_ENTRIES, "selected": replay.selected})

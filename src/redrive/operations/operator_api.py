@@ -253,7 +253,7 @@ class Operations:
                 raise Conflict(
                     f"the payload was erased at {format_utc(erasures[0][0])}",
                     param="payload",
-                    hint=f"to see who erased it, run: redrive delivery timeline {delivery_id.strip()}",
+                    hint=f"to see who erased it, run: redrive show {delivery_id.strip()}",
                 )
             return content_type, body
 

@@ -27,7 +27,7 @@ def check_person() -> None:
         raise Forbidden(
             f"handler {handler} cannot start or resume a replay; only a person can",
             param="actor",
-            hint="create the plan in the handler, then have an operator run: redrive release start ID",
+            hint="create the plan in the handler, then have an operator run: redrive replay start ID",
         )
 
 

@@ -266,7 +266,7 @@ class DeadLetters:
             raise Conflict(
                 f"the destination no longer accepts {view.event_type or view.handler}",
                 param="id",
-                hint=f"nothing was changed; see: redrive destination show {view.destination}",
+                hint=f"nothing was changed; see: redrive show {view.destination}",
             )
         return to_text("dlv", results[0].delivery_id)
 
@@ -288,7 +288,7 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
             "no listed delivery is a dead letter: "
             f"{', '.join(f'{count:,} {label}' for label, count in reason_counts.items())}",
             param="id",
-            hint="to see a delivery's history, run: redrive timeline ID",
+            hint="to see a delivery's history, run: redrive show ID",
         )
     if not numbers_by_seq:
         check_names(tx, selection, actor)

@@ -450,7 +450,7 @@ class Plans:
             raise Conflict(
                 f"cannot approve or reject: the plan is {view.standing(now)}",
                 param="id",
-                hint=f"redrive plan show {view.id}",
+                hint=f"redrive show {view.id}",
             )
         return view
 
@@ -521,7 +521,7 @@ def _store_items(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, 
         raise Conflict(
             "some of the selected deliveries are now in another replay",
             param="selection",
-            hint="preview the selection again; to find the other replay, run: redrive plan list",
+            hint="preview the selection again; to find the other replay, run: redrive replay list",
         )
     items = json.dumps([(dead_letter, seq, int(in_doubt)) for dead_letter, seq, in_doubt in letters])
     tx.run(sql("redrive_items_insert"), (number, items))

@@ -89,13 +89,13 @@ class Releases:
             view = self._lock_replay(tx, redrive_id, actor)
             if view.standing(now) is not ReplayState.PLANNED:
                 raise Conflict(
-                    f"cannot start: the replay is {view.standing(now)}", param="id", hint=f"redrive plan show {view.id}"
+                    f"cannot start: the replay is {view.standing(now)}", param="id", hint=f"redrive show {view.id}"
                 )
             if view.awaits_approval:
                 raise Conflict(
                     f"replaying {view.selected:,} deliveries requires a second person's approval",
                     param="id",
-                    hint=f"have another person run: redrive plan approve {view.id} --reason ...",
+                    hint=f"have another person run: redrive replay approve {view.id} --reason ...",
                 )
             begin_release(tx, now, view, actor)
             return redrives.get_replay(tx, redrive_id)
@@ -229,7 +229,7 @@ class Releases:
                 raise Conflict(
                     f"{view.approver}'s approval expired at {format_utc(view.expires_at)}",
                     param="id",
-                    hint=f"end the replay, then create a new plan: redrive release end {view.id} --reason ...",
+                    hint=f"end the replay, then create a new plan: redrive replay end {view.id} --reason ...",
                 )
             if rate is not None:
                 self._apply_rate(tx, view, rate)

@@ -47,7 +47,7 @@ def clean_up(app: Redrive, reason: str) -> Iterator[str]:
             f"replays ended: {len(replays)}"
         )
     remaining = [*(replay.id for replay in _open_replays(app)), *_pending_ids(app), *_dead_letters(app)]
-    require(not remaining, f"still open: {', '.join(remaining)}; run redrive rehearse again")
+    require(not remaining, f"still open: {', '.join(remaining)}; run redrive ledger rehearse again")
     yield "the rehearsal's tenants have no open dead letter, pending delivery or active replay"
 
 

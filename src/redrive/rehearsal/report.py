@@ -95,7 +95,7 @@ class RehearsalReport:
         suite = ET.SubElement(
             root,
             "testsuite",
-            name="redrive rehearse",
+            name="redrive ledger rehearse",
             tests=str(len(self.results)),
             failures=str(self.count(RehearsalStatus.FAILED)),
             errors="0",

@@ -1,4 +1,4 @@
-"""``redrive relay``: the relay role in a process that runs no deliveries, so that workers can scale to zero."""
+"""``redrive worker relay``: the relay role in a process that runs no deliveries, so that workers can scale to zero."""
 
 from __future__ import annotations
 

@@ -142,8 +142,7 @@ class Schedules:
             return None
         error = delivery.last_error or delivery.last_category
         return (
-            f"the sweep for {format_due_time(run.due_at)} failed to start ({error}); "
-            f"run: redrive retention check {policy}"
+            f"the sweep for {format_due_time(run.due_at)} failed to start ({error}); run: redrive sweep check {policy}"
         )
 
     def rules(self, name: str) -> Schedule | None:

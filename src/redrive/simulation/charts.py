@@ -1,4 +1,4 @@
-"""The HTML report of ``redrive simulate``."""
+"""The HTML report of ``redrive policy simulate``."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _MARKERS: Final = "osD^vP<X"
 _DASHES: Final = ("-", "--", "-.", ":") * 2
 _SCALES: Final = (0.25, 0.5, 1, 2, 4)
 _MAX_SOURCE_LINES: Final = 60
-"""A longer scenario is collapsed. Those that ``redrive tune`` saves have about a thousand lines."""
+"""A longer scenario is collapsed. Those that ``redrive policy tune`` saves have about a thousand lines."""
 
 
 def render(scenario: Scenario, results: Sequence[SimulationResult]) -> Html:

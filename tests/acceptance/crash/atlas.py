@@ -55,7 +55,7 @@ category `worker_lost`. The webhook is sent again with the same delivery ID, so 
    when it first reaches the failpoint.
 3. Read the ledger and the logs of the receiver and handlers.
 4. Enqueue the rest of {events} events and {jobs} jobs, and run a new worker until all of them finish.
-5. Compare the logs with the ledger, and run `redrive verify`. Both checks passed after every run.
+5. Compare the logs with the ledger, and run `redrive ledger verify`. Both checks passed after every run.
 
 When you read the results:
 

@@ -245,7 +245,7 @@ class Rig:
         return check(self.folder / "producer.jsonl", self.ledger, self.requests(), self.effects(), drained=drained)
 
     def assert_consistent(self) -> CheckerReport:
-        """The contract holds, by the checker and by ``redrive verify``; returns the checker's report."""
+        """The contract holds, by the checker and by ``redrive ledger verify``; returns the checker's report."""
         report = self.check()
         assert report.ok, f"{report}\n{self.stderr_tails()}"
         ledger = open_ledger(self.server or f"sqlite:///{self.ledger}", "development")

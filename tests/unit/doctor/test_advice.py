@@ -47,7 +47,7 @@ def several_jobs(outcomes: str) -> list[LogEntry]:
             "redrive pause --handler pay --reason ...",
         ),
         (loop(), Rule.SEVERAL_IDS, ADVICE[Rule.SEVERAL_IDS], ADVICE[Rule.SEVERAL_IDS]),
-        (replays(), Rule.REPLAY_OF_REPLAY, "redrive timeline dlv_a", "redrive timeline dlv_a"),
+        (replays(), Rule.REPLAY_OF_REPLAY, "redrive show dlv_a", "redrive show dlv_a"),
         (
             job("late", 0, "f", **COMMON_FIELDS, **LATE),
             Rule.AGE_TOO_SHORT,
@@ -85,7 +85,7 @@ def test_each_finding_suggests_a_valid_command_to_run(
 def test_replay_plan_filter_is_rendered_as_an_equivalent_cli_command() -> None:
     selection = {"destination": "ac me", "event_type": "order.*", "since": 1_766_491_200_000_000, "generations": 3}
     command, since = chosen_again(selection), "2025-12-23T12:00:00.000000Z"
-    assert command == f"redrive plan create --destination 'ac me' --event-type 'order.*' --since {since}"
+    assert command == f"redrive replay plan --destination 'ac me' --event-type 'order.*' --since {since}"
     assert unknown_commands(command.replace("'", "")) == []
     assert chosen_again({"deliveries": 3}) == "redrive dead count"
     assert chosen_again({"destination": "a", "event_types": ["order.*"]}) == "redrive dead count", "no option says that"

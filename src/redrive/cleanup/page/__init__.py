@@ -138,8 +138,8 @@ def _render_next_step(dead_tenants: list[TenantView]) -> str:
     return (
         f'      <div class="next stack">\n        <h2>Next step: {escape(tenant.tenant)}</h2>\n'
         f"        <p>{tenant.remaining:,} of its rows remain: {escape(tenant.problem or 'its attempts failed')}.</p>\n"
-        f"        <ol><li>Inspect the attempts: <code>redrive delivery timeline {tenant.delivery}</code></li>\n"
-        "        <li>Fix the cause, then check: <code>redrive retention check</code></li>\n"
+        f"        <ol><li>Inspect the attempts: <code>redrive show {tenant.delivery}</code></li>\n"
+        "        <li>Fix the cause, then check: <code>redrive sweep check</code></li>\n"
         f"        <li>Try again: <code>redrive replay {tenant.delivery} --reason TEXT</code></li></ol>\n      </div>\n"
     )
 
@@ -149,7 +149,7 @@ def _detail_rows(
 ) -> Iterable[tuple[str, str]]:
     if proof is None:
         yield "Policy", f"the setting <code>retention</code>, version <code>{view.policy_version}</code>"
-        yield "Record", "an audit log entry; check it with <code>redrive audit verify</code>"
+        yield "Record", "an audit log entry; check it with <code>redrive ledger audit verify</code>"
         return
     yield (
         "Policy",

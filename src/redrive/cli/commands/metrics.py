@@ -32,7 +32,7 @@ def metrics(session: CliSession, listen: Listen = None) -> int | None:
     destination and tenant names: allow only Prometheus to reach it. With -o json, each metric is printed with its
     samples.
 
-    Example: redrive metrics --listen 127.0.0.1:9464
+    Example: redrive status metrics --listen 127.0.0.1:9464
     """
     app = session.app()
     if listen is None and not session.out.is_table:

@@ -112,7 +112,7 @@ def _print_preview(session: CliSession, preview: RecoveryPreview) -> None:
     if preview.refusal is not None:
         output.warn(f"the recovery would be refused: {preview.refusal}")
         if retry.count:
-            output.note("to retry only the waiting deliveries, run redrive retry with the same filters")
+            output.note("to retry only the waiting deliveries, run redrive delivery retry with the same filters")
     elif preview.needs_approval:
         output.note("the replay needs a second person's approval; the retries do not wait for it")
 
@@ -126,10 +126,10 @@ def _print_result(session: CliSession, result: RecoveryReport) -> None:
         output.line(format_replay(replay, session.now()), style="bold")
         if replay.awaits_approval:
             output.note(
-                f"an approver other than {replay.author} must run: redrive plan approve {replay.id} --reason ..."
+                f"an approver other than {replay.author} must run: redrive replay approve {replay.id} --reason ..."
             )
-            output.note(f"then start it: redrive release start {replay.id}")
+            output.note(f"then start it: redrive replay start {replay.id}")
         else:
-            output.note(f"to follow the replay, run: redrive release watch {replay.id}")
+            output.note(f"to follow the replay, run: redrive replay watch {replay.id}")
     if result.newly_dead:
         output.note(f"{result.newly_dead:,} more were dead-lettered after the preview; run the command again for them")

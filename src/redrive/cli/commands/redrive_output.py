@@ -33,7 +33,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.IN_DOUBT: (
         "may have taken effect and cannot be deduplicated: check them, then pass --allow-in-doubt"
     ),
-    ExclusionReason.ELSEWHERE: "are in another replay: find it with redrive plan list, then run or end it",
+    ExclusionReason.ELSEWHERE: "are in another replay: find it with redrive replay list, then run or end it",
     ExclusionReason.DESTINATION_DISABLED: "have a disabled destination: redrive destination enable NAME",
     ExclusionReason.PAUSED: "are paused: for details, see redrive why",
     ExclusionReason.GENERATIONS_SPENT: (
@@ -41,7 +41,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ),
     ExclusionReason.NO_WORKER: "have a handler or payload version that no running worker supports: start one that does",
     ExclusionReason.UNDER_WAY: (
-        "are still waiting or running: to skip their backoff, run redrive retry with the same IDs"
+        "are still waiting or running: to skip their backoff, run redrive delivery retry with the same IDs"
     ),
     ExclusionReason.DELIVERED: "were delivered",
     ExclusionReason.CLOSED: "were cancelled or discarded",
@@ -354,10 +354,10 @@ def show_report(session: CliSession, view: RedriveView) -> None:
     if view.failed:
         output.note("deliveries that failed again are new dead letters and will not be retried; see: redrive dead list")
     if view.may_resume(now):
-        output.note(f"to continue after fixing the cause: redrive release resume {view.id} --reason ...")
+        output.note(f"to continue after fixing the cause: redrive replay resume {view.id} --reason ...")
     elif view.state is ReplayState.HALTED:
         output.note(
-            "its approval has expired; create a new plan for the rest, and end this one: redrive release end "
+            "its approval has expired; create a new plan for the rest, and end this one: redrive replay end "
             f"{view.id} --reason ..."
         )
 

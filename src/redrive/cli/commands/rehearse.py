@@ -52,7 +52,7 @@ def rehearse(
     its own tenants, workers and loopback receiver, so it is safe while real workers run. It usually takes less than a
     minute, and exits with 1 if a check fails.
 
-    Example: redrive rehearse --junit rehearsal.xml
+    Example: redrive ledger rehearse --junit rehearsal.xml
     """
     output = session.out
     if destination is None and "tenant" in session.flags:

@@ -43,7 +43,7 @@ def retry(
 
     Exits with 5 if it skipped deliveries that are paused, held, dead-lettered or waiting for a Retry-After delay.
 
-    Example: redrive retry --destination orders --reason 'receiver fixed'
+    Example: redrive delivery retry --destination orders --reason 'receiver fixed'
     """
     bulk, selection = session.backend().bulk, select(session, options, deliveries)
     preview = bulk.preview_retry(selection, rate=rate, actor=session.actor)

@@ -47,7 +47,7 @@ def simulate(
     Runs the real retry, rate limit and circuit breaker rules in virtual time. It needs no ledger and sends nothing. To
     write your own scenario, save a built-in one with --print and edit it.
 
-    Example: redrive simulate outage --html report.html
+    Example: redrive policy simulate outage --html report.html
     """
     from redrive.simulation.scenario import built_in, load
 

@@ -105,7 +105,7 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
         output.warn(
             f"ledger time is {format_span(view.skew_us)} ahead of this host's clock. "
             "If the host's clock is right, stop all "
-            "workers and run: redrive verify --repair-clock"
+            "workers and run: redrive ledger verify --repair-clock"
         )
     if view.wal_defect and output.verbosity > 0:
         output.note(f"note: {view.wal_defect}")

@@ -29,7 +29,7 @@ def timeline(session: CliSession, subject: Subject) -> int | None:
 
     Entries are listed oldest first.
 
-    Example: redrive timeline orders
+    Example: redrive show orders
     """
     subject = subject.strip()
     if subject.startswith("dlv_"):

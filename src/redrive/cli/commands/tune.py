@@ -76,7 +76,9 @@ TouchCost = Annotated[
 ScenarioFile = Annotated[
     Path | None,
     typer.Option(
-        "--save-scenario", help="Write a new scenario file for redrive simulate, without payloads", metavar="FILE"
+        "--save-scenario",
+        help="Write a new scenario file for redrive policy simulate, without payloads",
+        metavar="FILE",
     ),
 ]
 HtmlFile = Annotated[
@@ -108,7 +110,7 @@ def tune(
     If it would save less than 5% of attempts, the advice is to keep the current policy. Changes nothing, and is safe
     while workers run. Without a filter, lists every destination and handler.
 
-    Example: redrive tune --destination orders --survive 2d --html tuning.html
+    Example: redrive policy tune --destination orders --survive 2d --html tuning.html
     """
     survive_us = long_duration_us(survive, "survive")
     if target is not None and not 50 <= target <= 100:
@@ -147,7 +149,7 @@ def tune(
 
 
 def _without_rehearsals(session: CliSession, histories: list[RetryHistory]) -> list[RetryHistory]:
-    """Leave out the retry histories of the test destinations that ``redrive rehearse`` creates."""
+    """Leave out the retry histories of the test destinations that ``redrive ledger rehearse`` creates."""
     destinations = session.app().destinations
     rehearsal_ids = {
         destination.destination_id
@@ -209,7 +211,7 @@ def _save_scenario(session: CliSession, findings: list[TuningFinding], path: Pat
     except OSError as exc:
         hint = "give --save-scenario the path of a new file in a writable directory"
         raise InvalidInput(f"cannot write {path}: {exc.strerror}", param="save_scenario", hint=hint) from None
-    session.out.note(f"wrote {path}; run it with: redrive simulate {shlex.quote(str(path))}")
+    session.out.note(f"wrote {path}; run it with: redrive policy simulate {shlex.quote(str(path))}")
 
 
 def _print_findings(output: Output, findings: list[TuningFinding]) -> None:

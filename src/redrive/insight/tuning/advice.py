@@ -350,7 +350,7 @@ def _evidence_caveats(recovery: RecoveryEstimate) -> Iterator[Caveat]:
         yield Caveat(
             "blocked_retries",
             "Due retries often waited for a worker, limit, pause or circuit breaker. Without those waits, the same "
-            "outages would use more attempts. Check any change with redrive simulate.",
+            "outages would use more attempts. Check any change with redrive policy simulate.",
         )
     if totals.expired_waiting:
         yield Caveat(

@@ -1,1 +1,1 @@
-"""Consistency checks behind ``redrive verify``."""
+"""Consistency checks behind ``redrive ledger verify``."""

@@ -75,7 +75,7 @@ class Checkpoint:
             raise InvalidInput(
                 "invalid audit checkpoint",
                 param="checkpoint",
-                hint="use the line printed by: redrive audit checkpoint",
+                hint="use the line printed by: redrive ledger audit checkpoint",
             ) from None
 
 
@@ -112,7 +112,9 @@ def read_checkpoints(text: str) -> list[Checkpoint]:
                 raise InvalidInput(f"line {number}: {exc.message}", param=exc.param, hint=exc.hint) from None
     if not checkpoints:
         raise InvalidInput(
-            "the input contains no checkpoint", param="checkpoint", hint="create one with: redrive audit checkpoint"
+            "the input contains no checkpoint",
+            param="checkpoint",
+            hint="create one with: redrive ledger audit checkpoint",
         )
     return checkpoints
 

@@ -1,4 +1,4 @@
-"""``redrive verify --repair-clock``: reset ledger time to the host clock and record that in the audit log."""
+"""``redrive ledger verify --repair-clock``: reset ledger time to the host clock and record that in the audit log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``redrive verify``: recompute every delivery's state from its history and compare it with the stored state.
+"""``redrive ledger verify``: recompute every delivery's state from its history and compare it with the stored state.
 
 The history consists of the delivery row (generation 0), later generations, attempts, transitions, dead letters, and the
 lease columns of the state row (``leased_by``, ``leased_until``, ``started_at``). Each chunk of deliveries is read in

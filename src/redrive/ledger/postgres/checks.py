@@ -205,9 +205,9 @@ def _check_functions(installed: install.InstalledFunctions | None, missing: list
     release = "an earlier release" if installed is None else f"redrive {installed.release}"
     if missing:
         return checks.failed(
-            "functions", f"installed by {release}, missing {', '.join(missing[:3])}", "run: redrive migrate"
+            "functions", f"installed by {release}, missing {', '.join(missing[:3])}", "run: redrive ledger migrate"
         )
-    return checks.warning("functions", f"installed by {release}", "run: redrive migrate")
+    return checks.warning("functions", f"installed by {release}", "run: redrive ledger migrate")
 
 
 def _check_privileges(missing: list[tuple[Any, ...]], schema: str, user: str) -> CheckResult:

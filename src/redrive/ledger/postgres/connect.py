@@ -393,7 +393,7 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
         return LedgerVersion(
             f"ledger {where} does not exist or has a different schema version: {_message(exc)}",
             param="ledger",
-            hint="run: redrive init, or redrive migrate",
+            hint="run: redrive init, or redrive ledger migrate",
         )
     if state == "":
         # libpq does not expose the SQLSTATE of a rejected connection.
@@ -431,5 +431,5 @@ def constraint_error(exc: BaseException, where: str) -> LedgerCorrupt | None:
         return None
     return LedgerCorrupt(
         f"ledger {where} rejected a change that violates an integrity constraint: {_message(exc)}",
-        hint="run: redrive verify",
+        hint="run: redrive ledger verify",
     )

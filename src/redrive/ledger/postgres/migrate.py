@@ -149,7 +149,7 @@ def _apply(
                 f"ledger {url.where}: user {server.user!r} cannot migrate the schema without being its owner",
                 param="ledger",
                 hint=f"run this as the owner of schema {url.schema}, or have an administrator run the output of: "
-                "redrive migrate --sql",
+                "redrive ledger migrate --sql",
             ) from exc
         raise
     return migrations_due
@@ -263,7 +263,7 @@ def check(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
             raise LedgerVersion(
                 f"ledger {url.where} lacks functions that this release needs: {', '.join(missing[:3])}",
                 param="ledger",
-                hint="run: redrive migrate",
+                hint="run: redrive ledger migrate",
             )
 
 
@@ -359,7 +359,7 @@ def _check_privileges(state: _SchemaState, url: PostgresUrl, server: ServerInfo)
         raise LedgerReadOnly(
             f"ledger {url.where}: user {server.user!r} lacks the privilege to create the ledger's schema or tables",
             param="ledger",
-            hint=f"have an administrator run: {grant}; or the output of: redrive migrate --sql",
+            hint=f"have an administrator run: {grant}; or the output of: redrive ledger migrate --sql",
         )
 
 
@@ -371,7 +371,7 @@ def _read_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
 def _pending_migrations(
     version: int, installed_functions: install.InstalledFunctions | None, *, finish: bool = False
 ) -> PendingMigrations:
-    """Return the migrations to apply now, and those that wait for ``redrive migrate --finish``.
+    """Return the migrations to apply now, and those that wait for ``redrive ledger migrate --finish``.
 
     If none is due but the SQL functions are outdated, a pseudo-migration stands for reinstalling them.
     """

@@ -318,7 +318,7 @@ class SqliteWriter:
         if is_ahead and not self._warned_of_skew:
             _log.warning(
                 "ledger time is %.0f s ahead of this host's clock; work may wait longer than it should. "
-                "If the host's clock is right, run: redrive verify --repair-clock",
+                "If the host's clock is right, run: redrive ledger verify --repair-clock",
                 self._clock.skew_us / 1e6,
             )
         self._warned_of_skew = is_ahead

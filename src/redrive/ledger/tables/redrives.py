@@ -186,7 +186,7 @@ def _check_id(redrive_id: str) -> str:
 
 def not_found_error(redrive_id: str) -> NotFound:
     """Build the error for a replay that does not exist or that the caller may not see."""
-    return NotFound(f"replay {redrive_id} not found", param="id", hint="to see all replays, run: redrive plan list")
+    return NotFound(f"replay {redrive_id} not found", param="id", hint="to see all replays, run: redrive replay list")
 
 
 def _first_or_raise(views: list[RedriveView], redrive_id: str) -> RedriveView:

@@ -121,6 +121,6 @@ def _wait_for_server_clock(source: RawTx, target: PsycopgTx) -> None:
     if skew_us > ALARM_US:
         raise Conflict(
             f"the SQLite ledger's time is {format_span(skew_us)} ahead of the PostgreSQL server's clock",
-            hint="nothing was copied; synchronize the clocks of both hosts, then run: redrive verify --repair-clock",
+            hint="nothing was copied; synchronize both hosts' clocks, then run: redrive ledger verify --repair-clock",
         )
     time.sleep(max(skew_us, 0) / SECOND)

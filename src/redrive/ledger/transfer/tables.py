@@ -102,7 +102,7 @@ def _copy_table(source: RawTx, target: PsycopgTx, table: str) -> Iterator[int]:
                     copy.write_row(tuple(compress(row, column_mask)))
         except (driver().DataError, driver().IntegrityError) as exc:
             problem = str(exc).splitlines()[0]  # later lines quote the row, which may contain a payload
-            hint = "nothing was copied, and the SQLite ledger is unchanged; to check it, run: redrive verify"
+            hint = "nothing was copied, and the SQLite ledger is unchanged; to check it, run: redrive ledger verify"
             raise LedgerError(f"PostgreSQL rejected a row of table {table}: {problem}", hint=hint) from None
         yield cursor.rowcount
 

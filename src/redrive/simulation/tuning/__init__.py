@@ -1,1 +1,1 @@
-"""The output of ``redrive tune``: tables, the policy change, an HTML report and a scenario to simulate."""
+"""The output of ``redrive policy tune``: tables, the policy change, an HTML report and a scenario to simulate."""

@@ -23,7 +23,7 @@ _MAX_ENTRIES: Final = 200
 _MIN_OUTAGE_FAILURES: Final = 10
 """This many deliveries that fail without a success between them are an outage."""
 _HEADER: Final = """\
-# Written by redrive tune. Results for other policies are counterfactual: they assume the same failures.
+# Written by redrive policy tune. Results for other policies are counterfactual: they assume the same failures.
 # Add a [workers] table with your fleet's count and slots. The default is one worker with 100 slots.
 description = "Arrivals and failures measured in a ledger."
 """

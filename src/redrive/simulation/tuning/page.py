@@ -1,4 +1,4 @@
-"""The HTML report of ``redrive tune``."""
+"""The HTML report of ``redrive policy tune``."""
 
 from __future__ import annotations
 
