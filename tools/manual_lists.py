@@ -55,6 +55,7 @@ AUDIT_DETAILS = {
     "limit.cleared limit.set": "Limit scope | The limits",
     "queue.import_stopped queue.imported": "`destination NAME` | The counts of each imported batch",
     "recovery.rules": "`recovery.rules` | The approval threshold",
+    "recovery.started": "Digest of the preview | The selection and counts",
     "redrive.approve redrive.done redrive.end redrive.halt redrive.plan redrive.rate redrive.reject redrive.resume "
     "redrive.start": "Replay ID | The digest, with the state, rate or result",
     "retention.purged": "`ledger` | Deleted counts, rules, duration, and open dead letters kept (`held`)",
