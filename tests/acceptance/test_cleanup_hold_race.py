@@ -176,9 +176,9 @@ TICKET_HOLDS = {
 }
 
 
+@pytest.mark.full
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize(("notes", "kills"), [(800, 1), pytest.param(8000, 4, marks=pytest.mark.full)])
-@pytest.mark.full_except("postgres-800-1")
 def test_legal_hold_placed_on_a_parent_during_a_sweep_protects_its_child_rows(
     shop: Shop, notes: int, kills: int
 ) -> None:

@@ -26,6 +26,7 @@ def contents(connection):
     return {table: set(connection.execute(query.format(sql.Identifier(table)))) for (table,) in tables}
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("application", ["airflow", "mastodon", "supabase"])
 def test_cleanup_policies_for_open_source_app_schemas_match_equivalent_sql_deletes(url, application, tmp_path):
     directory = APPLICATIONS / application

@@ -35,6 +35,7 @@ def test_simulate_docs_show_the_real_output_and_every_json_field() -> None:
     assert [field for field in fields if f"`{field}`" not in manual] == []
 
 
+@pytest.mark.full
 def test_simulation_html_report_is_self_contained_and_escapes_text() -> None:
     source = ok("simulate", "outage", "--print").out.replace("A receiver", "<script>x</script> 東京")
     Path("<i>.toml").write_text(source, encoding="utf-8")

@@ -127,6 +127,7 @@ def pids_of(folder: Path) -> set[int]:
     return set(map(int, path.read_text().split())) if path.exists() else set()
 
 
+@pytest.mark.full
 @pytest.mark.promise("worker-processes", "cli-commands")
 def test_worker_processes_split_the_jobs_and_exit_when_idle(folder: Path) -> None:
     for number in range(4):

@@ -60,9 +60,9 @@ def testbed(tmp_path: Path) -> Iterator[ConsoleRig]:
         yield rig
 
 
+@pytest.mark.full
 @pytest.mark.promise("console-recovery", "console-text")
 @pytest.mark.parametrize("input_mode", ["by clicks", "by keyboard", "without JavaScript"])
-@pytest.mark.full_except("by clicks")
 def test_operator_replays_dead_letters_end_to_end_in_a_browser(
     chromium: Browser, testbed: ConsoleRig, input_mode: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -210,6 +210,7 @@ def test_failed_django_task_is_retried_only_if_it_opts_in_to_retries(site: Site)
     site.verify()
 
 
+@pytest.mark.full
 @pytest.mark.promise("django-interrupted-tasks")
 def test_tasks_survive_a_connection_that_closes_while_they_run(site: Site) -> None:
     site.enqueue(*DJANGO_TASKS, "django_once", "django_holding", until="closed", failure="write")

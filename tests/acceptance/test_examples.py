@@ -16,6 +16,7 @@ COMMANDS = {
 }
 
 
+@pytest.mark.full
 @pytest.mark.promise("example-applications")
 @pytest.mark.parametrize(("name", "passed"), [("fastapi", "1 passed"), ("django", "Ran 1 test")])
 def test_an_example_applications_tests_pass(name: str, passed: str) -> None:
@@ -25,6 +26,7 @@ def test_an_example_applications_tests_pass(name: str, passed: str) -> None:
     assert passed in result.stdout + result.stderr
 
 
+@pytest.mark.full
 @pytest.mark.promise("example-applications")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 def test_saas_cleanup_example_deletes_its_expired_rows(kind: str, tmp_path: Path) -> None:

@@ -70,6 +70,7 @@ def test_operator_retries_a_backlog_through_the_console_behind_nginx(
         assert app.operations.verify().problems == ()
 
 
+@pytest.mark.full
 def test_operator_selects_rows_and_approves_a_replay_on_a_phone_screen(chromium: Browser, tmp_path: Path) -> None:
     with console_rig(tmp_path / "ledger.db") as rig, serve_console(rig) as address:
         rig.destination("crm")

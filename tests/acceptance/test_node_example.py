@@ -63,6 +63,7 @@ def decisions(process: subprocess.CompletedProcess[str]) -> tuple[bool, list[str
     return output["committed"], [row["decided"] for row in (output["job"], output["event"], *output["batch"])], output
 
 
+@pytest.mark.full
 @pytest.mark.promise("sql-node-example")
 def test_node_example_enqueues_jobs_idempotently_through_sql(example: Path, database: str) -> None:
     with Redrive(database) as app:

@@ -64,6 +64,7 @@ def test_deployment_docs_contain_the_tested_nginx_configuration() -> None:
     assert (EXAMPLES / "nginx.conf").read_text() in (EXAMPLES.parents[1] / "docs" / "deploy.md").read_text()
 
 
+@pytest.mark.full
 @pytest.mark.promise("deploy-examples")
 def test_redirects_links_and_cookies_use_the_public_url(site: Deployment, client: httpx2.Client, token: str) -> None:
     assert client.get(site.url).url == f"{site.url}/sign-in"

@@ -36,6 +36,7 @@ def report(ctx, job):
 """
 
 
+@pytest.mark.full
 @pytest.mark.promise("schedule-once")
 def test_a_job_runs_once_for_each_due_time_over_restarts(tmp_path: Path) -> None:
     clock, due_times = Clock(datetime(2026, 8, 21, 0, 30, tzinfo=UTC)), list[str]()

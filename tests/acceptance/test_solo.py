@@ -387,8 +387,8 @@ def test_paused_job_awaiting_a_subprocess_retry_blocks_neither_other_jobs_nor_wo
     assert execute(shop.url, "SELECT count(*) FROM {s}worker") == [(3 if children else 2,)], "it, a child, and the lost"
 
 
+@pytest.mark.full
 @pytest.mark.promise("solo-lane-is-wide")
-@pytest.mark.full_except("sqlite")
 def test_lost_workers_jobs_are_retried_in_parallel_child_processes(shop: Shop) -> None:
     """60 suspects of a quarter of a second each, one after the other, would take 15 s."""
     shop.enqueue([{"n": n, "s": 0.25} for n in range(60)])

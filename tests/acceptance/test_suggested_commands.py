@@ -128,6 +128,7 @@ class Operator:
                 self.read(html.unescape(re.sub(r"<[^>]+>", "", markup)))
 
 
+@pytest.mark.full
 def test_commands_suggested_during_an_incident_run_successfully(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

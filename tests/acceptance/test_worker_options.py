@@ -57,6 +57,7 @@ def events(folder):
     return (folder / "events").read_text().split()
 
 
+@pytest.mark.full
 def test_child_processes_inherit_the_handler_filter_and_report_crashes(app, tmp_path):
     app.enqueue("crash", key=1)
     excluded_job = app.enqueue("talk", key=1)

@@ -30,6 +30,7 @@ def move_transient_messages(rabbit: Rabbit, client: Client) -> None:
     assert client.send(letter.message) == ["delivered/ok"]
 
 
+@pytest.mark.full
 def test_non_persistent_messages_become_persistent_when_replayed_or_dead_lettered(rabbitmq_url: str) -> None:
     with closing(Rabbit(rabbitmq_url)) as rabbit, connect(rabbit.table()) as client:
         move_transient_messages(rabbit, client)

@@ -25,8 +25,8 @@ from redrive.recovery.preview import Selection
 BILLING = Selection(DeadLetterFilter(destination="billing"))
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("kind", ["rabbitmq", "sqs"])
-@pytest.mark.full_except("rabbitmq")
 def test_dead_letters_imported_by_an_older_version_are_replayed_only_to_a_verified_source_queue(
     request: pytest.FixtureRequest, tmp_path: Path, kind: str
 ) -> None:

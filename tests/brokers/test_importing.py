@@ -239,6 +239,7 @@ class Sqs:
         return self.client.receive_message(QueueUrl=self.url, **everything).get("Messages", [])
 
 
+@pytest.mark.full
 def test_sqs_message_at_the_attribute_limit_is_replayed_unchanged_and_tracked(sqs_url: str, app: Redrive) -> None:
     attributes = {f"n{number}": {"DataType": "Number.int", "StringValue": str(number)} for number in range(9)}
     attributes["raw"] = {"DataType": "Binary", "BinaryValue": b"\x00\xff"}
@@ -286,6 +287,7 @@ def test_a_celery_task_fails_again_and_succeeds_after_a_fix(
     assert rows == [("task-7", True, 0), ("task-7", True, 1)]
 
 
+@pytest.mark.full
 def test_a_bullmq_job_stays_in_the_failed_set_and_is_retried_in_place(app: Redrive, redis_url: str) -> None:
     table = {"kind": "bullmq", "url": redis_url, "queue": secrets.token_hex(4)}
     node_worker(table, 0)

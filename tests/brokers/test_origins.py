@@ -72,6 +72,7 @@ def spring(exchange: str, key: str) -> dict[str, str]:
     return {"x-original-exchange": exchange, "x-original-routingKey": key, "x-exception-message": "failed"}
 
 
+@pytest.mark.full
 def test_messages_in_a_shared_error_queue_are_replayed_to_the_source_queue_in_their_framework_headers(
     rabbit: Rabbit, app: Redrive
 ) -> None:

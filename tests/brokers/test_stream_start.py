@@ -61,6 +61,7 @@ def test_consumer_does_not_start_without_a_valid_stream_start_position(
     assert [group["name"] for group in stream.client.xinfo_groups(stream.queue)] == [b"legacy"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("start", "first"), [("beginning", 0), ("group:legacy", 3), ("end", 5)])
 def test_start_option_selects_the_first_stream_entry_to_consume(
     stream: Source, app: Redrive, start: str, first: int

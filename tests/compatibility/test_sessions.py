@@ -53,11 +53,11 @@ def test_cli_transcript_of_an_earlier_version_produces_the_same_output_on_sqlite
     check(release, tmp_path, f"sqlite:///{tmp_path}/shop.db")
 
 
+@pytest.mark.full
 @pytest.mark.promise("earlier-programs")
 @pytest.mark.parametrize(
     "release", [*RELEASES[1:3], *(pytest.param(version, marks=pytest.mark.full) for version in RELEASES[3:])]
 )
-@pytest.mark.full_except("0.3.0")
 def test_cli_transcript_of_an_earlier_version_produces_the_same_output_on_postgres(
     release: str, tmp_path: Path, database: str
 ) -> None:

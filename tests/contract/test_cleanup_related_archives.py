@@ -71,7 +71,7 @@ def test_legal_hold_protects_related_archives_that_use_another_tenant_column(rec
         assert kept_by_hold_on_note_1(app, records, sweeps[0]) == [100]
 
 
-@pytest.mark.full_except("postgres")
+@pytest.mark.full
 @pytest.mark.parametrize("swept_tables", [["authors"], ["authors", "lines"], ["authors", "notes"]], ids=str)
 def test_legal_hold_placed_after_archiving_protects_referenced_archived_rows(records, swept_tables):
     with records.app(**POLICIES) as app:
@@ -89,7 +89,7 @@ def test_legal_hold_protects_related_archived_rows_from_the_same_batch(swept):
         assert kept_by_hold_on_note_1(app, swept, run_sweep(app)) == [1, 2, 3]
 
 
-@pytest.mark.full_except("postgres")
+@pytest.mark.full
 @pytest.mark.parametrize("order", [["authors", "notes"], ["notes", "authors"]], ids=str)
 def test_nulled_foreign_keys_are_restored_whatever_the_order_of_restores(records, order):
     before = contents(records)

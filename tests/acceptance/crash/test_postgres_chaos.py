@@ -100,6 +100,7 @@ def start_workers(rig: Rig, count: int = 2, **options: Any) -> list[Process]:
 # The server.
 
 
+@pytest.mark.full
 @pytest.mark.promise("postgres-reconnects", "postgres-chaos")
 def test_deliveries_complete_despite_database_crash_restarts(server: PostgresServer, make_rig: MakeRig) -> None:
     rig = make_load_rig(make_rig)
