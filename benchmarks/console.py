@@ -7,6 +7,9 @@ letters then go into one plan, which is replayed halfway. Finally, 250,000 more 
 Each result is the median of seven requests. The exit status is 1 if a page or a single statement exceeds its threshold.
 
     python benchmarks/console.py [--scale 0.05] [--deliveries 1000000] [--dead 100000] [--only /destinations]
+
+With ``--data FOLDER``, the first run saves the filled database there, and later runs copy it instead of filling one.
+Its sizes are those of the first run. Delete the folder after an hour, when its deliveries in backoff become due.
 """
 
 from __future__ import annotations
@@ -15,6 +18,8 @@ import argparse
 import html
 import math
 import re
+import shutil
+import subprocess
 import sys
 import tempfile
 import time
@@ -29,12 +34,14 @@ import psycopg
 from console_pages import pages, search_pages
 from postgres_server import benchmark_server, has_statements
 from starlette.testclient import TestClient
+from tests.services.postgres import PostgresServer
 
 from redrive import Redrive
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 
+DATABASE = "console"
 TARGET_MS = 300
 STATEMENT_MS = 1_000
 SLOWEST = """
@@ -84,13 +91,14 @@ class PageTimer:
         """Print the median of seven requests; the last answer."""
         if self._server is not None:
             self._server.execute("SELECT pg_stat_statements_reset()")
-        times = []
+        times, cpu_times = [], []
         for _ in range(7):
-            started = time.monotonic()
+            started, cpu_started = time.monotonic(), time.process_time()
             response = self._browser.get(path)
+            cpu_times.append((time.process_time() - cpu_started) * 1000)
             times.append((time.monotonic() - started) * 1000)
             assert response.status_code == 200, path
-        self._report_time(name or path, median(times))
+        self._report_time(name or path, median(times), f"  ({median(cpu_times):.0f} ms of CPU in Python)")
         return response.text
 
     def once(self, path: str, name: str) -> None:
@@ -124,10 +132,10 @@ class PageTimer:
         assert response.status_code == 200, name
         return response.text
 
-    def _report_time(self, name: str, elapsed_ms: float) -> None:
+    def _report_time(self, name: str, elapsed_ms: float, note: str = "") -> None:
         is_too_slow = elapsed_ms > TARGET_MS
         self.slow += is_too_slow
-        print(f"{name:<42}{elapsed_ms:>6.0f} ms{'  over the bar' if is_too_slow else ''}", flush=True)
+        print(f"{name:<42}{elapsed_ms:>6.0f} ms{note}{'  over the bar' if is_too_slow else ''}", flush=True)
         self._record_slowest_statement()
 
     def _record_slowest_statement(self) -> None:
@@ -178,6 +186,28 @@ def outage(app: Redrive, timer: PageTimer, target: str, scale: float) -> None:
     timer.at("/pauses", "/pauses, with how many are in doubt")
 
 
+def prepare(server: PostgresServer, sizes: console_fill.Sizes, saved: Path | None) -> None:
+    """Fill the database, or restore it from the folder ``saved``. If that does not exist, save the database there."""
+    if saved is not None and saved.exists():
+        server.stop()
+        settings = (server.data / "postgresql.conf").read_text()  # names this server's socket folder
+        shutil.rmtree(server.data)
+        subprocess.run(["cp", "-a", saved, server.data], check=True)
+        (server.data / "postgresql.conf").write_text(settings)
+        server.start_again()
+        return
+    url = server.url(server.create_database(DATABASE))
+    growth_fill.prepare(url)
+    with Redrive(url) as app:
+        console_fill.fill(app, sizes)
+        growth_fill.settle(url)
+        console_fill.store_statistics(app)
+    if saved is not None:
+        server.stop()
+        subprocess.run(["cp", "-a", server.data, saved], check=True)
+        server.start_again()
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--deliveries", type=int, default=1_000_000)
@@ -186,6 +216,7 @@ def main() -> int:
     parser.add_argument("--tenants", type=int, default=10_000, help="tenants, each with one destination")
     parser.add_argument("--scale", type=float, default=1.0, help="multiply every size by this, for a smoke run")
     parser.add_argument("--only", help="time only the pages whose URL contains this text")
+    parser.add_argument("--data", type=Path, help="folder in which to save the filled database, or to reuse it from")
     args = parser.parse_args()
     sizes = console_fill.Sizes(
         *(math.ceil(size * args.scale) for size in (args.deliveries, args.dead, args.failing, args.tenants))
@@ -193,16 +224,17 @@ def main() -> int:
     if min(sizes) < 1 or sizes.deliveries <= sizes.dead + sizes.failing:
         parser.error("every size must be positive, and --deliveries must exceed --dead plus --failing")
     with tempfile.TemporaryDirectory() as folder, benchmark_server(Path(folder)) as server:
-        url = server.url(server.create_database())
-        growth_fill.prepare(url)
-        with Redrive(url, recovery={"approve_over": "never"}) as app:
-            target = console_fill.fill(app, sizes)
-            growth_fill.settle(url)
+        started = time.monotonic()
+        prepare(server, sizes, args.data)
+        print(f"{'preparing the ledger':<42}{time.monotonic() - started:>6.1f} s", flush=True)
+        with Redrive(server.url(DATABASE), recovery={"approve_over": "never"}) as app:
+            target = app.destinations.get("bank").destination_id
             timer = PageTimer(app)
             for name, path in (pages(app, target) | search_pages(app)).items():
                 if args.only is None or args.only in path:
                     timer.late(timer.at(path, name))
             if args.only is None:
+                timer.once("/recover?handler=mail", "preview: recover a handler")
                 timer.once("/bulk/discard?handler=bill", "preview: discard most dead letters")
                 redrives(app, timer)
                 outage(app, timer, target, args.scale)

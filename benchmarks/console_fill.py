@@ -1,11 +1,13 @@
 """Fill a PostgreSQL ledger with a multi-tenant workload: a day of successes, then three hours with failures.
 
-Rows are inserted set-based, as in ``growth_fill``. Tables that workers maintain, such as counters, stay empty.
+Rows are inserted set-based, as in ``growth_fill``. Of the tables that workers maintain, the failure snapshot, the
+failure streaks and the handler statistics are filled.
 """
 
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, Final, NamedTuple
@@ -16,7 +18,10 @@ from growth_fill import TEMPLATE
 from redrive import DestinationSettings, Redrive
 from redrive.domain import identity
 from redrive.domain.delivery import Disposition
-from redrive.domain.units import DAY, HOUR, SECOND
+from redrive.domain.histogram import build_histogram
+from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.insight.failures.snapshot import refresh_snapshot
+from redrive.ledger.tables.handler_periods import RETENTION_US, SHARDS
 from redrive.webhooks.saving import new_destination_id
 
 HANDLERS: Final = ("bill", "mail", *(f"job-{number:02}" for number in range(48)))
@@ -91,6 +96,16 @@ STREAKS: Final = """
     FROM redrive.attempt a JOIN redrive.delivery d USING (seq)
     WHERE a.outcome <> 'delivered' AND d.handler = 'webhook' GROUP BY d.destination
 """
+PERIODS: Final = f"""
+    INSERT INTO redrive.handler_period (minutes, start_at, handler, shard, succeeded, failed, timed, duration,
+                                        histogram, categories)
+    SELECT %(period)s::bigint / {MINUTE}, (redrive.clock_us() / %(period)s::bigint - n) * %(period)s::bigint, handler,
+           shard, 95, 2, 97, 97 * 53000, %(histogram)s::jsonb, '{{"handler_error": 2}}'
+    FROM generate_series(0, %(periods)s::integer - 1) AS n, unnest(%(handlers)s::text[]) AS handler,
+         generate_series(0, {SHARDS - 1}) AS shard
+    ORDER BY 2
+"""
+"""The most statistics that workers can store: every handler has attempts in every period and shard."""
 Flow = tuple[str, str, str]
 """A handler, a tenant and a destination."""
 
@@ -160,6 +175,20 @@ def fill(app: Redrive, sizes: Sizes) -> str:
         connection.execute(STREAKS)
         connection.execute(WORKER, (json.dumps([[handler, 1] for handler in ("webhook", TEMPLATE, *HANDLERS)]),))
     return bank
+
+
+def store_statistics(app: Redrive) -> None:
+    """Store the handler statistics and the failure snapshot. The snapshot stays valid, as if a worker renewed it."""
+    refresh_snapshot(app.ledger, threading.Event())
+    params = {
+        "handlers": ["webhook", *HANDLERS],
+        "histogram": json.dumps(build_histogram(range(5_000, 102_000, 1_000))),
+    }
+    with psycopg.connect(app.url, autocommit=True) as connection:
+        connection.execute("UPDATE redrive.failure_snapshot SET expires_at = expires_at + %s", (DAY,))
+        for period_us, kept_us in RETENTION_US.items():
+            connection.execute(PERIODS.encode(), params | {"period": period_us, "periods": kept_us // period_us})
+        connection.execute("VACUUM (ANALYZE) redrive.handler_period")
 
 
 def _add_destinations(url: str, original: str, tenants: Sequence[str]) -> list[Flow]:

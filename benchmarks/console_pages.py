@@ -19,6 +19,7 @@ def pages(app: Redrive, destination: str) -> dict[str, str]:
         *("/pauses", "/help", "/errors", "/deliveries?state=dead&error=KeyError"),
         "/deliveries?state=dead&location=shop/billing.py",
         *("/handlers", "/handlers?since=7d", "/handlers/bill", "/handlers/bill?since=7d"),
+        *("/handlers?since=3h", "/handlers/webhook", "/failures"),
     ]
     dead_id = app.operations.dead_letters(limit=1).items[0].delivery
     delivered_id = app.operations.search(DeliveryFilter(dispositions=[Disposition.DELIVERED]), limit=1).items[0].id
@@ -44,9 +45,14 @@ def search_pages(app: Redrive) -> dict[str, str]:
         ("/deliveries", "tenant:tenant-x"),
         ("/destinations", tenant),
         ("/destinations", "status:failing"),
+        ("/failures", "handler:mail"),
+        ("/failures", tenant),
         ("/audit", tenant),
     ]
     paths = ["/destinations?page=100", "/deliveries?state=waiting", "/resends/new", f"/?tenant={tenant}"]
+    failing = app.failures.list(limit=1_000).groups
+    paths += ["/failures?page=5", f"/tenants/unblock?tenant={tenant}"]
+    paths += [f"/destinations/{group.destination}" for group in failing if group.destination][:1]
     return {path: path for path in paths} | {
         f"{path[1:]}: {text}": f"{path}?search={quote(text)}" for path, text in searches
     }

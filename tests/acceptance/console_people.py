@@ -78,6 +78,15 @@ class PageDriver:
         with self.page.expect_navigation():
             self.page.keyboard.press("Enter")
 
+    def expand(self, text: str) -> None:
+        """Open the disclosure whose summary has this text."""
+        locator = self.page.locator("summary", has_text=text).first
+        if not self.keyboard:
+            locator.click()
+            return
+        self._tab_to(locator)
+        self.page.keyboard.press("Enter")
+
     def fill(self, name: str, text: str, within: str = "main") -> None:
         """Fill in a field inside the selector ``within``."""
         locator = self.page.locator(f"{within} [name={name}]")

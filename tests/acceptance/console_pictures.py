@@ -54,6 +54,7 @@ def simulate_incident(rig: ConsoleRig) -> None:
     for name, tenant in [("accounting", "harbour"), ("portal", "harbour"), ("bank", "oakfield"), ("crm", "marlow")]:
         rig.destination(name, tenant, secrets=(SigningSecret(f"env:{name.upper()}_SECRET"),))
     rig.desk.pass_time(16 * HOUR + 2 * MINUTE)
+    minutes = list[tuple[int, int]]()
     for step in range(36):
         refused = step >= 6
         count = 18 + step % 3 if not refused else 22 if step < 35 else 29
@@ -63,7 +64,9 @@ def simulate_incident(rig: ConsoleRig) -> None:
             rig.publish(1, "oakfield", "deposit.released")
         rig.work({"accounting": UNAUTHORISED if refused else OK, "bank": UNSURE if step % 2 else BUSY})
         rig.desk.pass_time(5 * MINUTE - 40 * SECOND // 1000)
+        minutes += [(count * (2 - refused) // 5, count * refused // 5)] * 5
     rig.desk.change("UPDATE @worker SET seen_at = ?", rig.desk.now)
+    rig.record_attempts("webhook", minutes)
 
 
 class Screenshots:
@@ -99,6 +102,7 @@ def recover(rig: ConsoleRig, album: Screenshots, ops_page: Page, approver_page: 
     ops, approver = PageDriver(ops_page, keyboard=False), PageDriver(approver_page, keyboard=False)
     ops_page.reload()
     album.take(ops_page, "index", "1-why")
+    ops.expand("Pause accounting")
     ops.press("Pause accounting")
     rig.desk.pass_time(6 * MINUTE)
     settings = {"tenant": "harbour", "actor": "ops@example.com", "reason": "the receiver issued a new one"}
@@ -108,10 +112,14 @@ def recover(rig: ConsoleRig, album: Screenshots, ops_page: Page, approver_page: 
     ops_page.goto(ops_page.url.partition("/destinations")[0].rstrip("/") + f"/destinations/{rig.ids['accounting']}")
     album.take(ops_page, "destination", "2-destination")
     ops.press("Resume accounting")
-    ops.press("Plan a replay", "link", "main")
+    ops.press("Overview", "link")
+    album.take(ops_page, "index-recovered", "3-recovered")
+    ops.press("Recover accounting", "link")
+    ops_page.wait_for_selector("#reason")
     ops.fill("reason", "new secret at accounting")
-    album.take(ops_page, "redrive-new", "3-plan")
-    ops.press("Request approval to replay 667")
+    album.take(ops_page, "recover", "3-plan")
+    ops.press("Recover")
+    ops_page.wait_for_selector("text=needs approval")
     rig.desk.pass_time(2 * MINUTE)
     approver.press("Replays", "link")
     approver.press("accounting, 667", "link")

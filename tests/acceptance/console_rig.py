@@ -21,8 +21,9 @@ from tests.contract.reads_support import BUSY, OK, REFUSED, UNSURE, LedgerHarnes
 from redrive import AddressPolicy, Policy, Redrive
 from redrive.console import Console
 from redrive.domain.actor import Role
+from redrive.domain.histogram import build_histogram
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
-from redrive.domain.units import HOUR, SECOND
+from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.tables.audit import append_audit
 from redrive.webhooks.settings import DestinationSettings
 
@@ -95,6 +96,18 @@ class ConsoleRig:
                 executor.submit(desk.end_all, closings).result()
             count += len(leases)
         return count
+
+    def record_attempts(self, handler: str, minutes: Sequence[tuple[int, int]]) -> None:
+        """Store a handler's statistics: the (succeeded, failed) attempts of each recent minute, oldest first."""
+        start_at = self.desk.now - self.desk.now % MINUTE - (len(minutes) - 1) * MINUTE
+        for index, (succeeded, failed) in enumerate(minutes):
+            count = succeeded + failed
+            histogram, categories = build_histogram([40_000] * count), {"handler_error": failed} if failed else {}
+            self.desk.change(
+                "INSERT INTO @handler_period VALUES (1, ?, ?, 0, ?, ?, ?, ?, ?, ?)",
+                *(start_at + index * MINUTE, handler, succeeded, failed, count, 40_000 * count),
+                *map(json.dumps, (histogram, categories)),
+            )
 
     def tested(self, name: str, actor: str) -> None:
         """Record a successful destination test without sending a request."""

@@ -230,10 +230,10 @@ def test_console_bulk_filter_treats_the_word_all_as_a_name_and_not_a_wildcard(te
     assert states(testbed, ids) == ["waiting", "cancelled"]
 
 
-def test_overview_offers_a_bulk_retry_only_while_deliveries_are_waiting(testbed: ConsoleRig) -> None:
+def test_overview_offers_recovery_of_waiting_and_dead_deliveries(testbed: ConsoleRig) -> None:
     testbed.publish(6)
-    for offered in (True, True, False):
+    for is_waiting in (True, True, False):
         testbed.desk.pass_time(HOUR)
         testbed.work(BUSY)
         page = testbed.browser().get("/").text
-        assert ("Pause crm" in page, "/bulk/retry" in page) == (True, offered)
+        assert ("Pause crm" in page, "/recover?" in page, "state=waiting" in page) == (True, True, is_waiting)

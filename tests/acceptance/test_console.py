@@ -110,9 +110,7 @@ def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
     ops, approver = testbed.browser("ops", Role.OPERATOR), testbed.browser("boss", Role.APPROVER)
 
     home = ops.get("/").text
-    assert mentions(visible(home), "accounting", "rejected", "08:01 UTC")
-    assert "401: it rejects our credentials" in visible(home)
-    assert mentions(visible(home), "replay? Yes", "fix")
+    assert mentions(visible(home), "accounting", "failing", "08:01 UTC", "rejects our credentials", "401")
     assert "Check the receiver’s credentials" in visible(home)
     destination = press(ops, home, "Pause accounting")
     assert "Paused since 08:01 UTC, until resumed" in visible(destination)
@@ -129,7 +127,7 @@ def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
     destination = ops.get(link(held, "Go to accounting")).text
     press(ops, destination, "Resume accounting", reason="the new secret works")
 
-    dead = ops.get(link(home, "25")).text  # the matrix's cell
+    dead = ops.get(link(home, "25")).text
     assert visible(dead).count("credential_refused") >= 25
     plan = ops.get(link(dead, "Plan a replay (25 dead)")).text
     assert mentions(visible(plan), "25 dead letters can", "accounting")
@@ -168,10 +166,9 @@ def test_failing_jobs_show_their_handler_and_error(testbed: ConsoleRig) -> None:
     testbed.work(RAISED)
     ops = testbed.browser()
     home = ops.get("/").text
-    assert "Every job has failed" in visible(home)
-    assert "Next step: fix job" in visible(home)
-    assert "Check for side effects first" in visible(home)
-    held = ops.get(link(home, "plan a replay")).text
+    assert "Handler job has been failing" in visible(home)
+    assert mentions(page_text(ops, link(home, "Recover")), "6 dead letters", "may have taken effect")
+    held = ops.get("/redrives/new?handler=job").text
     assert mentions(visible(held), "Next step", "side effects")
     assert mentions(visible(ops.get(link(held, "Include the 6")).text), "6 dead letters can", "jobs")
 
@@ -194,10 +191,9 @@ def test_overview_explains_why_due_deliveries_have_not_started(testbed: ConsoleR
     testbed.desk.pass_time(10 * 60 * SECOND)
     for user in users:
         page = user.get("/").text
-        assert mentions(visible(page), "1 delivery", "due", "10 min", "Tenant acme", "paused", "ada", "08:00:00")
-        assert "acme is paused by" not in visible(page), "the page itself says so"
+        assert mentions(visible(page), "Tenant acme", "stuck", "paused", "10 min")
         assert link(page, "View the oldest").startswith(f"/deliveries/{waiting_id}")
-    press(users[1], page, "Resume acme", reason="moved")
+    press(users[1], users[1].get(link(page.partition("<main")[2], "Resume")).text, "Resume acme", reason="moved")
     pages = [page_text(user, "/") for user in users]
     assert mentions(pages[0], "Due", "08:00:00 (10 min ago)", "first", "tenant acme")
     assert "is still queued." in pages[1], "what others do is not theirs to know"
@@ -222,14 +218,12 @@ def test_overview_includes_older_dead_letters(testbed: ConsoleRig) -> None:
     ops = testbed.browser()
     home = ops.get("/").text
     assert "No action needed" not in visible(home)
-    assert "To review: 6 dead letters" in visible(home)
-    assert mentions(visible(home), "Open dead letters 6", "none", "3 h")
-    assert page_text(ops, link(home, "View dead letters")).count("http_4xx") >= 6
+    assert mentions(visible(home), "bank", "recovered", "Open dead letters 6")
+    assert page_text(ops, link(home, "6")).count("http_4xx") >= 6
     testbed.publish(5)
     testbed.work(INVALID)
     home = ops.get("/").text
-    assert "Recent dead letters 5 deliveries" in visible(home)
-    assert mentions(page_text(ops, link(home, "Plan a replay")), "11 dead letters can", "bank")
+    assert "Recover 11 deliveries" in page_text(ops, link(home, "Recover"))
 
 
 def test_overview_tells_a_read_only_user_to_contact_an_operator(testbed: ConsoleRig) -> None:
@@ -237,25 +231,24 @@ def test_overview_tells_a_read_only_user_to_contact_an_operator(testbed: Console
     testbed.publish(6)
     testbed.work(UNAUTHORISED)
     page = page_text(testbed.browser("eve", Role.VIEWER), "/")
-    assert "portal has been rejected" in page
-    assert "Next step: contact an operator" in page
+    assert "portal has been failing" in page
+    assert "contact an operator" in page
     assert "No action needed" not in page
-    assert mentions(page, "--reason '", "401", "08:00 UTC' --tenant acme"), "other tenants may have a portal too"
+    assert "Recover portal" not in page
+    assert "Pause portal" not in page
 
 
-def test_overview_says_unknown_outcomes_were_not_counted_when_there_are_too_many_dead_letters(
+def test_destination_page_says_unknown_outcomes_were_not_counted_when_there_are_too_many_dead_letters(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     testbed.destination("portal")
     testbed.publish(6)
     testbed.work(UNSURE)
-    monkeypatch.setattr("redrive.insight.overview._MAX_INSPECTED", 5)
+    monkeypatch.setattr("redrive.insight.destination_survey._MAX_INSPECTED", 5)
     ops = testbed.browser()
-    page = ops.get("/").text
-    assert "Too many dead letters" in visible(page)
-    assert visible(page).count("not counted") == 2, "of the destination, and in all"
-    assert page_text(ops, link(page, "not counted")).count("unknown outcome") == 6
-    assert "possible effects not counted" in page_text(ops, f"/destinations/{testbed.ids['portal']}")
+    page = ops.get(f"/destinations/{testbed.ids['portal']}").text
+    assert "possible effects not counted" in visible(page)
+    assert page_text(ops, link(page, "possible effects")).count("unknown outcome") == 6
 
 
 def test_backlog_beyond_the_scan_limit_is_shown_as_not_counted_instead_of_empty(
@@ -274,7 +267,7 @@ def test_backlog_beyond_the_scan_limit_is_shown_as_not_counted_instead_of_empty(
     assert "portal acme healthy · 6+ not counted" in page_text(ops, "/destinations")
 
 
-def test_overview_groups_dead_letters_by_whether_they_may_have_taken_effect(testbed: ConsoleRig) -> None:
+def test_recovering_from_the_overview_leaves_out_dead_letters_that_took_effect(testbed: ConsoleRig) -> None:
     testbed.destination("bank")
     testbed.publish(5)
     testbed.work(UNAUTHORISED)
@@ -284,7 +277,7 @@ def test_overview_groups_dead_letters_by_whether_they_may_have_taken_effect(test
         late = "INSERT INTO @transition (seq, at, kind, generation, fence) VALUES (?, ?, 'evidence_delivered', 0, 1)"
         testbed.desk.change(late, seq, testbed.desk.now)
     ops = testbed.browser()
-    assert mentions(page_text(ops, "/"), "Yes for 3", "no effect", "bank", "1", "unknown", "No for 2", "took effect")
+    assert "Dead, to replay 3 Left out 2" in page_text(ops, link(ops.get("/").text, "Recover"))
 
 
 def test_expired_replay_page_links_to_a_new_plan_for_its_unsent_deliveries(testbed: ConsoleRig) -> None:
@@ -796,10 +789,8 @@ def test_resume_warns_about_unknown_outcomes(testbed: ConsoleRig) -> None:
     testbed.work(UNAUTHORISED)
     ops = testbed.browser("ops", Role.OPERATOR)
     home = ops.get("/").text
-    notice = "Pending retries 3 may have taken effect already, and will be retried automatically"
-    assert notice in visible(home)
     page = press(ops, home, "Pause bank")
-    assert mentions(page_text(ops, "/"), "3 may", "retried", "bank", "resumed")
+    assert mentions(page_text(ops, "/"), "bank", "paused", "3 queued deliveries may", "retried")
     warning = "3 queued deliveries may have taken effect already. They will be retried."
     assert warning in visible(page)
     assert warning in page_text(ops, "/pauses")
@@ -1163,9 +1154,9 @@ def test_destinations_with_the_same_name_are_distinguished(testbed: ConsoleRig) 
         assert ops.get(f"/deliveries?q=accounting&tenant={tenant}").url.path == f"/destinations/{destination_id}"
     page = ops.get("/deliveries?q=accounting&state=dead").text
     assert link(page, "accounting of tenant default") == f"/deliveries?destination={default_id}&state=dead"
-    assert "redrive pause --destination accounting --age stop" in page_text(ops, "/")
-    for path in ("/", f"/destinations/{default_id}/settings"):
-        assert "--tenant default" in page_text(ops, path), "the name alone would be refused as ambiguous"
+    assert "accounting of tenant default" in page_text(ops, "/")
+    settings = page_text(ops, f"/destinations/{default_id}/settings")
+    assert "--tenant default" in settings, "the name alone would be refused as ambiguous"
 
 
 @pytest.mark.promise("console-says-why")
@@ -1401,7 +1392,9 @@ def test_delivery_tabs_show_counts_and_the_time_filter_tells_dead_letter_time_fr
     ops = testbed.browser()
     assert "All Dead 4 Due 1 Waiting 4 Held 0 Running 0 Delivered Cancelled" in page_text(ops, "/deliveries")
     home = ops.get("/").text
-    assert re.findall(r"/deliveries/(dlv_\w+)", ops.get(link(home, "1")).text) == [due], "due now"
+    assert re.findall(r"/deliveries/(dlv_\w+)", ops.get(link(home.partition("Due now")[2], "1")).text) == [due], (
+        "due now"
+    )
     testbed.app.operations.pausing.hold(due, reason="wait", actor="ops")
     assert "Due 0 Waiting 4 Held 1" in page_text(ops, "/deliveries?tenant=acme")
     testbed.desk.pass_time(2 * HOUR)

@@ -55,7 +55,16 @@ class View(NamedTuple):
 
 
 VIEWS: Final = {
-    "overview": View("/", f"{FACT}, {ROW}"),
+    "overview": View("/"),
+    "overview-quiet": View("/?tenant=tenant-02", ".figs > div"),
+    "failures": View("/failures"),
+    "failures-no-match": View("/failures?handler=report", NO_DATA),
+    "unblock": View("/tenants/unblock?tenant=tenant-03", FACT),
+    "recover": View("/recover?destination={crm}", ".figs > div"),
+    "recover-empty": View("/recover", NO_DATA),
+    "recover-result": View("/recover/result?handler=mail&retried=12&replay={replayed}", ".figs > div"),
+    "handlers": View("/handlers"),
+    "handler": View("/handlers/mail", ".figs > div"),
     "deliveries": View("/deliveries"),
     "dead-letters": View("/deliveries?state=dead&handler=mail&error=KeyError&since=3h"),
     "waiting": View("/deliveries?state=waiting&destination={crm}"),
@@ -127,7 +136,15 @@ def seed(rig: ConsoleRig) -> None:
     ).id
     for scope in (Gate(GateKind.DESTINATION, rig.ids["hooks-00"]), Gate(GateKind.TENANT, "tenant-01")):
         rig.app.operations.pausing.pause(scope, reason="moving", actor="ann")
+    rig.app.limits.set(Gate(GateKind.TENANT, "tenant-03"), rate="1/h")
+    rig.publish(5, "tenant-03")
+    rig.work()
     rig.desk.pass_time(SECOND)
+    rig.tested("crm", "ann")
+    rig.desk.pass_time(60 * SECOND)
+    rig.desk.change("UPDATE @worker SET seen_at = ?", rig.desk.now)
+    rig.record_attempts("webhook", [(40 + minute % 7, 9 * (minute > 45)) for minute in range(60)])
+    rig.record_attempts("mail", [(12 + minute % 5, 4 * (minute > 55)) for minute in range(60)])
 
 
 @pytest.fixture(scope="module")

@@ -52,6 +52,8 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/redrives/{id}/end", {}, Role.OPERATOR),
     ("/redrives/{id}/decide", {"decision": "reject"}, Role.OPERATOR),
     ("/sweeps/{id}/confirm", {}, Role.ADMIN),
+    ("/tenants/limits", {"tenant": "acme", "concurrency": "5"}, Role.OPERATOR),
+    ("/tenants/pause", {"tenant": "acme"}, Role.OPERATOR),
 )
 """Each form's path, field values and required role."""
 LIMITS: Final[Mapping[str, Mapping[str, list[str]]]] = {

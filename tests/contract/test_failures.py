@@ -79,11 +79,11 @@ def link(page: str, text: str) -> str:
 def test_console_groups_dead_letters_by_failing_source_line_and_replays_one_group(scenario: ConsoleRig) -> None:
     ids = deploy(scenario, ORDERS, idempotent=True)
     browser = scenario.browser(role=Role.OPERATOR)
-    groups = browser.get(link(browser.get("/").text, "group by error")).text
+    groups = browser.get(link(browser.get("/deliveries?state=dead").text, "Group dead letters by error")).text
     assert BUG in groups
     assert BUG in browser.get(link(groups, "<time")).text
 
-    preview = browser.get(link(groups, "Replay this group")).text
+    preview = browser.get(link(groups, "Recover").replace("/recover", "/redrives/new")).text
     assert "processed twice" not in preview
     action = html.unescape(re.findall(r'action="(/redrives\?[^"]+)"', preview)[0])
     form = dict(re.findall(r'name="(seen-plan|rate|canary|halt|attempts)"[^>]* value="([^"]*)"', preview))
@@ -220,7 +220,7 @@ def test_missing_response_and_error_response_are_shown_as_different_duplicate_ri
         )
     assert scenario.app.plans.preview(Selection()).ambiguities == {"no_response": 1, "error_response": 2}
     browser = scenario.browser()
-    assert lost in browser.get(link(browser.get("/").text, "1 with an unknown")).text
+    assert lost in browser.get("/deliveries?state=dead&doubt=1&response_lost=1").text
     assert "2 with an error response" in browser.get(f"/destinations/{scenario.ids['crm']}").text
     preview = browser.get("/redrives/new?tenant=acme").text
     assert "1 may be processed twice" in preview

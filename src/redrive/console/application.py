@@ -27,6 +27,7 @@ from redrive.console.pages import (
     delivery,
     destinations,
     errors,
+    failures,
     handlers,
     home,
     legend,
@@ -40,6 +41,7 @@ from redrive.console.pages import (
     resend,
     settings,
     sweeps,
+    tenants,
     workers,
 )
 from redrive.console.request_context import SEEN_FIELD_PREFIX, THEME_COOKIE, THEMES, RequestContext, UserContext, assets
@@ -78,6 +80,7 @@ PAGES: Final[Mapping[str, Page]] = {
     "/destinations/{id:path}/remove": removal.show,
     "/destinations/{id:path}": destinations.show,
     "/errors": errors.list_error_groups,
+    "/failures": failures.list_failures,
     "/handlers": handlers.list_handlers,
     "/handlers/{id:path}": handlers.show,
     "/help": legend.show,
@@ -92,6 +95,7 @@ PAGES: Final[Mapping[str, Page]] = {
     "/resends/new": resend.new,
     "/sweeps": sweeps.list_sweeps,
     "/sweeps/{id}": sweeps.show,
+    "/tenants/unblock": tenants.show_unblock,
     "/queues": queues.list_queues,
     "/workers": workers.list_workers,
 }
@@ -131,6 +135,8 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/redrives/{id}/end": Action(redrive.end, redrive.show, "end a replay"),
     "/resends": Action(resend.create, resend.new, "resend events"),
     "/sweeps/{id}/confirm": Action(sweeps.confirm, sweeps.show, "confirm a sweep"),
+    "/tenants/limits": Action(tenants.set_limit, tenants.show_unblock, "change the limits of a tenant"),
+    "/tenants/pause": Action(tenants.pause, failures.list_failures, "pause a tenant"),
 }
 
 
@@ -147,7 +153,7 @@ EVENT_SCOPED_VIEWS: Final[frozenset[Page]] = frozenset(
             delivery.cancel,
         ),
         *(recover.show_preview, recover.confirm, recover.show_result),
-        *(delivery.payload, delivery.result, errors.list_error_groups),
+        *(delivery.payload, delivery.result, errors.list_error_groups, failures.list_failures),
         *(bulk.choose, bulk.preview_retry, bulk.retry, bulk.preview_cancel, bulk.cancel),
         *(bulk.preview_discard, bulk.discard, bulk.approve_discard, correction.show, correction.submit),
         *(

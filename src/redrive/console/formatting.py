@@ -200,7 +200,6 @@ FILTERS: Final = {
     "span": format_duration,
     "quoted": shell_quote,
     "sentence": capitalize_first,
-    "attr_or": lambda counts, name: counts.get(name, 0),
     "pair": lambda value: (value, value),
     "without": lambda query, name: {key: value for key, value in query.items() if key != name},
 }

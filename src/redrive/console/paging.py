@@ -25,15 +25,29 @@ class ListPage(Generic[T]):
     next_url: str | None
 
 
+def page_number(visit: UserContext) -> int:
+    """Return the ``page`` parameter."""
+    return max(1, parse_whole_number(visit.param("page") or "1", "page", _MAX_PAGE))
+
+
+def _offset(visit: UserContext, total: int) -> int:
+    return min(page_number(visit) - 1, max(0, total - 1) // PAGE_SIZE) * PAGE_SIZE
+
+
 def paginate(visit: UserContext, path: str, query: Mapping[str, str], rows: Sequence[T]) -> ListPage[T]:
     """Return the rows that the ``page`` parameter selects, or the last page if the list has become shorter."""
-    last = max(1, -(-len(rows) // PAGE_SIZE))
-    number = max(1, min(parse_whole_number(visit.param("page") or "1", "page", _MAX_PAGE), last))
-    offset = (number - 1) * PAGE_SIZE
+    offset = _offset(visit, len(rows))
+    return page_of(visit, path, query, rows[offset : offset + PAGE_SIZE], len(rows))
+
+
+def page_of(visit: UserContext, path: str, query: Mapping[str, str], rows: Sequence[T], total: int) -> ListPage[T]:
+    """Add the position and links to rows that are already the requested page of ``total`` rows."""
+    offset = _offset(visit, total)
+    number = offset // PAGE_SIZE + 1
     return ListPage(
-        rows[offset : offset + PAGE_SIZE],
+        rows,
         offset,
-        len(rows),
+        total,
         previous_url=visit.href(path, **query, page=number - 1) if number > 1 else None,
-        next_url=visit.href(path, **query, page=number + 1) if number < last else None,
+        next_url=visit.href(path, **query, page=number + 1) if offset + PAGE_SIZE < total else None,
     )

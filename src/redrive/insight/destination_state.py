@@ -2,18 +2,54 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+import enum
+from typing import Final, NamedTuple
 
 from redrive.insight.destination_health import ResponseSummary
 from redrive.insight.failures.records import DestinationFailures, FailureState
 from redrive.insight.situation import HealthLevel
 from redrive.ledger.records import PauseView
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 
 Health = tuple[HealthLevel, int | None, int | None, str | None]
 """A health level, its start and end times, and its reason."""
+HEALTHY: Final[Health] = (HealthLevel.WORKS, None, None, None)
+
+
+class DestinationStatus(enum.StrEnum):
+    """The status under which a destination is listed. Unlike the health level, it considers the backlog."""
+
+    FAILING = "failing"
+    RATE_LIMITED = "rate_limited"
+    PAUSED = "paused"
+    DISABLED = "disabled"
+    RETRYING = "retrying"
+    """The destination is not failing, but has deliveries in backoff."""
+    UNASSESSED = "unassessed"
+    HEALTHY = "healthy"
+
+
+_LEVEL_STATUSES: Final = {
+    HealthLevel.FAILS: DestinationStatus.FAILING,
+    HealthLevel.BREAKER: DestinationStatus.FAILING,
+    HealthLevel.DISABLED: DestinationStatus.DISABLED,
+    HealthLevel.PAUSED: DestinationStatus.PAUSED,
+    HealthLevel.BLOCKED: DestinationStatus.RATE_LIMITED,
+}
+
+
+class RegisteredDestination(NamedTuple):
+    """A destination without its settings: a row of ``overview_destinations``."""
+
+    destination_id: str
+    tenant: str
+    name: str
+    enabled: int
+    updated_at: int
+    disabled_at: int | None
+    disabled_why: str | None
+    probe_at: int | None
 
 
 class DestinationBlock(NamedTuple):
@@ -27,6 +63,17 @@ class DestinationBlock(NamedTuple):
     blocked_why: str | None
 
 
+def read_destinations(tx: Tx, tenant: str | None, only: str | None) -> dict[str, RegisteredDestination]:
+    """Return the registered destinations of one tenant or of all by ID. With ``only``, return at most that one."""
+    if only is not None:
+        rows = [row for row in tx.rows(sql("overview_destination"), (only,)) if tenant in (None, row[1])]
+    elif tenant is not None:
+        rows = list(tx.rows(sql("overview_destinations_tenant"), (tenant,)))
+    else:
+        rows = list(tx.rows(sql("overview_destinations")))
+    return {row[0]: RegisteredDestination._make(row) for row in rows}
+
+
 def read_blocks(tx: Tx, now: int, tenant: str | None) -> dict[str, DestinationBlock]:
     """Return the blocks of all destinations, or of a tenant's registered ones."""
     if tenant is None:
@@ -38,7 +85,7 @@ def read_blocks(tx: Tx, now: int, tenant: str | None) -> dict[str, DestinationBl
 
 def classify_health(
     now: int,
-    row: DestinationRow | None,
+    row: RegisteredDestination | None,
     pause: PauseView | None,
     block: DestinationBlock | None,
     failed: DestinationFailures | None,
@@ -54,7 +101,16 @@ def classify_health(
         return HealthLevel.FAILS, failed.since_at, None, None
     if block is not None and block.blocked_until_at > now:
         return HealthLevel.BLOCKED, block.blocked_at, block.blocked_until_at, block.blocked_why
-    return HealthLevel.WORKS, None, None, None
+    return HEALTHY
+
+
+def classify_status(level: HealthLevel, backoff: int, *, assessed: bool) -> DestinationStatus:
+    """Return a destination's status. It is healthy only if it was assessed and has no delivery in backoff."""
+    if level:
+        return _LEVEL_STATUSES[level]
+    if backoff:
+        return DestinationStatus.RETRYING
+    return DestinationStatus.HEALTHY if assessed else DestinationStatus.UNASSESSED
 
 
 def summarize_failures(failed: DestinationFailures) -> ResponseSummary:

@@ -6,20 +6,18 @@ All queries are bounded and use one snapshot. If a tenant is given, other tenant
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
-from operator import itemgetter
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import GateKind
-from redrive.domain.handlers import WEBHOOK
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
-from redrive.insight.destination_state import Health, classify_health, read_blocks, summarize_failures
+from redrive.insight.destination_state import DestinationStatus
+from redrive.insight.destination_survey import MAX_SAMPLED, DestinationSurvey
 from redrive.insight.failures.records import FailureState
-from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.situation import (
     DestinationSummary,
     FailingDestination,
@@ -30,29 +28,33 @@ from redrive.insight.situation import (
 )
 from redrive.insight.stuck import STUCK_AFTER_US, find_stuck_delivery, handlers_without_worker
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import pauses
-from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.records import NONE, Count, DeadLetterCount, PauseView
+from redrive.ledger.records import NONE, Count, PauseView
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import fleet, load
+from redrive.ledger.stats.failures import recent_successes
 from redrive.ledger.stats.load import WaitCondition
-from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tables import redrives
 from redrive.ledger.tx import Tx
 
-_SAMPLE: Final = 50
-"""Number of newest deliveries sampled for a destination's attempt duration and last success."""
 _HISTORY: Final = 3_000
 """Number of deliveries sampled for a history chart."""
-_MAX_SAMPLED: Final = 50
-"""Number of destinations, worst first, whose attempts are sampled. Health does not depend on the sample."""
 _MAX_FAILURES: Final = 50
 """Number of failure groups in a summary."""
-_MAX_INSPECTED: Final = 5_000
-"""Above this many dead letters, unknown outcomes are not counted, because each dead letter must be inspected."""
 _MAX_COUNT: Final = 10_000
 """Cap on the count of dead letters older than the time window."""
 _ALL_TIME: Final = 0
+
+
+class DestinationPage(NamedTuple):
+    """One page of a search for destinations."""
+
+    rows: Sequence[DestinationSummary]
+    total: int
+    """Number of matches on all pages."""
+    all_counts: Counter[DestinationStatus]
+    """Number of destinations with each status, whether or not they match."""
+    match_counts: Counter[DestinationStatus]
+    """The same for the destinations that match the words."""
 
 
 class Overview:
@@ -61,16 +63,19 @@ class Overview:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    def system_summary(self, window_us: int, *, tenant: str | None = None, limit: int | None = None) -> SystemSummary:
+    def system_summary(
+        self, window_us: int | None, *, tenant: str | None = None, limit: int | None = None
+    ) -> SystemSummary:
         """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds.
 
-        ``limit`` is the maximum number of destinations in ``standings``.
+        If ``window_us`` is None, all open dead letters are counted, which is faster. ``limit`` is the maximum number of
+        destinations in ``standings``.
         """
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> SystemSummary:
             now = ledger_now(tx, estimate)
-            return _Snapshot(tx, now, tenant, now - window_us).system_summary(limit)
+            return _Snapshot(tx, now, tenant, _ALL_TIME if window_us is None else now - window_us).system_summary(limit)
 
         return self._ledger.read_sync(query)
 
@@ -97,6 +102,41 @@ class Overview:
             snapshot = _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
             destination_ids = snapshot.known if only is None else [only]
             return tuple(snapshot.summarize(snapshot.rank(destination_ids)))
+
+        return self._ledger.read_sync(query)
+
+    def search_destinations(
+        self,
+        *,
+        tenant: str | None,
+        words: Sequence[str],
+        statuses: Collection[DestinationStatus],
+        page: int,
+        page_size: int,
+    ) -> DestinationPage:
+        """Return one page of the named destinations, worst first.
+
+        Args:
+            tenant: Search only this tenant's destinations.
+            words: Case-folded words that the name or tenant must contain.
+            statuses: Statuses to list.
+            page: Page number, from 1. A number beyond the end selects the last page.
+            page_size: Number of destinations on a page.
+        """
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> DestinationPage:
+            survey = DestinationSurvey(tx, ledger_now(tx, estimate), tenant, _ALL_TIME)
+            ranked = [(standing, survey.status(standing)) for standing in survey.rank(survey.known - {""})]
+            matches = [pair for pair in ranked if pair[0].has_words(words)] if words else ranked
+            listed = [standing for standing, status in matches if status in statuses]
+            offset = max(0, min(page - 1, (len(listed) - 1) // page_size)) * page_size
+            return DestinationPage(
+                survey.summarize(listed[offset : offset + page_size]),
+                len(listed),
+                Counter(status for _, status in ranked),
+                Counter(status for _, status in matches),
+            )
 
         return self._ledger.read_sync(query)
 
@@ -145,86 +185,8 @@ class Overview:
         return self._ledger.read_sync(query)
 
 
-class _Standing(NamedTuple):
-    """A destination's place in the ranking. This is cheaper to build than its summary."""
-
-    order: tuple[int, int, str]
-    destination: str
-    health: Health
-    waiting: int
-    has_problem: bool
-
-
-class _Effects(NamedTuple):
-    """Dead letters by destination that may have taken effect, that did, and that only received error responses."""
-
-    unknown: Counter[str]
-    applied: Counter[str]
-    error_responses: Counter[str]
-
-
-class _Snapshot:
-    def __init__(self, tx: Tx, now: int, tenant: str | None, since: int, only: str | None = None) -> None:
-        """Read the destinations, failures, pauses and delivery counts that the overview page is computed from."""
-        from redrive.ledger.queries import search
-
-        self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
-        self.rows = {row.destination_id: row for row in destinations_table.list_destinations(tx, tenant)}
-        """The registered destinations, by ID."""
-        self.blocks = read_blocks(tx, now, tenant)
-        self.pauses = pauses.list_active(tx, now)
-        self.paused = {pause.name: pause for pause in self.pauses if pause.kind == GateKind.DESTINATION.label}
-        self.failures = CurrentFailures(tx, now, tenant)
-        self.failed, self.is_assessed = self.failures.destinations()
-        """The failed backlog by destination, and whether all of it was examined."""
-        self.stored_assessed = False
-        """Whether a worker's snapshot completes ``failed`` for the tenant's registered destinations."""
-        if not self.is_assessed and tenant is not None and (stored := self.failures.stored_destinations()):
-            self.failed = self.failed | {name: failed for name, failed in stored[0].items() if name in self.rows}
-            self.stored_assessed = stored[1]
-        owner_tenant = self.rows[only].tenant if only in self.rows else tenant
-        self.live, self.is_truncated = self._count_all() if owner_tenant is None else self._count_tenant(owner_tenant)
-        """The (waiting, running) counts by destination, and whether counting stopped early."""
-        prefer_index_scans(tx)
-        self.dead: dict[str, dict[str, int]] = {}
-        """Dead letter counts by destination and failure category."""
-        self.newest: dict[str, int] = {}
-        """The time of each destination's newest dead letter."""
-        self.dead_letter_filter = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
-        self.dead_count = 0
-        for group in search.count_dead(tx, self.dead_letter_filter):
-            self.dead_count += group.count
-            by_category = self.dead.setdefault(group.destination, {})
-            by_category[group.category] = by_category.get(group.category, 0) + group.count
-            self.newest[group.destination] = max(self.newest.get(group.destination, 0), group.newest_at)
-
-    def _count_all(self) -> tuple[dict[str, tuple[int, int]], bool]:
-        """Count waiting and running deliveries per destination, and report whether the counts were truncated."""
-        prefer_index_scans(self.tx)
-        counts = {
-            destination: (waiting, running)
-            for destination, waiting, running in self.tx.rows(sql("overview_live"), (load.MAX_SCANNED + 1,))
-        }
-        return counts, sum(map(sum, counts.values())) > load.MAX_SCANNED
-
-    def _count_tenant(self, tenant: str) -> tuple[dict[str, tuple[int, int]], bool]:
-        """Count one tenant's waiting and running deliveries per destination, and report whether truncated."""
-        counts: dict[str, tuple[int, int]] = {}
-        is_truncated = False
-        for destination, groups in load.group_unfinished_by_destination(self.tx, self.now, tenant).items():
-            running = sum(
-                groups[kind].count.count for kind in (WaitCondition.RUNNING, WaitCondition.LOST) if kind in groups
-            )
-            counts[destination] = (sum(group.count.count for group in groups.values()) - running, running)
-            is_truncated |= any(group.count.more for group in groups.values())
-        return counts, is_truncated
-
-    @property
-    def known(self) -> set[str]:
-        """Destinations that are registered or have dead or unfinished deliveries."""
-        registered = {dst_id for dst_id, row in self.rows.items() if not row.removed}
-        in_backoff = {dst_id for dst_id, failed in self.failed.items() if failed.waiting}
-        return registered | in_backoff | self.dead.keys() | self.live.keys()
+class _Snapshot(DestinationSurvey):
+    """The destinations, with the backlog, workers and pauses that the overall status depends on."""
 
     def system_summary(self, limit: int | None) -> SystemSummary:
         """Build the overview page's summary of the backlog, workers, pauses and unhealthy destinations."""
@@ -234,12 +196,15 @@ class _Snapshot:
         listed = [standing for standing in ranked if standing.has_problem][:limit]
         others = [standing for standing in ranked if not standing.has_problem]
         # Healthy destinations fill the rest of the sample, which gives the time of the last success.
-        destination_summaries = self.summarize(listed + others[: max(0, _MAX_SAMPLED - len(listed))])
+        sample_size = min(limit or MAX_SAMPLED, MAX_SAMPLED)
+        destination_summaries = self.summarize(listed + others[: max(0, sample_size - len(listed))])
         success_times = [
             health.answers.succeeded_at
             for health in destination_summaries
             if health.answers and health.answers.succeeded_at
         ]
+        if len(ranked) > sample_size:
+            success_times += [success.at for success in recent_successes(self.tx, self.tenant)]
         live_workers = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.MAX_WORKERS))
         heartbeat_times = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.MAX_WORKERS))]
         global_pause = next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None)
@@ -336,94 +301,6 @@ class _Snapshot:
         oldest_at = min((group.at for group in due_groups), default=None)
         has_deliveries = bool(self.tx.rows(sql("why_known"), (self.tenant,))[0][1])
         return count, False, None if oldest_at is None else self.now - oldest_at, running, has_deliveries, ()
-
-    def rank(self, destination_ids: Iterable[str]) -> list[_Standing]:
-        """Classify destinations and order them by health level, then by dead letters plus waiting deliveries."""
-        standings = []
-        for destination in destination_ids:
-            row, failed = self.rows.get(destination), self.failed.get(destination)
-            is_shared = self.tenant is not None and row is None  # so only the tenant's own failures are shown
-            pause = None if is_shared else self.paused.get(destination)
-            health = classify_health(self.now, row, pause, self.blocks.get(destination), failed)
-            backoff, waiting = 0 if failed is None else failed.waiting, self.live.get(destination, (0,))[0]
-            waiting = max(waiting, backoff) if self.is_truncated else waiting
-            dead = sum(self.dead[destination].values()) if destination in self.dead else 0
-            # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
-            order = (-min(health[0], HealthLevel.BREAKER), -dead - waiting, destination if row is None else row.name)
-            standings.append(_Standing(order, destination, health, waiting, bool(health[0] or dead or backoff)))
-        standings.sort(key=itemgetter(0))
-        return standings
-
-    def summarize(self, standings: Sequence[_Standing]) -> list[DestinationSummary]:
-        """Build the summaries of ranked destinations, with counts of the dead letters that took effect or may have."""
-        effects = self._count_effects()
-        summaries = [self._summarize_destination(standing, effects) for standing in standings]
-        return [*map(self._add_sample, summaries[:_MAX_SAMPLED]), *summaries[_MAX_SAMPLED:]]
-
-    def _count_effects(self) -> _Effects | None:
-        from redrive.ledger.queries import search
-
-        if self.dead_count > _MAX_INSPECTED:
-            return None
-        unknown = _sum_by_destination(search.count_dead(self.tx, replace(self.dead_letter_filter, ambiguous=True)))
-        applied = _sum_by_destination(search.count_dead(self.tx, self.dead_letter_filter, applied=True))
-        error_filter = replace(self.dead_letter_filter, handler=WEBHOOK, ambiguous=True, response_lost=False)
-        return _Effects(
-            unknown, applied, _sum_by_destination(search.count_dead(self.tx, error_filter) if unknown else ())
-        )
-
-    def _summarize_destination(self, standing: _Standing, effects: _Effects | None) -> DestinationSummary:
-        destination, (status, since, until, reason) = standing.destination, standing.health
-        row, failed = self.rows.get(destination), self.failed.get(destination)
-        return DestinationSummary(
-            destination=destination,
-            name=row.name if row is not None else destination,
-            tenant=None if row is None else row.tenant,
-            does=status,
-            since_at=since,
-            until_at=until,
-            why=reason,
-            changed_at=None if row is None else row.updated_at,
-            answers=None if failed is None else summarize_failures(failed),
-            waits=standing.waiting,
-            running=self.live.get(destination, (0, 0))[1],
-            more=self.is_truncated,
-            dead=self.dead.get(destination, {}),
-            newest_dead_at=self.newest.get(destination),
-            tested_at=None if failed is None else failed.tested_at,
-            in_doubt=None if effects is None else effects.unknown.get(destination, 0),
-            applied=0 if effects is None else effects.applied.get(destination, 0),
-            error_responses=0 if effects is None else effects.error_responses.get(destination, 0),
-            failure_state=None if failed is None else failed.state,
-            backoff=0 if failed is None else failed.waiting,
-            partial=failed is not None and failed.partial,
-            assessed=self.is_assessed or (self.stored_assessed and row is not None),
-        )
-
-    def _add_sample(self, health: DestinationSummary) -> DestinationSummary:
-        """Add the duration, last success and workers of a destination's recent attempts to its summary."""
-        if self.tenant is not None and health.tenant is None:  # tenants can share an unregistered destination
-            return health
-        attempts = destination_health.recent_attempts(self.tx, health.destination, _SAMPLE, 0)
-        sample = destination_health.summarize_attempts(attempts)
-        if health.answers is None:
-            return replace(health, answers=replace(sample, failing_since_at=None))
-        succeeded_at = sample.succeeded_at or (None if health.tenant is None else health.answers.succeeded_at)
-        responses = replace(
-            health.answers,
-            looked=sample.looked,
-            workers=sample.workers,
-            succeeded_at=succeeded_at,
-            most_us=sample.most_us,
-        )
-        return replace(health, answers=responses)
-
-
-def _sum_by_destination(counts: Iterable[DeadLetterCount]) -> Counter[str]:
-    totals = Counter[str]()
-    for group in counts:
-        totals[group.destination] += group.count
-    return totals
 
 
 def _main_cause(summary: SystemSummary, *, has_deliveries: bool) -> OverallStatus:

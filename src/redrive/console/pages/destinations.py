@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
 from redrive.console.charts import StepChart, build_bar_chart, build_duration_chart, build_step_chart
+from redrive.console.failure_table import destination_failures
 from redrive.console.formatting import (
     capitalize_first,
     clock,
@@ -26,7 +27,7 @@ from redrive.console.pages.home import (
     status_badge,
     suggest_pause_reason,
 )
-from redrive.console.paging import paginate
+from redrive.console.paging import PAGE_SIZE, page_number, page_of
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
@@ -34,11 +35,13 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import InvalidInput, NotFound
+from redrive.insight.destination_state import DestinationStatus
 from redrive.insight.overview import Overview
 from redrive.insight.situation import DestinationSummary, HealthLevel
 from redrive.insight.tuning.advice import Advice, advise
 from redrive.insight.tuning.history import read_histories
 from redrive.insight.tuning.recovery import RecoveryEstimate
+from redrive.ledger.limits import gates
 from redrive.ledger.limits.gates import ADAPTIVE, OPERATOR, GateView
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.stats.attempt_history import HistoryFilter
@@ -49,19 +52,27 @@ from redrive.webhooks.url import parse_url
 
 _WINDOW_US: Final = 3 * 3_600_000_000
 _HISTORY_ROWS: Final = 12
-_STATUS_LEVELS: Final = {
-    "failing": (HealthLevel.FAILS, HealthLevel.BREAKER),
-    "blocked": (HealthLevel.DISABLED, HealthLevel.PAUSED, HealthLevel.BLOCKED),
-    "healthy": (HealthLevel.WORKS,),
-    "paused": (HealthLevel.PAUSED,),
-    "disabled": (HealthLevel.DISABLED,),
+_STATUS_FILTERS: Final = {
+    "failing": (DestinationStatus.FAILING,),
+    "blocked": (DestinationStatus.DISABLED, DestinationStatus.PAUSED, DestinationStatus.RATE_LIMITED),
+    "retrying": (DestinationStatus.RETRYING,),
+    "unassessed": (DestinationStatus.UNASSESSED,),
+    "healthy": (DestinationStatus.HEALTHY,),
+    "paused": (DestinationStatus.PAUSED,),
+    "disabled": (DestinationStatus.DISABLED,),
+}
+_HEADLINE_WORDS: Final = {
+    "failing": "failing",
+    "blocked": "blocked",
+    "retrying": "retrying",
+    "unassessed": "not assessed",
 }
 SEARCH: Final = Search(
     "Destinations",
     "destinations",
     (
         SearchKey("tenant", "the tenant that owns the destination"),
-        SearchKey("status", "failing, blocked, healthy, paused or disabled", choices=tuple(_STATUS_LEVELS)),
+        SearchKey("status", ", ".join(_STATUS_FILTERS), choices=tuple(_STATUS_FILTERS)),
     ),
     example="orders tenant:acme status:failing",
     text_help="part of a destination’s name or tenant",
@@ -91,50 +102,43 @@ class RecoveryPanel(NamedTuple):
 def list_destinations(visit: UserContext) -> Response:
     """List the matching destinations, least healthy first, under a count of failing and blocked ones."""
     query, status = SEARCH.params(visit), visit.param("status")
-    if status is not None and status not in _STATUS_LEVELS:
-        raise InvalidInput(f"status must be one of: {', '.join(_STATUS_LEVELS)}", param="status")
-    words = query.get("q", "").casefold().split()
-    destinations = [
-        health for health in Overview(visit.app.ledger).destinations(tenant=visit.tenant) if health.destination
-    ]
-    matches = [health for health in destinations if _has_words(health, words)] if words else destinations
-    status_counts = _count_by_status(matches)
-    if status is not None:
-        matches = [health for health in matches if health.does in _STATUS_LEVELS[status]]
+    if status is not None and status not in _STATUS_FILTERS:
+        raise InvalidInput(f"status must be one of: {', '.join(_STATUS_FILTERS)}", param="status")
+    result = Overview(visit.app.ledger).search_destinations(
+        tenant=visit.tenant,
+        words=query.get("q", "").casefold().split(),
+        statuses=set(DestinationStatus if status is None else _STATUS_FILTERS[status]),
+        page=page_number(visit),
+        page_size=PAGE_SIZE,
+    )
     return visit.page(
         "destinations.html",
         "destinations",
         "Destinations",
-        page=paginate(visit, "/destinations", query, matches),
-        title_text=_list_headline(destinations, visit.tenant if visit.actor.tenants is None else None),
+        page=page_of(visit, "/destinations", query, result.rows, result.total),
+        title_text=_list_headline(result.all_counts, visit.tenant if visit.actor.tenants is None else None),
         query=query,
-        status_counts=status_counts,
-        search_box=SEARCH.box(visit) if destinations or query else None,
+        status_counts=_count_by_filter(result.match_counts),
+        search_box=SEARCH.box(visit) if result.all_counts or query else None,
         sign=status_badge,
         link=destination_param,
         why=unhealthy_reason,
     )
 
 
-def _has_words(health: DestinationSummary, words: Iterable[str]) -> bool:
-    text = f"{health.name} {health.tenant or ''}".casefold()
-    return all(word in text for word in words)
+def _count_by_filter(counts: Counter[DestinationStatus]) -> dict[str, int]:
+    return {name: sum(counts[status] for status in statuses) for name, statuses in _STATUS_FILTERS.items()}
 
 
-def _count_by_status(destinations: Iterable[DestinationSummary]) -> dict[str, int]:
-    level_counts = Counter(health.does for health in destinations)
-    return {status: sum(level_counts[level] for level in levels) for status, levels in _STATUS_LEVELS.items()}
-
-
-def _list_headline(destinations: Sequence[DestinationSummary], tenant: str | None) -> str:
+def _list_headline(status_counts: Counter[DestinationStatus], tenant: str | None) -> str:
     """Summarize the health of all destinations, or of those of the tenant that the user searched for."""
-    if not destinations:
+    if not status_counts:
         return "No destinations yet" if tenant is None else f"Tenant {tenant} has no destinations"
-    counts, parts = _count_by_status(destinations), list[str]()
-    for status in ("failing", "blocked"):
+    counts, parts = _count_by_filter(status_counts), list[str]()
+    for status, word in _HEADLINE_WORDS.items():
         if count := counts[status]:
-            total_text = "" if parts else f" of {plural(len(destinations), 'destination')}"
-            parts.append(f"{count:,}{total_text} {'is' if count == 1 else 'are'} {status}")
+            total_text = "" if parts else f" of {plural(status_counts.total(), 'destination')}"
+            parts.append(f"{count:,}{total_text} {'is' if count == 1 else 'are'} {word}")
     return ", ".join(parts) or f"All destinations{'' if tenant is None else f' of {tenant}'} are healthy"
 
 
@@ -188,6 +192,7 @@ def show(visit: UserContext) -> Response:
         told=visit.pause_ids(health.destination),
         state=f"{health.does.label} {last_test.at if last_test else ''}",
         one=health,
+        failures=destination_failures(visit, health),
         link=destination_param(health),
         name=visit.destination_label(health.destination),
         headline=_headline(visit, health, test_result),
@@ -231,7 +236,8 @@ def _recovery_panel(visit: UserContext, policy: Policy | None) -> RecoveryPanel 
 
 def load_gate(visit: UserContext, gate: Gate) -> GateView | None:
     """Return the current limits and state of a limit scope."""
-    return next((view for view in visit.app.limits.list() if view.gate == gate), None)
+    view = visit.app.ledger.read_sync(lambda tx: gates.find(tx, visit.now, gate))
+    return view if view is not None and view.in_force else None
 
 
 def _describe_limit_origin(visit: UserContext, gate: GateView | None) -> str:

@@ -7,6 +7,7 @@ from typing import Final
 from starlette.responses import Response
 
 from redrive.console import time_charts
+from redrive.console.failure_table import handler_failures
 from redrive.console.formatting import Badge
 from redrive.console.pages.workers import status_badge
 from redrive.console.request_context import UserContext
@@ -55,6 +56,7 @@ def show(visit: UserContext) -> Response:
         told=[str(pause.number)] if pause else [],
         state=f"{pause and pause.paused_at} {bool(detail.total.attempts)} {bool(detail.total.failed)}",
         handler=detail,
+        failures=handler_failures(visit, detail.name),
         badge=_badge(detail, pause),
         pause=pause,
         throughput=time_charts.build_throughput(span, [(period.succeeded, period.failed) for period in periods]),

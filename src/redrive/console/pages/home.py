@@ -1,14 +1,14 @@
-"""The overview page: the main problem, the next step, and dead letters by destination and reason."""
+"""The overview page: a headline, the current failures, the figures and the throughput."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
-from http import HTTPStatus
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.console.charts import build_bar_chart
+from redrive.console.failure_table import build_table, receiver_hint, subject_name
 from redrive.console.filters import NO_DESTINATION_LABEL, WINDOWS
 from redrive.console.formatting import (
     HEALTH_BADGES,
@@ -26,17 +26,19 @@ from redrive.console.formatting import (
     shorten_timestamps,
 )
 from redrive.console.request_context import UserContext
+from redrive.console.time_charts import overall_throughput
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category
 from redrive.domain.values import duration_us
-from redrive.insight.destination_health import ResponseSummary
+from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
 from redrive.insight.overview import Overview
 from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
 from redrive.insight.stuck import STUCK_AFTER_US, StuckDelivery
 from redrive.ledger.limits.pauses import gate_of
-from redrive.ledger.queries.filters import DeadLetterFilter
-from redrive.ledger.records import DeadLetterView, PauseView
+from redrive.ledger.records import PauseView
 
+_MAX_DESTINATIONS: Final = 5
+_STALLED: Final = (OverallStatus.EMPTY, OverallStatus.NO_WORKER, OverallStatus.PAUSED, OverallStatus.UNSERVED)
 _CATEGORY_GROUPS: Final = {
     "Never sent": ("dns", "connect", "tls", "proxy", "timeout_unsent", "forbidden_address"),
     "Error response": ("credential_refused", "http_4xx", "gone", "http_429", "http_5xx", "http_3xx"),
@@ -44,14 +46,6 @@ _CATEGORY_GROUPS: Final = {
 }
 """Failure categories grouped by the risk of replaying them. The rest go under ``_OTHER_GROUP``."""
 _OTHER_GROUP: Final = "Handler and other errors"
-_CHECK_HINTS: Final[Mapping[str, str]] = {
-    Category.CREDENTIAL_REFUSED: "’s credentials and signing secret",
-    Category.DNS: "’s hostname",
-    Category.TLS: "’s certificate",
-    Category.GONE: "’s URL",
-    Category.HTTP_3XX: "’s URL",
-}
-"""Endings for "check the receiver", by failure category."""
 _BLOCKED_TEXT: Final[Mapping[HealthLevel, str]] = {
     HealthLevel.BLOCKED: "has been rate limiting us",
     HealthLevel.PAUSED: "has been paused",
@@ -72,52 +66,60 @@ class Headline(NamedTuple):
 
 
 def show(visit: UserContext) -> Response:
-    """Render the overview page, which leads with the main problem and the least healthy destination (``worst``)."""
+    """Render the overview page."""
     since = visit.param("since") or "3h"
-    overview = Overview(visit.app.ledger)
-    summary = overview.system_summary(duration_us(since, "since"), tenant=visit.tenant, limit=50)
-    worst, chart, explained_pauses = summary.worst, None, set()
-    responses = worst.answers if worst is not None else None
-    if summary.cause is OverallStatus.FAILING and worst is not None and responses is not None:
-        responses, slices = overview.history(
-            worst.destination, duration_us(since, "since"), failing_since_at=worst.since_at
-        )
-        chart = build_bar_chart(slices, summary.now_at, worst.since_at)
-    if summary.cause is OverallStatus.PAUSED and summary.pause is not None:
+    window_us = duration_us(since, "since")
+    summary = Overview(visit.app.ledger).system_summary(None, tenant=visit.tenant, limit=_MAX_DESTINATIONS)
+    report, worst, blocking_pause = summary.failures, summary.worst, _blocking_pause(summary)
+    assert report is not None
+    # The condition that the headline and the next step are about, unless they are about the failure groups.
+    condition = None if _leads_with_failures(summary) else summary.cause
+    explained_pauses = set[str]()
+    if condition is OverallStatus.PAUSED and summary.pause is not None:
         explained_pauses.add(str(summary.pause.number))
-    if summary.cause is OverallStatus.KEPT_BACK and worst is not None:
+    if condition is OverallStatus.KEPT_BACK and worst is not None:
         explained_pauses |= visit.pause_ids(worst.destination)
-    blocking_pause = _blocking_pause(summary)
-    if summary.cause is OverallStatus.WAITS and blocking_pause is not None:
+    if condition is OverallStatus.WAITS and blocking_pause is not None:
         explained_pauses.add(str(blocking_pause.number))
+    throughput = overall_throughput(visit, window_us)
+    has_attempts = throughput is not None and bool(throughput.succeeded or throughput.failed)
     return visit.page(
         "home.html",
         "home",
         "Overview",
         told=explained_pauses,  # the headline covers these pauses, so they get no banner
-        state=f"{summary.cause} {summary.stuck is not None}",
+        state=f"{condition} {summary.stuck is not None} {has_attempts}",
         found=summary,
+        condition=condition,
         headline=headline(visit, summary),
+        failures=build_table(visit, report, report.groups, report.total),
         worst=worst,
-        answers=responses,
-        chart=chart,
-        groups=category_columns(summary.standings),
+        blocked=[health for health in summary.standings if HealthLevel.WORKS < health.does < HealthLevel.FAILS],
+        sign=status_badge,
+        throughput=throughput,
         since=since,
         windows=WINDOWS,
-        sign=status_badge,  # template helper: destination to badge
-        link=destination_param,  # template helper: destination to query parameter
-        failure=describe_last_failure(worst) if worst is not None else "",
-        why=suggest_pause_reason(worst) if worst is not None else "",
-        matter=suggest_cause(worst) if worst is not None else "",  # completes "Check the receiver"
-        last=_newest_dead_letter(visit, summary),
-        # Other destinations that are failing or have an open circuit breaker. ``does`` is the health level.
-        others=[health for health in summary.standings[1:] if health.does >= HealthLevel.BREAKER],
         paused=blocking_pause,
         over="" if blocking_pause is None else pause_options(visit, blocking_pause),  # for `redrive resume`
-        whose=[] if worst is None else visit.tenant_option(worst.destination),  # the --tenant option for commands
         tenants=sorted(visit.actor.tenants or ()),
         tenant=visit.tenant,
     )
+
+
+def _leads_with_failures(summary: SystemSummary) -> bool:
+    """Return whether the failure groups matter more than the overall status. A stalled fleet matters most."""
+    report = summary.failures
+    if report is None or summary.cause in _STALLED:
+        return False
+    if any(
+        group.state is FailureState.STUCK or (group.state.is_active and not group.paused) for group in report.groups
+    ):
+        return True
+    worst = summary.worst
+    if summary.cause is OverallStatus.FAILING and worst is not None and worst.does is HealthLevel.BREAKER:
+        return False
+    is_blocked = summary.cause in (OverallStatus.KEPT_BACK, OverallStatus.WAITS)
+    return not is_blocked and bool(report.total or not report.complete)
 
 
 def _blocking_pause(summary: SystemSummary) -> PauseView | None:
@@ -144,17 +146,6 @@ def pause_options(visit: UserContext, pause: PauseView) -> str:
     return f"--{pause.kind} {shell_quote(name)}" + (f" --tenant {shell_quote(tenant)}" if tenant else "")
 
 
-def _newest_dead_letter(visit: UserContext, summary: SystemSummary) -> DeadLetterView | None:
-    """Return the newest dead letter without a destination, if such jobs are the overview page's main problem.
-
-    The overview links to this dead letter because there is no destination page to link to.
-    """
-    if summary.cause is not OverallStatus.FAILING or summary.worst is None or summary.worst.destination:
-        return None
-    dead_filter = DeadLetterFilter(tenant=visit.tenant, destination="")
-    return next(iter(visit.app.operations.dead_letters(dead_filter, limit=1).items), None)
-
-
 def destination_param(standing: DestinationSummary) -> str:
     """Return a destination's query parameter value."""
     return standing.destination or NO_DESTINATION_LABEL
@@ -177,7 +168,7 @@ def status_badge(standing: DestinationSummary) -> Badge:
 
 
 def category_columns(standings: Sequence[DestinationSummary]) -> list[tuple[str, list[str]]]:
-    """Group the failure categories present into table columns."""
+    """Group the failure categories present into table columns. Kept for released callers."""
     present_categories = {category for health in standings for category in health.dead}
     grouped_categories = {category for members in _CATEGORY_GROUPS.values() for category in members}
     groups = [
@@ -189,11 +180,11 @@ def category_columns(standings: Sequence[DestinationSummary]) -> list[tuple[str,
 
 
 def suggest_cause(standing: DestinationSummary) -> str:
-    """Return the words that complete "Check the receiver", such as "’s URL" after a 404, or "" if there is no hint."""
+    """Return the words that complete "Check the receiver", such as "’s URL". Kept for released callers."""
     responses = standing.answers
     if responses is None or responses.category is None:
         return ""
-    return "’s URL" if responses.status == HTTPStatus.NOT_FOUND else _CHECK_HINTS.get(responses.category, "")
+    return receiver_hint(responses.category, responses.status)
 
 
 def describe_last_failure(standing: DestinationSummary) -> str:
@@ -220,6 +211,8 @@ def suggest_pause_reason(standing: DestinationSummary) -> str:
 
 def headline(visit: UserContext, found: SystemSummary) -> Headline:
     """Summarize the overall status."""
+    if found.failures is not None and _leads_with_failures(found):
+        return _failures_headline(visit, found.failures)
     worst, now, due = found.worst, found.now_at, found.due
     due_text = plural(due.count, "delivery") if not due.more else f"{due} deliveries"
     oldest_text = "" if found.oldest_due_us is None else f", the oldest for {format_duration(found.oldest_due_us)}"
@@ -258,7 +251,7 @@ def headline(visit: UserContext, found: SystemSummary) -> Headline:
     if found.cause is OverallStatus.WAITS:
         return _waiting_headline(visit, found, due_text)
     if found.cause is OverallStatus.DYING:
-        title = f"Running, with {plural(found.dead, 'dead letter')} in the last {format_duration(now - found.since_at)}"
+        title = f"Running, with {plural(found.dead, 'open dead letter')}"
         return Headline(
             "ok", "off", title, "Due deliveries are being processed. Dead letters are sent only if you replay them."
         )
@@ -338,6 +331,8 @@ def _others_unaffected(visit: UserContext, summary: SystemSummary) -> bool:
 
     ``standings`` lists destinations worst first, and ``does`` is zero for a healthy one.
     """
+    if summary.failures is not None and (summary.failures.total > 1 or not summary.failures.complete):
+        return False
     if len(summary.pauses) > 1 or any(health.does and health.waits for health in summary.standings[1:]):
         return False
     if visit.tenant is not None and summary.stuck is not None:
@@ -360,38 +355,61 @@ def _blocked_headline(visit: UserContext, worst: DestinationSummary, summary: Sy
 
 
 def _failing_headline(visit: UserContext, worst: DestinationSummary, now: int) -> Headline:
-    """Build the overview page's headline about a destination that is failing or has an open circuit breaker."""
+    """Build the headline about an open circuit breaker, or a failing destination that no failure group describes."""
     name = visit.destination_label(worst.destination)
     since = "" if worst.since_at is None else f" since {format_minute(worst.since_at, now)}"
-    responses = worst.answers
-    if worst.does is HealthLevel.BREAKER:
-        title = capitalize_first(f"the circuit breaker for {name} has been open{since}")
-    else:
-        is_rejected = responses is not None and responses.category in REJECTION_CATEGORIES
-        title = capitalize_first(f"every request to {name} has {'been rejected' if is_rejected else 'failed'}{since}")
-        if not worst.destination:
-            title = capitalize_first(f"every job has failed{since}")
-    return Headline("dead", "bad", title, _describe_consequence(responses, worst, now))
+    if worst.does is not HealthLevel.BREAKER:
+        return Headline("dead", "bad", f"Deliveries to {name} have been failing{since}", "")
+    lead = "" if worst.until_at is None else f"{format_next_attempt(worst.until_at, now)}. "
+    lead += "Other deliveries wait without using attempts."
+    return Headline("dead", "bad", f"The circuit breaker for {name} has been open{since}", lead)
 
 
-def _describe_consequence(responses: ResponseSummary | None, worst: DestinationSummary, now: int) -> str:
-    """Explain how a destination's failures affect its waiting deliveries."""
-    retry_text = "Deliveries are retried until they run out of attempts or expire, and then become dead letters."
-    if worst.does is HealthLevel.BREAKER and worst.until_at is not None:
-        waiting_note = "; the others wait without using attempts" if worst.waits else ""
-        retry_text = f"{format_next_attempt(worst.until_at, now)}{waiting_note}."
-    if responses is None or responses.category is None:
-        return retry_text
-    failure_text = (
-        f"The {'destination' if worst.destination else 'handler'} "
-        f"{describe_failure(responses.category, responses.status)}"
+def _failures_headline(visit: UserContext, report: FailureReport) -> Headline:
+    """Build the headline about the most urgent state that any failure group has."""
+    counts = Counter[FailureState]()
+    for total in report.totals:
+        counts[total.state] += total.groups
+    recovered, inactive, retrying = (
+        counts[state] for state in (FailureState.RECOVERED, FailureState.INACTIVE, FailureState.RETRYING)
     )
-    if responses.category == Category.CREDENTIAL_REFUSED:
-        return f"{failure_text}: it rejects our credentials. {retry_text}"
-    if responses.category in REJECTION_CATEGORIES:
-        return (
-            f"{failure_text}. This is a permanent failure, so new deliveries are dead-lettered on their first attempt."
-        )
-    if responses.category in _AMBIGUOUS_CATEGORIES:
-        return f"{failure_text}, so these attempts may have taken effect. {retry_text}"
-    return f"{failure_text}. {retry_text}"
+    if report.active == 1:
+        group = report.groups[0]
+        title = f"{subject_name(visit, group)} has been {group.state} since "
+        title += format_minute(group.first_seen_at, report.now_at)
+        return Headline("dead", "bad", title, _describe_consequence(group))
+    if report.active:
+        parts = [
+            f"{total.groups:,} {'stuck tenant' if total.state is FailureState.STUCK else f'{total.kind} failure'}"
+            + ("" if total.groups == 1 else "s")
+            for total in report.totals
+            if total.state.is_active
+        ]
+        title = f"{'' if report.complete else 'At least '}{report.active:,} failures need attention"
+        return Headline("dead", "bad", title, f"{', '.join(parts)}.")
+    if recovered:
+        title = f"{plural(recovered, 'failure')} {_verb_for_count(recovered)} ready to recover"
+        return Headline("wait", "warn", title, "The cause seems fixed, but a backlog remains.")
+    if inactive:
+        title = f"{plural(inactive, 'earlier failure')} left dead letters"
+        return Headline("warn", "warn", title, "Dead letters are sent again only if you recover them.")
+    if not report.complete:
+        return Headline("todo", "warn", "The backlog is not fully assessed", "")
+    title = f"{plural(retrying, 'brief failure')} {_verb_for_count(retrying)} being retried"
+    return Headline("retry", "off", title, "Retries are automatic. Failures that persist are listed as failing.")
+
+
+def _describe_consequence(group: FailureGroup) -> str:
+    """Explain how a failure affects deliveries."""
+    if group.state is FailureState.STUCK:
+        return "Its due deliveries do not start, although a worker could run them."
+    retry_text = "Deliveries are retried until they run out of attempts or expire, and then become dead letters."
+    if group.kind is not FailureKind.DESTINATION:
+        return retry_text if group.waiting else "Dead letters are sent again only if you recover them."
+    if group.category == Category.CREDENTIAL_REFUSED:
+        return f"The destination rejects our credentials. {retry_text}"
+    if group.category in REJECTION_CATEGORIES:
+        return "This is a permanent failure, so new deliveries are dead-lettered on their first attempt."
+    if group.category in _AMBIGUOUS_CATEGORIES:
+        return f"These attempts may have taken effect. {retry_text}"
+    return retry_text

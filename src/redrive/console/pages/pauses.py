@@ -35,6 +35,8 @@ def list_pauses(visit: UserContext) -> Response:
         for pause in visit.pauses
         if query.get("scope") in (None, pause.kind) and all(word in _searchable_text(visit, pause) for word in words)
     ]
+    if (name := visit.request.query_params.get("name")) is not None:  # a failure's Resume link
+        matches = [pause for pause in matches if pause.name == name]
     page = paginate(visit, "/pauses", query, matches)
     return visit.page(
         "pauses.html",

@@ -92,3 +92,17 @@ ORDER BY tenant DESC, seq DESC LIMIT 1
 
 -- name: overview_accepted_tenant (sqlite)
 SELECT first_queued_at FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?1 ORDER BY seq DESC LIMIT 1
+
+-- name: overview_destinations
+-- The columns of all registered destinations that their health depends on.
+SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
+
+-- name: overview_destinations_tenant
+-- Like overview_destinations, for one tenant. $1 tenant
+SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
+WHERE tenant = $1::text
+
+-- name: overview_destination
+-- Like overview_destinations, for one destination. $1 destination
+SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
+WHERE destination_id = $1::text

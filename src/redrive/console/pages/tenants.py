@@ -1,0 +1,66 @@
+"""Actions on a tenant: unblocking it when it is stuck, and pausing it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from starlette.responses import Response
+
+from redrive.console.failure_table import build_row
+from redrive.console.pages.destinations import load_gate
+from redrive.console.request_context import UserContext
+from redrive.console.search_syntax import parse_whole_number
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.values import check_label, check_reason
+from redrive.errors import InvalidInput
+from redrive.insight.failures.records import FailureState
+from redrive.insight.failures.survey import MAX_GROUPS
+from redrive.ledger.limits.pauses import gate_of
+
+_MAX_CONCURRENCY: Final = 1_000_000
+
+
+def _limit_scope(visit: UserContext) -> Gate:
+    if (tenant := visit.param("tenant")) is None:
+        raise InvalidInput("no tenant is selected", param="tenant", hint="choose a failure on the overview")
+    return Gate(GateKind.TENANT, check_label(tenant, "tenant"))
+
+
+def show_unblock(visit: UserContext) -> Response:
+    """Explain why a tenant is stuck, and offer the form that ends it."""
+    tenant, group, scope = visit.tenant, None, Gate(GateKind.TENANT, visit.tenant or "")
+    if tenant is not None:
+        groups = visit.app.failures.list(tenant=tenant, limit=MAX_GROUPS, actor=visit.actor).groups
+        group = next((group for group in groups if group.state is FailureState.STUCK), None)
+    own_pause = next((pause for pause in visit.pauses if gate_of(pause) == scope), None)
+    return visit.page(
+        "tenant-unblock.html",
+        "home",
+        "Unblock a tenant",
+        told=[str(own_pause.number)] if group and own_pause else [],
+        tenant=tenant,
+        row=group and build_row(visit, group),
+        pause=own_pause,
+        gate=group and load_gate(visit, scope),
+    )
+
+
+def set_limit(visit: UserContext) -> Response:
+    """Change the tenant's rate or concurrency limit. An empty value removes that limit, and keeps the others."""
+    scope, reason = _limit_scope(visit), visit.form.get("reason", "")
+    check_reason(reason)
+    changes: dict[str, str | int | None] = {}
+    if (rate := visit.form.get("rate")) is not None:
+        changes["rate"] = f"{rate.strip()}/s" if rate.strip().isdecimal() else rate.strip() or None
+    if (concurrency := visit.form.get("concurrency")) is not None:
+        text = concurrency.strip()
+        changes["concurrency"] = parse_whole_number(text, "concurrency", _MAX_CONCURRENCY) if text else None
+    visit.app.limits.set(scope, reason=reason, actor=visit.actor, **changes)
+    return visit.redirect("/")
+
+
+def pause(visit: UserContext) -> Response:
+    """Pause the tenant. Its deliveries do not expire while paused."""
+    reason = visit.form.get("reason", "")
+    visit.app.operations.pausing.pause(_limit_scope(visit), reason=reason, actor=visit.actor, stop_age=True)
+    return visit.redirect("/")
