@@ -117,8 +117,9 @@ def test_tenant_stuck_behind_its_limit_is_unblocked_with_two_clicks(rig: Console
     for invalid in ({"reason": " "}, {"reason": "x", **dict.fromkeys(limit, "many")}):
         refused = ops.post(action, data=fields | invalid)
         assert (refused.status_code, 'role="alert"' in refused.text) == (422, True)
-    assert subjects(press(ops, page, "Change the limit", reason="the limit was too low")) == []
+    press(ops, page, "Change the limit", reason="the limit was too low")
     assert rig.desk.reserve(5)
+    assert subjects(ops.get("/").text) == []
     assert [view.max_waiting for view in rig.app.limits.list()] == [100]
 
 
@@ -132,7 +133,9 @@ def test_transient_failures_are_folded_and_their_destination_is_not_healthy(rig:
     assert subjects(home.partition("<details>")[0]) == []
     assert subjects(home) == ["destination crm"]
     assert "running normally" not in home
-    assert mentions(page_text(ops, "/destinations"), "1 of 2 destinations is retrying", "Retrying 1", "Healthy 1")
+    listing = page_text(ops, "/destinations")
+    assert "1 of 2 destinations is retrying" in listing
+    assert mentions(listing, "Retrying 1", "Healthy 1")
     assert rig.ids["crm"] not in ops.get("/destinations?status=healthy").text
     assert rig.ids["crm"] in ops.get("/destinations?status=retrying").text
 
@@ -145,11 +148,13 @@ def test_large_backlog_is_marked_incomplete_and_then_as_counted_earlier(
     rig.destination("idle")
     ops = rig.browser()
     assert "incomplete" in page_text(ops, "/")
-    assert mentions(page_text(ops, "/destinations"), "not assessed", "Healthy 0")
+    assert mentions(page_text(ops, "/destinations"), "Not assessed", "Healthy 0")
     snapshot.refresh_snapshot(rig.app.ledger, threading.Event())
     wait(rig, 5 * SECOND)
     home = ops.get("/").text
     assert ("incomplete" in home, "as of" in home) == (False, True)
     first = ops.get(link(home, "42 more")).text
     assert len({*subjects(first), *subjects(ops.get(link(first, "Next")).text)}) == 52
-    assert mentions(page_text(ops, "/destinations?page=2"), "Failing 52", "Healthy 1", "51 to 53 of 53")
+    listing = page_text(ops, "/destinations?page=2")
+    assert mentions(listing, "Failing 52", "Healthy 1")
+    assert "51 to 53 of 53" in listing

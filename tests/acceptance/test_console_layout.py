@@ -64,7 +64,7 @@ VIEWS: Final = {
     "recover-empty": View("/recover", NO_DATA),
     "recover-result": View("/recover/result?handler=mail&retried=12&replay={replayed}", ".figs > div"),
     "handlers": View("/handlers"),
-    "handler": View("/handlers/mail", ".figs > div"),
+    "handler": View("/handlers/{handler}", ".figs > div"),
     "deliveries": View("/deliveries"),
     "dead-letters": View("/deliveries?state=dead&handler=mail&error=KeyError&since=3h"),
     "waiting": View("/deliveries?state=waiting&destination={crm}"),
@@ -126,6 +126,8 @@ def seed(rig: ConsoleRig) -> None:
         specs = [JobSpec(handler, {}, key=f"order-{n}", tenant="acme", policy=once) for n in range(count)]
         rig.ids[handler] = rig.app.enqueue_many(specs, allow_unknown=True)[0].delivery_id
         rig.work(outcome, handlers=(handler,))
+
+    rig.ids["handler"] = "mail"
 
     plans = rig.app.plans
     rig.ids["replayed"] = plans.create(Selection(deliveries=tuple(to_bank[:2])), reason="fixed", actor="ann").id

@@ -67,7 +67,7 @@ class Headline(NamedTuple):
 
 def show(visit: UserContext) -> Response:
     """Render the overview page."""
-    since = visit.param("since") or "3h"
+    since = visit.param("since") or "1h"
     window_us = duration_us(since, "since")
     summary = Overview(visit.app.ledger).system_summary(None, tenant=visit.tenant, limit=_MAX_DESTINATIONS)
     report, worst, blocking_pause = summary.failures, summary.worst, _blocking_pause(summary)
@@ -385,6 +385,7 @@ def _failures_headline(visit: UserContext, report: FailureReport) -> Headline:
             for total in report.totals
             if total.state.is_active
         ]
+        parts += [f"and {recovered:,} more ready to recover"] if recovered else []
         title = f"{'' if report.complete else 'At least '}{report.active:,} failures need attention"
         return Headline("dead", "bad", title, f"{', '.join(parts)}.")
     if recovered:
