@@ -158,3 +158,24 @@ def test_large_backlog_is_marked_incomplete_and_then_as_counted_earlier(
     listing = page_text(ops, "/destinations?page=2")
     assert mentions(listing, "Failing 52", "Healthy 1")
     assert "51 to 53 of 53" in listing
+
+
+def test_destination_pages_list_idle_destinations_once_after_the_others(rig: ConsoleRig) -> None:
+    outage(rig, "crm")
+    for number in range(55):
+        rig.destination(f"idle-{number:02}")
+    ops = rig.browser()
+    pages = [ops.get(f"/destinations?page={number}").text for number in (1, 9)]
+    assert re.findall(r'href="/destinations/(dst_\w+)', "".join(pages)) == list(rig.ids.values())
+    assert mentions(page_text(ops, "/destinations?q=idle-5"), "Failing 0", "Healthy 5")
+
+
+def test_key_search_of_many_tenants_runs_in_the_background(rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redrive.console.key_search._MAX_INLINE_DESTINATIONS", 0)
+    monkeypatch.setattr("redrive.console.key_search._BRIEF_WAIT_S", 0)
+    rig.destination("crm")
+    (delivery,) = rig.publish()
+    ops = rig.browser()
+    while "aria-busy" in (page := ops.get("/deliveries?q=E-1").text):
+        pass
+    assert delivery in page

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import enum
+import json
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from redrive.insight.destination_health import ResponseSummary
@@ -14,7 +16,6 @@ from redrive.ledger.tx import Tx
 
 Health = tuple[HealthLevel, int | None, int | None, str | None]
 """A health level, its start and end times, and its reason."""
-HEALTHY: Final[Health] = (HealthLevel.WORKS, None, None, None)
 
 
 class DestinationStatus(enum.StrEnum):
@@ -74,6 +75,12 @@ def read_destinations(tx: Tx, tenant: str | None, only: str | None) -> dict[str,
     return {row[0]: RegisteredDestination._make(row) for row in rows}
 
 
+def read_notable_destinations(tx: Tx, destination_ids: Iterable[str]) -> dict[str, RegisteredDestination]:
+    """Return the registered destinations that are disabled or have one of the IDs."""
+    rows = tx.rows(sql("overview_destinations_among"), (json.dumps(list(destination_ids)),))
+    return {row[0]: RegisteredDestination._make(row) for row in rows}
+
+
 def read_blocks(tx: Tx, now: int, tenant: str | None) -> dict[str, DestinationBlock]:
     """Return the blocks of all destinations, or of a tenant's registered ones."""
     if tenant is None:
@@ -101,7 +108,7 @@ def classify_health(
         return HealthLevel.FAILS, failed.since_at, None, None
     if block is not None and block.blocked_until_at > now:
         return HealthLevel.BLOCKED, block.blocked_at, block.blocked_until_at, block.blocked_why
-    return HEALTHY
+    return HealthLevel.WORKS, None, None, None
 
 
 def classify_status(level: HealthLevel, backoff: int, *, assessed: bool) -> DestinationStatus:

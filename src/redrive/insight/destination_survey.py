@@ -1,4 +1,4 @@
-"""The health and backlog of destinations. All are classified cheaply, and only those to display are summarized."""
+"""The health and backlog of destinations. Classifying is cheap, and only those to display are summarized."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from redrive.domain.gates import GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.insight import destination_health
 from redrive.insight.destination_state import (
-    HEALTHY,
     DestinationStatus,
     Health,
     classify_health,
     classify_status,
     read_blocks,
     read_destinations,
+    read_notable_destinations,
     summarize_failures,
 )
 from redrive.insight.failures.snapshot import CurrentFailures
@@ -49,11 +49,6 @@ class Standing(NamedTuple):
     waiting: int
     has_problem: bool
 
-    def has_words(self, words: Iterable[str]) -> bool:
-        """Return whether the destination's name or tenant contains each of the case-folded words."""
-        text = f"{self.order[2]} {self.order[3]}".casefold()
-        return all(word in text for word in words)
-
 
 class _Effects(NamedTuple):
     """Dead letters by destination that may have taken effect, that did, and that only received error responses."""
@@ -64,13 +59,20 @@ class _Effects(NamedTuple):
 
 
 class DestinationSurvey:
-    """The destinations of one tenant or of all, or the destination ``only``, as one transaction sees them."""
+    """The destinations of one tenant or of all, or the destination ``only``, as one transaction sees them.
 
-    def __init__(self, tx: Tx, now: int, tenant: str | None, since: int, only: str | None = None) -> None:
+    With ``skips_idle``, a survey of all tenants does not read the idle destinations: those that are enabled and have no
+    pause, block, failure, unfinished delivery or dead letter.
+    """
+
+    def __init__(
+        self, tx: Tx, now: int, tenant: str | None, since: int, only: str | None = None, *, skips_idle: bool = False
+    ) -> None:
         from redrive.ledger.queries import search
 
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
-        self.rows = read_destinations(tx, tenant, only)
+        self.skips_idle = skips_idle and tenant is None and only is None
+        self.rows = {} if self.skips_idle else read_destinations(tx, tenant, only)
         """The registered destinations, by ID."""
         self.blocks = read_blocks(tx, now, tenant)
         self.pauses = pauses.list_active(tx, now)
@@ -98,6 +100,10 @@ class DestinationSurvey:
             by_category = self.dead.setdefault(group.destination, {})
             by_category[group.category] = by_category.get(group.category, 0) + group.count
             self.newest[group.destination] = max(self.newest.get(group.destination, 0), group.newest_at)
+        if self.skips_idle:
+            self.rows = read_notable_destinations(
+                tx, {*self.failed, *self.paused, *self.blocks, *self.live, *self.dead}
+            )
 
     def _count_all(self) -> tuple[dict[str, tuple[int, int]], bool]:
         """Count waiting and running deliveries per destination, and report whether the counts were truncated."""
@@ -127,16 +133,21 @@ class DestinationSurvey:
         in_backoff = {dst_id for dst_id, failed in self.failed.items() if failed.waiting}
         return registered | in_backoff | self.dead.keys() | self.live.keys()
 
+    def count_skipped(self) -> int:
+        """Count the idle destinations that were not read."""
+        return self.tx.rows(sql("overview_destination_count"))[0][0] - len(self.rows) if self.skips_idle else 0
+
+    def rank_skipped(self, destination_ids: Sequence[str]) -> list[Standing]:
+        """Read and rank some of the idle destinations."""
+        if destination_ids:
+            self.rows |= read_notable_destinations(self.tx, destination_ids)
+        return self.rank(destination_ids)
+
     def rank(self, destination_ids: Iterable[str]) -> list[Standing]:
         """Classify destinations and order them by health level, then by dead letters plus waiting deliveries."""
         standings = []
-        with_facts = {*self.failed, *self.paused, *self.blocks, *self.live, *self.dead}
         for destination in destination_ids:
-            row = self.rows.get(destination)
-            if row is not None and row.enabled and destination not in with_facts:  # most destinations
-                standings.append(Standing((0, 0, row.name, row.tenant), destination, HEALTHY, 0, False))
-                continue
-            failed = self.failed.get(destination)
+            row, failed = self.rows.get(destination), self.failed.get(destination)
             is_shared = self.tenant is not None and row is None  # so only the tenant's own failures are shown
             pause = None if is_shared else self.paused.get(destination)
             health = classify_health(self.now, row, pause, self.blocks.get(destination), failed)

@@ -6,7 +6,7 @@ All queries are bounded and use one snapshot. If a tenant is given, other tenant
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -15,7 +15,7 @@ from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
-from redrive.insight.destination_state import DestinationStatus
+from redrive.insight.destination_state import DestinationStatus, classify_status
 from redrive.insight.destination_survey import MAX_SAMPLED, DestinationSurvey
 from redrive.insight.failures.records import FailureState
 from redrive.insight.situation import (
@@ -75,7 +75,8 @@ class Overview:
 
         def query(tx: Tx) -> SystemSummary:
             now = ledger_now(tx, estimate)
-            return _Snapshot(tx, now, tenant, _ALL_TIME if window_us is None else now - window_us).system_summary(limit)
+            since = _ALL_TIME if window_us is None else now - window_us
+            return _Snapshot(tx, now, tenant, since, skips_idle=limit is not None).system_summary(limit)
 
         return self._ledger.read_sync(query)
 
@@ -107,6 +108,7 @@ class Overview:
 
     def search_destinations(
         self,
+        registered: Mapping[str, tuple[str, str]],
         *,
         tenant: str | None,
         words: Sequence[str],
@@ -117,6 +119,7 @@ class Overview:
         """Return one page of the named destinations, worst first.
 
         Args:
+            registered: The (tenant, name) of each registered destination by ID, which the caller has cached.
             tenant: Search only this tenant's destinations.
             words: Case-folded words that the name or tenant must contain.
             statuses: Statuses to list.
@@ -126,17 +129,26 @@ class Overview:
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> DestinationPage:
-            survey = DestinationSurvey(tx, ledger_now(tx, estimate), tenant, _ALL_TIME)
+            survey = DestinationSurvey(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, skips_idle=True)
             ranked = [(standing, survey.status(standing)) for standing in survey.rank(survey.known - {""})]
-            matches = [pair for pair in ranked if pair[0].has_words(words)] if words else ranked
-            listed = [standing for standing, status in matches if status in statuses]
-            offset = max(0, min(page - 1, (len(listed) - 1) // page_size)) * page_size
-            return DestinationPage(
-                survey.summarize(listed[offset : offset + page_size]),
-                len(listed),
-                Counter(status for _, status in ranked),
-                Counter(status for _, status in matches),
-            )
+            idle = [key for key in registered if key not in survey.rows] if survey.skips_idle else []
+            idle_status = classify_status(HealthLevel.WORKS, 0, assessed=survey.is_assessed)
+            all_counts = Counter(status for _, status in ranked) + Counter({idle_status: len(idle)})
+            if words:
+                ranked = [pair for pair in ranked if has_words(pair[0].order[2:])]
+                idle = [key for key in idle if has_words(registered[key])]
+            match_counts = Counter(status for _, status in ranked) + Counter({idle_status: len(idle)})
+            listed = [standing for standing, status in ranked if status in statuses]
+            idle = sorted(idle, key=lambda key: registered[key][1]) if idle_status in statuses else []
+            total = len(listed) + len(idle)
+            start = max(0, min(page - 1, (total - 1) // page_size)) * page_size
+            end = start + page_size
+            idle_rows = survey.rank_skipped(idle[max(0, start - len(listed)) : max(0, end - len(listed))])
+            return DestinationPage(survey.summarize(listed[start:end] + idle_rows), total, all_counts, match_counts)
+
+        def has_words(names: Sequence[str]) -> bool:
+            text = " ".join(names).casefold()
+            return all(word in text for word in words)
 
         return self._ledger.read_sync(query)
 
@@ -203,7 +215,8 @@ class _Snapshot(DestinationSurvey):
             for health in destination_summaries
             if health.answers and health.answers.succeeded_at
         ]
-        if len(ranked) > sample_size:
+        skipped = self.count_skipped()
+        if skipped or len(ranked) > sample_size:
             success_times += [success.at for success in recent_successes(self.tx, self.tenant)]
         live_workers = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.MAX_WORKERS))
         heartbeat_times = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.MAX_WORKERS))]
@@ -233,7 +246,7 @@ class _Snapshot(DestinationSurvey):
             standings=tuple(destination_summaries[: len(listed)]),
             unlisted=len(ranked) - len(others) - len(listed),
             unlisted_dead=self.dead_count - sum(health.total for health in destination_summaries),
-            others=sum(bool(standing.destination) for standing in others),
+            others=skipped + sum(bool(standing.destination) for standing in others),
             pauses=tuple(pause for pause in self.pauses if self._is_relevant(pause)),
             stuck=stuck,
             failures=failures,

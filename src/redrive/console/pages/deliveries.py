@@ -12,6 +12,7 @@ from starlette.responses import RedirectResponse, Response
 
 from redrive.console import filters
 from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Badge
+from redrive.console.key_search import find_by_key
 from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, ID_PAGES, Search, filter_keys
 from redrive.console.search_syntax import SearchKey
@@ -219,7 +220,9 @@ def _text_search(visit: UserContext, search_text: str, state: str) -> TextSearch
         return RedirectResponse(destination_matches[0][1], 303)
     if len(destination_matches) > _MAX_NAMESAKES:  # a common name, which is not worth a slow search for keys
         return TextSearchResult([], destination_matches, 0)
-    key_matches = _find_by_key(visit, search_text)
+    key_matches = find_by_key(visit, search_text)
+    if key_matches is None:
+        return visit.page("key-search.html", "deliveries", "Deliveries", state="searching", q=search_text)
     if not key_matches and not destination_matches and "." in search_text:  # looks like an event type
         # Default to the last day, because this search scans all deliveries.
         query = {**filters.filter_params(visit), "event": search_text, "since": visit.param("since") or "24h"}
@@ -345,11 +348,6 @@ def _list_dead_letters(visit: UserContext, after: str | None) -> tuple[Sequence[
         filters.dead_filter(visit), after=after, limit=_PAGE
     )
     return [_dead_letter_row(visit, dead_letter) for dead_letter in page.items], visit.app.operations.cursor(page.next)
-
-
-def _find_by_key(visit: UserContext, key: str) -> Sequence[DeliveryView]:
-    """Find deliveries in any state by event ID or idempotency key."""
-    return visit.app.operations.find_by_key(key, None if visit.tenant is None else [visit.tenant], actor=visit.actor)
 
 
 def _in_tab(visit: UserContext, delivery: DeliveryView, state: str) -> bool:

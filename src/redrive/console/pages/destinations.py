@@ -105,6 +105,7 @@ def list_destinations(visit: UserContext) -> Response:
     if status is not None and status not in _STATUS_FILTERS:
         raise InvalidInput(f"status must be one of: {', '.join(_STATUS_FILTERS)}", param="status")
     result = Overview(visit.app.ledger).search_destinations(
+        visit.destinations,
         tenant=visit.tenant,
         words=query.get("q", "").casefold().split(),
         statuses=set(DestinationStatus if status is None else _STATUS_FILTERS[status]),

@@ -106,3 +106,15 @@ WHERE tenant = $1::text
 -- Like overview_destinations, for one destination. $1 destination
 SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
 WHERE destination_id = $1::text
+
+-- name: overview_destinations_among (postgres)
+-- Like overview_destinations, for the disabled destinations and the given ones. $1 JSON array of IDs
+SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
+WHERE enabled = 0 OR destination_id IN (SELECT json_array_elements_text($1::text::json))
+
+-- name: overview_destinations_among (sqlite)
+SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM destination
+WHERE enabled = 0 OR destination_id IN (SELECT value FROM json_each(?1))
+
+-- name: overview_destination_count
+SELECT count(*) FROM {schema}.destination
