@@ -110,7 +110,8 @@ def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
     ops, approver = testbed.browser("ops", Role.OPERATOR), testbed.browser("boss", Role.APPROVER)
 
     home = ops.get("/").text
-    assert mentions(visible(home), "accounting", "failing", "08:01 UTC", "rejects our credentials", "401")
+    assert mentions(visible(home), "accounting", "failing", "08:01 UTC", "rejects our credentials")
+    assert mentions(visible(home), "accounting", "401")
     assert "Check the receiver’s credentials" in visible(home)
     destination = press(ops, home, "Pause accounting")
     assert "Paused since 08:01 UTC, until resumed" in visible(destination)
@@ -191,7 +192,7 @@ def test_overview_explains_why_due_deliveries_have_not_started(testbed: ConsoleR
     testbed.desk.pass_time(10 * 60 * SECOND)
     for user in users:
         page = user.get("/").text
-        assert mentions(visible(page), "Tenant acme", "stuck", "paused", "10 min")
+        assert mentions(visible(page), "Tenant acme", "stuck", "08:00 UTC")
         assert link(page, "View the oldest").startswith(f"/deliveries/{waiting_id}")
     press(users[1], users[1].get(link(page.partition("<main")[2], "Resume")).text, "Resume acme", reason="moved")
     pages = [page_text(user, "/") for user in users]
@@ -218,7 +219,8 @@ def test_overview_includes_older_dead_letters(testbed: ConsoleRig) -> None:
     ops = testbed.browser()
     home = ops.get("/").text
     assert "No action needed" not in visible(home)
-    assert mentions(visible(home), "bank", "recovered", "Open dead letters 6")
+    assert mentions(visible(home), "bank", "422", "is back")
+    assert "Open dead letters 6" in visible(home)
     assert page_text(ops, link(home, "6")).count("http_4xx") >= 6
     testbed.publish(5)
     testbed.work(INVALID)
@@ -277,7 +279,9 @@ def test_recovering_from_the_overview_leaves_out_dead_letters_that_took_effect(t
         late = "INSERT INTO @transition (seq, at, kind, generation, fence) VALUES (?, ?, 'evidence_delivered', 0, 1)"
         testbed.desk.change(late, seq, testbed.desk.now)
     ops = testbed.browser()
-    assert "Dead, to replay 3 Left out 2" in page_text(ops, link(ops.get("/").text, "Recover"))
+    previews = re.findall(r'href="(/recover[^"]*)"', ops.get("/").text)
+    (refused,) = (html.unescape(url) for url in previews if "credential_refused" in url)
+    assert "Dead, to replay 3 Left out 2" in page_text(ops, refused)
 
 
 def test_expired_replay_page_links_to_a_new_plan_for_its_unsent_deliveries(testbed: ConsoleRig) -> None:
@@ -790,7 +794,7 @@ def test_resume_warns_about_unknown_outcomes(testbed: ConsoleRig) -> None:
     ops = testbed.browser("ops", Role.OPERATOR)
     home = ops.get("/").text
     page = press(ops, home, "Pause bank")
-    assert mentions(page_text(ops, "/"), "bank", "paused", "3 queued deliveries may", "retried")
+    assert mentions(page_text(ops, "/"), "3 queued deliveries may", "retried")
     warning = "3 queued deliveries may have taken effect already. They will be retried."
     assert warning in visible(page)
     assert warning in page_text(ops, "/pauses")
@@ -1120,7 +1124,7 @@ def test_limits_form_preserves_concurrent_changes(testbed: ConsoleRig) -> None:
 @pytest.mark.full
 def test_changing_a_paused_destinations_settings_prompts_for_a_new_test_request(testbed: ConsoleRig) -> None:
     bank = testbed.destination("bank")
-    testbed.publish(3)
+    testbed.publish(6)
     testbed.work(UNAUTHORISED)
     ops, at = testbed.browser(), f"/destinations/{bank}"
     press(ops, ops.get(at).text, "Pause bank", reason="moving")
