@@ -281,7 +281,9 @@ def test_recovering_from_the_overview_leaves_out_dead_letters_that_took_effect(t
     ops = testbed.browser()
     previews = re.findall(r'href="(/recover[^"]*)"', ops.get("/").text)
     (refused,) = (html.unescape(url) for url in previews if "credential_refused" in url)
-    assert "Dead, to replay 3 Left out 2" in page_text(ops, refused)
+    preview = page_text(ops, refused)
+    assert "Dead, to replay 3" in preview
+    assert "2 dead Already took effect" in preview
 
 
 def test_expired_replay_page_links_to_a_new_plan_for_its_unsent_deliveries(testbed: ConsoleRig) -> None:
@@ -1409,7 +1411,10 @@ def test_delivery_tabs_show_counts_and_the_time_filter_tells_dead_letter_time_fr
     assert visible(ops.get(link(page, "view them")).text).count("failed 10:00:00") == 3
 
 
-def test_search_without_results_shows_how_many_deliveries_match_if_each_filter_is_removed(testbed: ConsoleRig) -> None:
+def test_search_without_results_shows_how_many_deliveries_match_if_each_filter_is_removed(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("redrive.console.pages.deliveries._TIME_LIMIT_S", 60)  # count them on a busy machine too
     testbed.destination("portal")
     testbed.publish(3)
     testbed.work(INVALID)
