@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
+from redrive.console import paging
 from redrive.console.charts import StepChart, build_bar_chart, build_duration_chart, build_step_chart
 from redrive.console.failure_table import destination_failures
 from redrive.console.formatting import (
@@ -27,7 +28,6 @@ from redrive.console.pages.home import (
     status_badge,
     suggest_pause_reason,
 )
-from redrive.console.paging import PAGE_SIZE, page_number, page_of
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
@@ -109,14 +109,14 @@ def list_destinations(visit: UserContext) -> Response:
         tenant=visit.tenant,
         words=query.get("q", "").casefold().split(),
         statuses=set(DestinationStatus if status is None else _STATUS_FILTERS[status]),
-        page=page_number(visit),
-        page_size=PAGE_SIZE,
+        page=paging.page_number(visit),
+        page_size=paging.PAGE_SIZE,
     )
     return visit.page(
         "destinations.html",
         "destinations",
         "Destinations",
-        page=page_of(visit, "/destinations", query, result.rows, result.total),
+        page=paging.page_of(visit, "/destinations", query, result.rows, result.total),
         title_text=_list_headline(result.all_counts, visit.tenant if visit.actor.tenants is None else None),
         query=query,
         status_counts=_count_by_filter(result.match_counts),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from starlette.responses import Response
 
@@ -49,7 +49,7 @@ def set_limit(visit: UserContext) -> Response:
     """Change the tenant's rate or concurrency limit. An empty value removes that limit, and keeps the others."""
     scope, reason = _limit_scope(visit), visit.form.get("reason", "")
     check_reason(reason)
-    changes: dict[str, str | int | None] = {}
+    changes: dict[str, Any] = {}
     if (rate := visit.form.get("rate")) is not None:
         changes["rate"] = f"{rate.strip()}/s" if rate.strip().isdecimal() else rate.strip() or None
     if (concurrency := visit.form.get("concurrency")) is not None:
