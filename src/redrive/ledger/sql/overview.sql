@@ -92,3 +92,29 @@ ORDER BY tenant DESC, seq DESC LIMIT 1
 
 -- name: overview_accepted_tenant (sqlite)
 SELECT first_queued_at FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?1 ORDER BY seq DESC LIMIT 1
+
+-- name: overview_destinations
+-- The columns of all registered destinations that their health depends on.
+SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
+
+-- name: overview_destinations_tenant
+-- Like overview_destinations, for one tenant. $1 tenant
+SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
+WHERE tenant = $1::text
+
+-- name: overview_destination
+-- Like overview_destinations, for one destination. $1 destination
+SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
+WHERE destination_id = $1::text
+
+-- name: overview_destinations_among (postgres)
+-- Like overview_destinations, for the disabled destinations and the given ones. $1 JSON array of IDs
+SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
+WHERE enabled = 0 OR destination_id IN (SELECT json_array_elements_text($1::text::json))
+
+-- name: overview_destinations_among (sqlite)
+SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM destination
+WHERE enabled = 0 OR destination_id IN (SELECT value FROM json_each(?1))
+
+-- name: overview_destination_count
+SELECT count(*) FROM {schema}.destination
