@@ -9,6 +9,8 @@ from tests.acceptance.cli_rig import ok, run
 from tests.acceptance.console_rig import INVALID, UNSURE, ConsoleRig
 from tests.acceptance.test_bulk_actions import CONFIRM, address, cli, testbed
 
+from redrive.domain.actor import Role
+
 __all__ = ["address", "cli", "testbed"]
 pytestmark = pytest.mark.usefixtures("cli")
 
@@ -26,7 +28,7 @@ def test_discard_reads_a_csv_file_and_prints_json(testbed: ConsoleRig) -> None:
 
 
 def test_dry_runs_need_no_reason_and_change_nothing(testbed: ConsoleRig) -> None:
-    dead = testbed.publish(3)
+    dead = testbed.publish(2)
     testbed.work(INVALID)
 
     def snapshot() -> list[object]:
@@ -39,10 +41,36 @@ def test_dry_runs_need_no_reason_and_change_nothing(testbed: ConsoleRig) -> None
         documents.append(ok("dead", *command, "--dry-run", "-o", "json").json)
         assert run("dead", *command, "-o", "json").error["param"] == "reason"
     discard, approval, correction = documents
-    assert (discard["count"], discard["closed"], discard["needs_approval"]) == (3, 0, True)
-    assert (approval["count"], approval["approver"]) == (3, None)
+    assert (discard["count"], discard["closed"], discard["needs_approval"]) == (2, 0, False)
+    assert (approval["count"], approval["approver"]) == (2, None)
     assert correction == {"delivery": None, "corrects": dead[0], "dry_run": True}
     assert snapshot() == before
+
+
+@pytest.mark.promise("cli-dry-run")
+@pytest.mark.parametrize("remote", [True, False], ids=["api", "database"])
+def test_dry_run_of_a_discard_is_refused_until_another_user_approves(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch, remote: bool
+) -> None:
+    dead = testbed.publish(3)
+    testbed.work(INVALID)
+    operator = {"REDRIVE_TOKEN": testbed.token("eve", Role.OPERATOR)}
+    for extra in (["--dry-run"], CONFIRM):
+        assert run("dead", "approve-discard", *dead, *extra, env=operator).code == 4
+    if not remote:
+        monkeypatch.setenv("REDRIVE_LEDGER", testbed.desk.url)
+        monkeypatch.setenv("REDRIVE_ENVIRONMENT", "test")
+    monkeypatch.setenv("REDRIVE_ACTOR", "ann")
+    discard = ("dead", "discard", *dead, "-o", "json")
+    ok("dead", "approve-discard", *dead, "--dry-run", env={"REDRIVE_ACTOR": "bob"})
+    for is_self_approved in (False, True):
+        if is_self_approved:
+            ok("dead", "approve-discard", *dead, *CONFIRM)
+        dry, real = (run(*discard, *extra) for extra in (["--dry-run"], CONFIRM))
+        assert (dry.code, dry.error["param"], dry) == (6, "approval", real)
+    ok("dead", "approve-discard", *dead, *CONFIRM, env={"REDRIVE_ACTOR": "bob", "REDRIVE_TOKEN": testbed.token("bob")})
+    assert ok(*discard, "--dry-run").json["approver"].startswith("bob")
+    assert ok(*discard, *CONFIRM).json["closed"] == 3
 
 
 def test_dry_run_of_a_correction_is_refused_like_the_correction(testbed: ConsoleRig) -> None:

@@ -114,7 +114,7 @@ def test_cli_previews_and_recovers_over_the_api(testbed: ConsoleRig) -> None:
     hint = ok("retry", "--destination", "crm")
     assert "redrive recover --destination crm" in hint.out + hint.err
     testbed.app.destinations.disable(testbed.ids["crm"], reason="outage")
-    assert run(*command, *CONFIRM).code == 5
+    assert run(*command, *CONFIRM).code == run(*command, "--dry-run").code == 5
     assert "--resume" in ok(*command).out
     preview = ok(*command, "--resume", *CONFIRM, "--dry-run", "-o", "json").json
     assert (preview["retry"]["count"], preview["replay"]["selected"], preview["needs_approval"]) == (2, 11, True)
@@ -125,6 +125,21 @@ def test_cli_previews_and_recovers_over_the_api(testbed: ConsoleRig) -> None:
     assert (result.code, testbed.app.plans.list()[0].id in result.out) == (8, True)
     testbed.desk.pass_time(SECOND)
     assert testbed.work() == 2
+
+
+@pytest.mark.promise("cli-dry-run")
+@pytest.mark.usefixtures("cli")
+@pytest.mark.parametrize("rules", [{"operator": {"deliveries": 1, "rate": "10/s"}}, {"proof_for": ["permanent"]}])
+def test_dry_run_is_refused_like_the_recovery(testbed: ConsoleRig, rules: dict[str, Any]) -> None:
+    fail_webhooks(testbed)
+    testbed.app.recovery = RecoveryRules.parse(rules)
+    command, env = ("recover", "--destination", "crm"), {"REDRIVE_TOKEN": testbed.token("eve", Role.OPERATOR)}
+    real = run(*command, *CONFIRM, "-o", "json", env=env)
+    assert real.code != 0
+    assert run(*command, "--dry-run", "-o", "json", env=env) == real
+    assert run(*command, *CONFIRM, "--dry-run", env=env).code == real.code
+    assert ok(*command, "-o", "json", env=env).json["refusal"]
+    assert (testbed.work(), testbed.app.plans.list()) == (0, [])
 
 
 def test_api_requires_the_previews_time_with_its_digest(testbed: ConsoleRig) -> None:

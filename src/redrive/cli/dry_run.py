@@ -11,7 +11,19 @@ from redrive.cli.output import Output
 from redrive.process.dry_run import dry_run
 
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Check the command and show its changes, without making them")]
+PLACEHOLDER_REASON = "dry run"
+"""Stands in for a reason that a dry run may omit. It is never stored."""
 _NOTHING_CHANGED = "dry run: nothing was changed"
+
+
+def check_change(change: Callable[[], object]) -> None:
+    """Raise the error with which ``change`` would be refused, if any, without changing anything.
+
+    This is for commands that print their own report of a dry run. ``change`` must get its service from the backend
+    when it is called: a service that was created outside the dry run writes to the real ledger.
+    """
+    with dry_run():
+        change()
 
 
 def run_dry(output: Output, function: Callable[[], int | None]) -> int | None:

@@ -13,6 +13,7 @@ from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands import dead
 from redrive.cli.commands.delivery import Id
 from redrive.cli.commands.redrive_output import SELECTION, Ids, build_selection
+from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_event
@@ -87,7 +88,7 @@ def _checked_reason(reason: str | None, *, dry_run: bool) -> str:
     """Return the reason, which only a dry run may omit."""
     if not dry_run:
         check_reason(reason or "")
-    return reason or ""
+    return reason or PLACEHOLDER_REASON
 
 
 def approve_discard(
@@ -105,10 +106,16 @@ def approve_discard(
     reason = _checked_reason(reason, dry_run=dry_run)
     selected, preview = _preview_discard(session, options, deliveries)
     count_text = plural(preview.count, "dead letter")
-    if not dry_run:
-        session.out.confirm(f"approve discarding {count_text}?", yes=yes)
+
+    def approve() -> DiscardPreview:
         dead_letters = session.backend().dead_letters
-        preview = dead_letters.approve_discard(selected, reason=reason, actor=session.actor, seen=preview)
+        return dead_letters.approve_discard(selected, reason=reason, actor=session.actor, seen=preview)
+
+    if dry_run:
+        check_change(approve)
+    else:
+        session.out.confirm(f"approve discarding {count_text}?", yes=yes)
+        preview = approve()
     if not session.out.is_table:
         session.out.document(
             {"count": preview.count, "digest": preview.digest, "approver": preview.approver, "dry_run": dry_run}
@@ -135,11 +142,17 @@ def discard(
     """
     reason = _checked_reason(reason, dry_run=dry_run)
     selected, preview = _preview_discard(session, options, deliveries)
-    output, dead_letters = session.out, session.backend().dead_letters
-    closed_count, applied = 0, resolved is Resolution.APPLIED
-    if preview.count and not dry_run:
+    output, closed_count, applied = session.out, 0, resolved is Resolution.APPLIED
+
+    def close() -> int:
+        dead_letters = session.backend().dead_letters
+        return dead_letters.discard(selected, reason=reason, actor=session.actor, applied=applied, seen=preview)
+
+    if preview.count and dry_run:
+        check_change(close)
+    elif preview.count:
         output.confirm(f"permanently discard {plural(preview.count, 'dead letter')}?", yes=yes)
-        closed_count = dead_letters.discard(selected, reason=reason, actor=session.actor, applied=applied, seen=preview)
+        closed_count = close()
     count = preview.count if dry_run else closed_count
     count_text = plural(count, "dead letter") + (" as already applied" if applied and count else "")
     if not output.is_table:
@@ -157,8 +170,6 @@ def discard(
         )
     elif dry_run:
         output.line(f"would discard {count_text}")
-        if preview.needs_approval and preview.approver is None:
-            output.note("another user must first run redrive dead approve-discard with the same IDs or filters")
     else:
         output.print_stderr(f"discarded {count_text}")
     return 0

@@ -9,6 +9,7 @@ import typer
 
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import PACING, SELECTION, Mended, format_replay, is_interactive, show_preview
+from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
 from redrive.cli.filters import common_filter
 from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
@@ -68,6 +69,9 @@ def recover(
     preview = recoveries.preview(selection, **arguments)
     if output.is_table:
         _print_preview(session, preview)
+    if dry_run and preview.refusal is not None:
+        backend = session.backend()
+        check_change(lambda: backend.recoveries.start(selection, reason=PLACEHOLDER_REASON, seen=preview, **arguments))
     if reason is None or dry_run or not preview.has_effect:
         if not output.is_table:
             output.document({**preview.as_dict(), "preview": True})
@@ -75,7 +79,7 @@ def recover(
             output.note("nothing to recover")
         elif preview.refusal is None:
             output.note("preview only; " + ("nothing was changed" if dry_run else "pass --reason to recover"))
-        return 5 if reason is not None and not dry_run and preview.left_out else 0
+        return 5 if (reason is not None or dry_run) and not preview.has_effect and preview.left_out else 0
     if preview.refusal is None:  # otherwise the call below raises the refusal
         output.confirm(f"retry {preview.retry.count:,} and replay {preview.replay.selected:,}?", yes=yes)
     result = recoveries.start(selection, reason=reason, seen=preview, **arguments)
