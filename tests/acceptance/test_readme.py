@@ -1,4 +1,4 @@
-"""The examples in the README and the webhook tutorial run."""
+"""The examples in the README and in the webhook and replay tutorials run."""
 
 from __future__ import annotations
 
@@ -97,6 +97,29 @@ def test_readme_job_example_runs_on_postgres_with_only_the_url_changed(
     printed = shell("python -W error example.py", tmp_path, environ)
     assert re.fullmatch(r"mail to Ada on attempt 2 of dlv_[0-9a-z]{26}\n", printed), printed
     assert list(tmp_path.glob("*.db")) == []
+
+
+@pytest.mark.promise("replay-tutorial")
+def test_replay_tutorial_finds_the_failing_line_and_replays_only_the_failed_jobs(
+    tmp_path: Path, environ: dict[str, str]
+) -> None:
+    (shop,), (failure,), (diff,) = (examples("first-replay", language) for language in ("python", "text", "diff"))
+    enqueue, find, preview, recover, check = examples("first-replay", "sh")
+
+    def invoices(output: str) -> list[int]:
+        return sorted(map(int, re.findall(r"invoice (\d) with", output)))
+
+    (tmp_path / "shop.py").write_text(shop)
+    output = shell(enqueue + 'echo "$REDRIVE_APP"', tmp_path, environ)
+    assert invoices(output) == [1, 2, 3]
+    environ["REDRIVE_APP"] = output.splitlines()[-1]
+    assert failure.strip() in shell(find, tmp_path, environ)
+    old_line, new_line = (line[1:] for line in diff.splitlines())
+    (tmp_path / "shop.py").write_text(shop.replace(old_line, new_line))
+    assert "--allow-in-doubt" in shell(f"exec 2>&1\n{preview}", tmp_path, environ)
+    assert invoices(shell(recover, tmp_path, environ)) == [4, 5, 6, 7, 8]
+    output = shell(check, tmp_path, environ)
+    assert (len(re.findall(r"dlv_.*delivered", output)), "flr_" in output) == (8, False), output
 
 
 @pytest.mark.promise("readme-quickstart")
