@@ -13,6 +13,8 @@ import tomllib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from redrive.cli.command_index import current_spelling
+
 ROOT = Path(__file__).resolve().parent.parent
 LIST_PAGES = ("api.md", "audit.md", "first-job.md")
 
@@ -139,7 +141,7 @@ def local_commands() -> str:
     test = ast.parse((ROOT / "tests" / "acceptance" / "test_cli_remote.py").read_text(encoding="utf-8"))
     (table,) = assigned_values(test, "DATABASE_ONLY_COMMANDS")
     assert isinstance(table, ast.Dict)
-    commands = sorted(ast.literal_eval(key) for key in table.keys if key is not None)
+    commands = sorted(current_spelling(ast.literal_eval(key)) for key in table.keys if key is not None)
     return ", ".join(f"`{command}`" for command in commands) + "."
 
 

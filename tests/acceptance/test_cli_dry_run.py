@@ -55,6 +55,7 @@ COMMANDS: Final = dict(visible_commands())
 CHANGING: Final = COMMANDS.keys() - READ_ONLY - LONG_RUNNING
 
 
+@pytest.mark.promise("cli-dry-run")
 def test_every_command_is_read_only_or_long_running_or_has_a_dry_run() -> None:
     with_flag = {path for path, command in COMMANDS.items() if any("--dry-run" in p.opts for p in command.params)}
     assert CHANGING - with_flag == set()
@@ -148,6 +149,7 @@ def operator(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest
 
 
 @pytest.mark.full_except("sqlite")
+@pytest.mark.promise("cli-dry-run")
 def test_dry_run_of_every_changing_command_predicts_it_and_changes_nothing(operator: Operator) -> None:
     check_destinations(operator)
     check_deliveries(operator)

@@ -162,6 +162,7 @@ def test_pasted_id_opens_its_object(rig: ConsoleRig, ops: TestClient) -> None:
         *((f"{key}:all", "") for key in ("since", "category", "cause", "status", "ambiguous", "redrive")),
     ],
 )
+@pytest.mark.promise("console-search")
 def test_error_names_the_term_and_keeps_the_input(ops: TestClient, term: str, advice: str) -> None:
     text = f"tenant:acme {term}"
     response = search(ops, "/deliveries?error=KeyError", text)
@@ -173,6 +174,7 @@ def test_error_names_the_term_and_keeps_the_input(ops: TestClient, term: str, ad
 
 
 @pytest.mark.parametrize("path", SELECTION_PAGES)
+@pytest.mark.promise("console-search")
 def test_mistyped_search_offers_no_rows_and_no_action(ops: TestClient, path: str) -> None:
     response = search(ops, f"{path}?tenant=acme", "destinaton:crm since:1h")
     main = response.text[response.text.index("<main") : response.text.index("</main>")]
@@ -181,6 +183,7 @@ def test_mistyped_search_offers_no_rows_and_no_action(ops: TestClient, path: str
 
 
 @pytest.mark.parametrize("mistake", ["handlr=mail", "Handler=mail", "event_type=x", "search=handler:mail"])
+@pytest.mark.promise("console-search")
 def test_mistyped_url_parameter_does_not_widen_an_action(ops: TestClient, mistake: str) -> None:
     for path in ("/bulk/discard", "/bulk/cancel"):
         assert ops.get(f"{path}?tenant=acme&{mistake}").status_code == 422

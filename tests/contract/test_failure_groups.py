@@ -82,6 +82,7 @@ def assert_filters_select_each_group(rig: ConsoleRig) -> None:
         assert (len(waiting), len(dead)) == (group.waiting, group.dead), group
 
 
+@pytest.mark.promise("failures-until-gone")
 def test_group_covers_waiting_and_dead_jobs_until_its_backlog_is_gone(rig: ConsoleRig) -> None:
     started_at = rig.desk.now
     work(rig, BUG, 4)
@@ -270,6 +271,7 @@ def test_restricted_user_sees_only_their_tenant_and_event_types(rig: ConsoleRig)
     assert [(group.name, group.waiting, group.dead) for group in groups(rig, actor=orders)] == [("crm", 0, 2)]
 
 
+@pytest.mark.promise("failures-admit-incomplete")
 def test_large_backlog_is_incomplete_until_a_worker_stores_a_snapshot(
     rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -150,6 +150,7 @@ def test_recovery_of_only_dead_letters_ends_the_breakers_cooldown(rig: ConsoleRi
     assert rig.work() >= 1
 
 
+@pytest.mark.promise("recover-once")
 def test_failures_after_the_preview_neither_block_the_confirmation_nor_join_the_replay(rig: ConsoleRig) -> None:
     rig.destination("crm", policy=SLOW)
     fail_webhooks(rig)
@@ -167,6 +168,7 @@ def test_failures_after_the_preview_neither_block_the_confirmation_nor_join_the_
 
 
 @pytest.mark.full_except("postgres")
+@pytest.mark.promise("recover-once")
 def test_concurrent_confirmations_run_each_job_once(rig: ConsoleRig) -> None:
     jobs = Jobs(rig)
     for key in "abcd":
@@ -186,6 +188,7 @@ def test_concurrent_confirmations_run_each_job_once(rig: ConsoleRig) -> None:
     assert jobs.effects == dict.fromkeys("abcd", 1)
 
 
+@pytest.mark.promise("recover-all-or-nothing")
 def test_refused_replay_or_newer_pause_changes_nothing(rig: ConsoleRig) -> None:
     rig.destination("crm", policy=SLOW)
     fail_webhooks(rig)
