@@ -7,11 +7,11 @@ rules are the defaults. Run with ``-s`` to see the times.
 from __future__ import annotations
 
 import html
-import http.server
 import json
 import random
 import re
 import subprocess
+import sys
 import threading
 import time
 from collections import Counter
@@ -84,33 +84,30 @@ def register(name):
 for number in range({HANDLERS}):
     register(f"job_{{number}}")
 """
+RECEIVER: Final = f"""
+import http.server, json, os
+
+effects = os.open("effects", os.O_WRONLY | os.O_APPEND)
 
 
-class Customers(http.server.ThreadingHTTPServer):
-    """The receiver of every tenant's webhooks. It does not deduplicate."""
-
-    request_queue_size = 200
-
-    def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), CustomerHandler)
-        self.offline: str | None = None
-        self.effects: list[int] = []
-
-
-class CustomerHandler(http.server.BaseHTTPRequestHandler):
-    server: Customers
-
-    def do_POST(self) -> None:
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
         event = json.loads(self.rfile.read(int(self.headers["content-length"])))
-        is_offline = self.path == f"/{self.server.offline}"
+        is_offline = self.path == "/{OFFLINE_TENANT}" and os.path.exists("outage")
         if not is_offline:
-            self.server.effects.append(event["n"])
+            os.write(effects, b"%d\\n" % event["n"])
         self.send_response(503 if is_offline else 200)
         self.send_header("content-length", "0")
         self.end_headers()
 
-    def log_message(self, *arguments: object) -> None:
+    def log_message(self, *arguments):
         pass
+
+
+http.server.HTTPServer.request_queue_size = 2048
+http.server.HTTPServer(("127.0.0.1", int(os.environ["SHOP_PORT"])), Handler).serve_forever()
+"""
+"""The receiver of every tenant's webhooks. It does not deduplicate."""
 
 
 @dataclass
@@ -178,13 +175,14 @@ def add_destinations(app: Redrive, url: str, port: int) -> None:
 
 
 def start_processes(stack: ExitStack, folder: Path) -> str:
-    """Start a worker, the exporter and Prometheus as the manual configures it. Return the address of Prometheus."""
+    """Start the receiver, a worker, the exporter and Prometheus, and return the address of Prometheus."""
     exporter, prometheus = (f"127.0.0.1:{free_port()}" for _ in range(2))
     scrape = {"job_name": "redrive", "scrape_interval": "15s", "static_configs": [{"targets": [exporter]}]}
     (folder / "prometheus.yml").write_text(json.dumps({"rule_files": [str(ALERTS)], "scrape_configs": [scrape]}))
     program = str(Path(required("promtool")).with_name("prometheus"))
     options = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={prometheus}"]
     command_lines = {
+        "receiver": [sys.executable, "-c", RECEIVER],
         "worker": command("worker", "--app", "shop:app"),
         "exporter": command("status", "metrics", "--listen", exporter),
         "prometheus": [program, *options],
@@ -258,23 +256,24 @@ def recover(browser: TestClient, group: FailureGroup) -> dict[str, str]:
     return dict(result.url.params)
 
 
-def run_incident(app: Redrive, customers: Customers, folder: Path, prometheus: str) -> Incident:
+def run_incident(app: Redrive, folder: Path, prometheus: str) -> Incident:
     """Start the three failures, wait for their reports, fix the causes and recover in the console."""
     incident, browser = Incident(), TestClient(Console(app), headers=SAME_ORIGIN)
     browser.post("/sign-in", data={"token": app.tokens.create("ops", Role.OPERATOR)[0]}).raise_for_status()
     watchers = observers(app, browser, folder, prometheus)
 
     def effects() -> Counter[int]:
-        return Counter([*map(int, (folder / "effects").read_text().split()), *customers.effects])
+        return Counter(map(int, (folder / "effects").read_text().split()))
 
+    poll(lambda: query(prometheus, "redrive_workers") == [1])
     with traffic(app, incident.accepted):
-        poll(lambda: len(effects()) > 5 * RATE and query(prometheus, "redrive_workers") == [1])
+        poll(lambda: len(effects()) > 5 * RATE)
         assert [name for name, observe in watchers.items() if observe()] == []
         assert call("status", "--fail", cwd=folder).code == 0
 
         started_at, accepted_before = time.monotonic(), len(incident.accepted)
         (folder / "bug").touch()
-        customers.offline = OFFLINE_TENANT
+        (folder / "outage").touch()
         app.operations.pausing.pause(Gate(GateKind.TENANT, STUCK_TENANT), reason="data migration")
         with ThreadPoolExecutor(len(watchers)) as executor:
             times = executor.map(lambda observe: time_reports(observe, started_at), watchers.values())
@@ -288,7 +287,7 @@ def run_incident(app: Redrive, customers: Customers, folder: Path, prometheus: s
         delayed = set(incident.accepted) - effects().keys()
         fixes: dict[str, Callable[[], None]] = {
             "handler": (folder / "bug").unlink,
-            "destination": lambda: setattr(customers, "offline", None),
+            "destination": (folder / "outage").unlink,
             "tenant": lambda: None,  # the recovery itself ends the pause
         }
         fixed_at = time.monotonic()
@@ -316,10 +315,7 @@ def incident(postgres: PostgresServer, tmp_path_factory: pytest.TempPathFactory)
     folder, database = tmp_path_factory.mktemp("three-failures"), postgres.create_database()
     with ExitStack() as stack:
         stack.callback(postgres.drop_database, database)
-        customers = stack.enter_context(Customers())
-        threading.Thread(target=customers.serve_forever).start()
-        stack.callback(customers.shutdown)
-        url, port = postgres.url(database), customers.server_port
+        url, port = postgres.url(database), free_port()
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         for name, value in {"HOOK_SECRET": SECRET, "SHOP_LEDGER": url, "SHOP_PORT": str(port)}.items():
             patch.setenv(name, value)
@@ -329,7 +325,7 @@ def incident(postgres: PostgresServer, tmp_path_factory: pytest.TempPathFactory)
         app = stack.enter_context(Redrive(url, address_policy=AddressPolicy.build(["127.0.0.0/8"], [port], True)))
         app.init()
         add_destinations(app, url, port)
-        return run_incident(app, customers, folder, start_processes(stack, folder))
+        return run_incident(app, folder, start_processes(stack, folder))
 
 
 def reported_in_time(incident: Incident, observer: str) -> set[str]:
