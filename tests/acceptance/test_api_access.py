@@ -191,6 +191,7 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
     other_scope = ("zoe", None) if restriction == "tenant" else ("acme", "invoice")
     own_ids = seed_work(access_rig, "acme", None if restriction == "tenant" else "order")
     ada = access_rig.person("ada", Role.ADMIN, **LIMITS[restriction])
+    own_ids["failure"] = ada.get("/failures")["groups"][0]["id"]
     get_routes = [
         route for route in OPERATOR_ROUTES if route.method == "GET" and allows_restricted_token(route, restriction)
     ]
@@ -288,6 +289,7 @@ def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
             ada = desk.person("ada", Role.ADMIN, ["acme"])
             plan = ada.post("/redrives", deliveries=dead, reason="well again")["id"]
             ids = {"delivery": dead[0], "destination": console.ids["acme-hooks"], "redrive": plan}
+            ids["failure"] = ada.get("/failures")["groups"][0]["id"]
             get_routes = [route for route in OPERATOR_ROUTES if route.method == "GET" and route.allows_tenant_scope]
             bodies = [
                 call_route(ada, route, {name: ids[name] for name in route.path_parameters}).text for route in get_routes

@@ -183,6 +183,7 @@ def check_deliveries(remote: RemoteCli) -> list[str]:
     assert "held" in remote("why", job).out
     remote("delivery", "release", job, "--reason", "fine")
     assert remote("retry", job, "-o", "json").json["preview"]
+    assert remote("failures", "-o", "json").json["complete"]
     assert remote("recover", "--since", "1h", "-o", "json").json["preview"]
     remote("delivery", "cancel", job, "--reason", "no", "--yes")
     remote.work(burst=True)

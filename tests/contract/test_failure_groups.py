@@ -234,9 +234,18 @@ def test_tenant_is_stuck_if_its_due_jobs_cannot_start(
     assert groups(rig) == ()
 
 
-def test_tenant_with_hanging_jobs_is_stuck_only_while_a_worker_has_free_slots(rig: ConsoleRig) -> None:
+def test_tenant_whose_hanging_jobs_fill_every_slot_is_stuck(rig: ConsoleRig) -> None:
     enqueue(rig, 12)
     rig.desk.reserve(10, lease_us=10 * MINUTE)
+    wait(rig, MINUTE)
+    assert [(group.name, group.stuck_reason) for group in groups(rig)] == [("acme", "hanging")]
+
+
+def test_tenant_with_a_few_long_jobs_is_stuck_only_while_a_worker_has_free_slots(rig: ConsoleRig) -> None:
+    enqueue(rig, 5, tenant="zoe")
+    rig.desk.reserve(5, lease_us=10 * MINUTE)
+    enqueue(rig, 7)
+    rig.desk.reserve(5, lease_us=10 * MINUTE)
     wait(rig, MINUTE)
     assert groups(rig) == ()
     rig.desk.register("idle")

@@ -277,3 +277,10 @@ def test_replay_reports_the_new_exception(rig: ConsoleRig) -> None:
     finish(rig)
     rig.app.releases.step(replay.id)
     assert [(group.error, group.count) for group in rig.app.releases.errors(replay.id)] == [("ZeroDivisionError", 2)]
+
+
+def test_since_limits_the_dead_letters_but_not_the_deliveries_that_are_still_failing(rig: ConsoleRig) -> None:
+    rig.destination("crm", policy=SLOW)
+    fail_webhooks(rig)
+    preview = rig.app.recoveries.preview(select(tenant="acme", since=rig.desk.now + 1))
+    assert (preview.retry.count, preview.replay.selected) == (2, 0)

@@ -38,6 +38,7 @@ COMMANDS = {
     "dead errors": ["", *FILTERS],
     "dead show": ["{dead}"],
     "failures": ["", "{failure}"],
+    "show": [*NAMES, "{dead}", "{dead} --timeline", "{event}", "{failure}", *REPLAYS],
     "destination list": [""],
     "destination show": NAMES,
     "timeline": [*NAMES, "{dead}", "{event}", *REPLAYS],

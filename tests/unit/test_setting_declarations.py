@@ -148,7 +148,7 @@ def test_misspelled_key_in_any_toml_section_gets_a_suggestion(tmp_path: Path, na
     [
         (b"slots = 5\nlease = 30s", "line 2"),
         (b"slots = 5\n# caf\xe9", "line 2"),
-        (b"slots = " + b"[" * 5000, "not valid TOML"),
+        (b"slots = " + b"[" * 5000, "line 1"),
         (b"slots = " + b"9" * 5000, "not valid TOML"),
     ],
     ids=["syntax", "latin-1", "deep nesting", "huge integer"],

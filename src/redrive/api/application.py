@@ -33,7 +33,16 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Rate
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import as_utf8
-from redrive.errors import Forbidden, NotFound, PayloadInvalid, PayloadTooLarge, RedriveError, Unauthenticated
+from redrive.errors import (
+    Forbidden,
+    LedgerUnavailable,
+    MaybeDone,
+    NotFound,
+    PayloadInvalid,
+    PayloadTooLarge,
+    RedriveError,
+    Unauthenticated,
+)
 from redrive.process.dry_run import dry_run
 
 if TYPE_CHECKING:
@@ -106,7 +115,10 @@ class Api:
         def reject(exc: RedriveError, **headers: str) -> Response:
             # Until a caller of the customers' routes is authenticated, it may be a customer.
             for_customers = any(route.operation.customers for route in by_method.values())
-            if for_customers if user is None else user.role is Role.CUSTOMER:
+            is_customer = for_customers if user is None else user.role is Role.CUSTOMER
+            # An outage's message has the database's address, which only users of the whole ledger may see.
+            is_outage = isinstance(exc, LedgerUnavailable | MaybeDone)
+            if is_customer or (is_outage and (user is None or not user.is_unrestricted)):
                 exc = for_customer(exc)
             return error_response(request, exc, **headers)
 

@@ -167,10 +167,10 @@ class CliGroup(_Parameters, TyperGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Return the command that ``args`` starts with, or fail with a suggestion."""
         if args and args[0] not in self.commands and not args[0].startswith("-") and not ctx.resilient_parsing:
-            from difflib import get_close_matches
+            from redrive.domain.spelling import close_names
 
             spellings = self.spellings()
-            matches = dict.fromkeys(repr(spellings[name]) for name in get_close_matches(args[0], spellings))
+            matches = dict.fromkeys(repr(spellings[name]) for name in close_names(args[0], spellings))
             ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {', '.join(matches)}?" if matches else ""))
         return super().resolve_command(ctx, args)
 

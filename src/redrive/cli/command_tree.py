@@ -70,9 +70,9 @@ class DefaultCommandGroup(CliGroup):
             return None
         if args[position] in self.commands:
             return position
-        from difflib import get_close_matches
+        from redrive.domain.spelling import closest_name
 
-        return position if args[position].isalpha() and get_close_matches(args[position], self.commands) else None
+        return position if args[position].isalpha() and closest_name(args[position], self.commands) else None
 
     def _takes_value(self, flag: str) -> bool:
         options: list[Any] = self.params

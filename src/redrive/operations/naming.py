@@ -8,7 +8,7 @@ from weakref import WeakKeyDictionary
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
-from redrive.domain.actor import Role, is_unrestricted_actor, tenants_of
+from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
@@ -95,7 +95,7 @@ class Naming:
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:
         """Map destination IDs to (tenant, name) for destinations within the actor's tenants and event types."""
-        if is_unrestricted_actor(actor):
+        if not has_limited_scope(actor):
             return dict(self._ledger.read_sync(self._all_destinations))
         rows = self._ledger.read_sync(lambda tx: lookup.visible_destinations(tx, actor))
         return {row.destination_id: (row.tenant, row.name) for row in rows}

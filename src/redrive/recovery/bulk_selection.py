@@ -99,8 +99,11 @@ def describe(deliveries: Deliveries) -> dict[str, Any]:
 
 
 def to_waiting_filter(dead: DeadLetterFilter) -> DeliveryFilter:
-    """Return a filter for the waiting deliveries that match the conditions of a dead letter filter."""
-    conditions = {name: getattr(dead, name) for name in (*SELECTION_FIELDS, "event_types")}
+    """Return a filter for the waiting deliveries that match the conditions of a dead letter filter.
+
+    ``since`` is dropped: it bounds the end of a failure, and a waiting delivery is still failing.
+    """
+    conditions = {name: getattr(dead, name) for name in (*SELECTION_FIELDS, "event_types") if name != "since"}
     return DeliveryFilter(**conditions, dispositions=(Disposition.WAITING,))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -31,6 +31,8 @@ Resume = Annotated[
     ),
 ]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the preview without changing anything")]
+_ALL_LEFT_OUT: Final = "nothing can be recovered until the reasons above are resolved"
+_NO_MATCH: Final = "nothing to recover; to see each current failure and its exact filters, run: redrive failures"
 
 
 def register(app: typer.Typer) -> None:
@@ -76,7 +78,7 @@ def recover(
         if not output.is_table:
             output.document({**preview.as_dict(), "preview": True})
         elif not preview.has_effect:
-            output.note("nothing to recover")
+            output.note(_ALL_LEFT_OUT if preview.left_out else _NO_MATCH)
         elif preview.refusal is None:
             output.note("preview only; " + ("nothing was changed" if dry_run else "pass --reason to recover"))
         return 5 if (reason is not None or dry_run) and not preview.has_effect and preview.left_out else 0

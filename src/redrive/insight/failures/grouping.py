@@ -20,6 +20,7 @@ PERSISTENT_US: Final = 30 * SECOND
 _FEW_REPEATED: Final = 2
 _PERSISTENT_FEW_US: Final = 5 * MINUTE
 """The same time if at most ``_FEW_REPEATED`` deliveries keep failing while others succeed, which may be chance."""
+_MIN_DEAD_WITHOUT_SUCCESS: Final = 2
 _MIN_HANDLERS: Final = 3
 _MIN_SHARE: Final = 0.25
 """A tenant gets its own group if it has this share of one cause's deliveries in each of ``_MIN_HANDLERS`` handlers."""
@@ -157,7 +158,7 @@ def _state(group: Group, now: int, *, is_outage: bool) -> FailureState:
             or (backlog.failed >= MIN_DELIVERIES and not group.partial)
             or (is_outage and (group.succeeded_at or 0) < backlog.first_at)
         )
-    is_serious |= backlog.dead >= MIN_DELIVERIES
+    is_serious |= backlog.dead >= (MIN_DELIVERIES if group.succeeded_at else _MIN_DEAD_WITHOUT_SUCCESS)
     if (is_serious or backlog.dead) and _has_recovered(group, now):
         return FailureState.RECOVERED
     if backlog.waiting:

@@ -132,7 +132,7 @@ class FailureGroup(Record):
         if self.state is FailureState.STUCK:
             return None
         options = (f"--{name} {shlex.quote(str(value))}" for name, value in self.filters.items())
-        return f"redrive recover {' '.join(options)}"
+        return f"redrive recover {' '.join(options)}" + (" --resume" if self.paused else "")
 
     @property
     def pause_command(self) -> str:

@@ -309,10 +309,10 @@ WHERE kind = 3 AND ($3::text IS NULL OR name = $3::text)
 ORDER BY name LIMIT $4::bigint
 
 -- name: failures_busy_tenants (postgres)
--- Tenants whose running attempts all started before a time, with the last start and the lowest seq.
+-- Tenants whose running attempts all started before a time, with the last start, the lowest seq and their number.
 -- $1 now $2 started before $3 lowest share $4 highest share $5 rows to scan
-SELECT (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = busy.seq), started_at, seq FROM (
-  SELECT max(started_at) AS started_at, min(seq) AS seq FROM (
+SELECT (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = busy.seq), started_at, seq, running FROM (
+  SELECT max(started_at) AS started_at, min(seq) AS seq, count(*) AS running FROM (
     SELECT seq, share, disposition, started_at FROM {schema}.delivery_state
     WHERE disposition <= 1 AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END)
       BETWEEN $1::bigint AND $1::bigint + 3600000000
@@ -322,8 +322,8 @@ SELECT (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = busy.seq), starte
 ) AS busy ORDER BY started_at
 
 -- name: failures_busy_tenants (sqlite)
-SELECT (SELECT d.tenant FROM delivery d WHERE d.seq = busy.seq), started_at, seq FROM (
-  SELECT max(started_at) AS started_at, min(seq) AS seq FROM (
+SELECT (SELECT d.tenant FROM delivery d WHERE d.seq = busy.seq), started_at, seq, running FROM (
+  SELECT max(started_at) AS started_at, min(seq) AS seq, count(*) AS running FROM (
     SELECT seq, share, started_at FROM delivery_state INDEXED BY delivery_state_leased
     WHERE disposition = 1 AND leased_until >= ?1 AND share BETWEEN ?3 AND ?4 LIMIT ?5
   ) GROUP BY share HAVING max(started_at) <= ?2

@@ -55,6 +55,7 @@ class Suspect(NamedTuple):
     started_at: int = 0
     """Start of the tenant's newest running attempt."""
     running_seq: int = 0
+    running: int = 0
 
 
 class StuckTenant(NamedTuple):
@@ -80,8 +81,8 @@ def find_suspects(tx: Tx, now: int, tenant: str | None, limit: int) -> list[Susp
     """Return the tenants that may be stuck, with at most ``limit`` paused or rate-limited ones."""
     params = (now, now - STUCK_US, *share_range(tenant), _MAX_SCANNED)
     suspects = {
-        name: Suspect(name, StuckReason.HANGING, started_at=started_at, running_seq=seq)
-        for name, started_at, seq in tx.rows(sql("failures_busy_tenants"), params)
+        name: Suspect(name, StuckReason.HANGING, started_at=started_at, running_seq=seq, running=running)
+        for name, started_at, seq, running in tx.rows(sql("failures_busy_tenants"), params)
     }
     closed_tenants = tx.rows(sql("failures_closed_tenants"), (now, _SLOW_RATE_US * 1000, tenant, limit))
     for name, is_paused, interval_ns in closed_tenants:
@@ -103,7 +104,7 @@ def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTe
         due = sum(flow.due for flow in flows)
         if not overdue or (reason := _confirm_reason(tx, now, suspect, due)) is None:
             continue
-        if any(_could_start(tx, now, suspect.tenant, flow, workers, reason) for flow in overdue[:_MAX_FLOWS]):
+        if any(_could_start(tx, now, suspect, flow, workers, reason) for flow in overdue[:_MAX_FLOWS]):
             since_at, seq = max(overdue[0].due_at, suspect.started_at), suspect.running_seq or overdue[0].seq
             handlers = len({flow.handler for flow in flows})
             stuck.append(StuckTenant(suspect.tenant, reason, Count(min(due, cap), due > cap), since_at, handlers, seq))
@@ -126,13 +127,14 @@ def _confirm_reason(tx: Tx, now: int, suspect: Suspect, due: int) -> StuckReason
 
 
 def _could_start(
-    tx: Tx, now: int, tenant: str, flow: _DueFlow, workers: Sequence[ListedWorker], reason: StuckReason
+    tx: Tx, now: int, suspect: Suspect, flow: _DueFlow, workers: Sequence[ListedWorker], reason: StuckReason
 ) -> bool:
     """Return whether a worker would run a flow's deliveries if the tenant itself were not blocked."""
     serving = [worker for worker in workers if any(handler == flow.handler for handler, _ in worker.routes)]
-    if reason is StuckReason.HANGING:
+    # Busy workers explain the wait, unless the tenant's own attempts fill most of their slots.
+    if reason is StuckReason.HANGING and 2 * suspect.running <= sum(worker.slots for worker in serving):
         serving = [worker for worker in serving if worker.leases < worker.slots]
     return bool(serving) and not any(
         gate.kind != GateKind.TENANT.label and load.is_gate_closed(gate, now)
-        for gate in gates.gates_for_delivery(tx, now, flow.handler, flow.destination, tenant)
+        for gate in gates.gates_for_delivery(tx, now, flow.handler, flow.destination, suspect.tenant)
     )
