@@ -11,7 +11,7 @@ from starlette.responses import Response
 
 from redrive.console.request_context import RequestContext, UserContext
 from redrive.domain.actor import Role
-from redrive.errors import LedgerError, RedriveError
+from redrive.errors import LedgerError, LedgerUnavailable, RedriveError
 
 _log = logging.getLogger("redrive.console")
 _TITLE = "Error"
@@ -22,6 +22,10 @@ def render_error(asked: RequestContext, failure: RedriveError) -> Response:
     if isinstance(failure, LedgerError):
         request_id = secrets.token_hex(6)
         _log.warning("request %s: %s", request_id, failure.message)
+        if isinstance(failure, LedgerUnavailable) and not (
+            isinstance(asked, UserContext) and asked.actor.is_unrestricted
+        ):
+            failure = LedgerUnavailable("the ledger cannot be reached")  # the full message has the database's address
         return _render_without_ledger(asked, failure.http_status, failure=failure, number=request_id, posted=False)
     if isinstance(asked, UserContext):
         with contextlib.suppress(LedgerError):  # the ledger may have failed since the original error
