@@ -806,11 +806,12 @@ def test_dead_letter_search_with_a_scan_limit_pages_to_the_same_results(shared_d
 
 
 def test_delivery_search_with_a_scan_limit_pages_to_the_same_results(shared_deliveries: LedgerHarness) -> None:
-    for filters in ({}, {"tenant": "t2"}, {"destination": "other"}, {"dispositions": [Disposition.CANCELLED]}):
+    waiting = {"dispositions": [Disposition.WAITING, Disposition.LEASED], "error": "-"}
+    for filters in ({}, {"tenant": "t2"}, {"destination": "other"}, {"dispositions": [Disposition.CANCELLED]}, waiting):
         delivery_filter, views, after = DeliveryFilter(**filters), list[DeliveryView](), None
         while True:
             page = shared_deliveries.ledger.read_sync(
-                lambda tx, f=delivery_filter, cursor=after: search.search_deliveries_bounded(tx, f, cursor, 50, 3)
+                lambda tx, f=delivery_filter, cursor=after: search.search_deliveries_bounded(tx, f, cursor, 50, 2)
             )
             views, after = views + page.items, page.next
             if after is None:

@@ -29,7 +29,7 @@ _MAX_INLINE: Final = 300
 """Maximum number of waiting deliveries, and of dead letters, inspected during a request."""
 _MAX_SCANNED: Final = 5_000
 """Maximum number of unfinished deliveries that a request searches for matches."""
-_BRIEF_WAIT_S: Final = 0.15
+_BRIEF_WAIT_S: Final = 0.05
 """Time that a page waits for a new background task, so that a quick one needs no progress page."""
 _RESUBMIT_S: Final = 60
 _RESULT_COUNTS: Final = ("retried", "lifted", "trials", "left_out", "newly_dead")

@@ -93,7 +93,9 @@ def bounded_statement(
     plan = _plan_search(tx, filters, before)
     if plan is None:
         return None, None
-    low = _scan_boundary(tx, plan, most)
+    reads_attempts = any(value is not None for value in (filters.status, filters.error, filters.location))
+    find_boundary = _unfinished_boundary if plan.start == "live" and reads_attempts else _scan_boundary
+    low = find_boundary(tx, plan, most)
     return _statement(tx, plan if low is None else replace(plan, low=low), limit), low
 
 
@@ -138,6 +140,15 @@ def _scan_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
         sa.select(d.seq).where(*clauses).order_by(*(column.desc() for column in order)).offset(max_rows - 1).limit(2)
     )
     rows = tx.rows(*compile_statement(tx, boundary_query))
+    return rows[0][0] if len(rows) == 2 else None
+
+
+def _unfinished_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
+    """Return the sequence number of the ``max_rows``-th newest unfinished delivery, or None if none is older."""
+    position = state.c.seq + _ZERO  # forces the partial index instead of the primary key
+    query = sa.select(position).where(state.c.disposition <= _ONE, *_within(position, plan))
+    query = query.with_hint(state, "INDEXED BY delivery_state_deadline", dialect_name="sqlite")
+    rows = tx.rows(*compile_statement(tx, query.order_by(position.desc()).offset(max_rows - 1).limit(2)))
     return rows[0][0] if len(rows) == 2 else None
 
 
