@@ -39,7 +39,8 @@ _idle_ledgers: dict[int, list[str]] = {}
 """Ledgers that no test uses, by their server's port: making one takes longer than most tests."""
 FILLED = (
     "identity, event, delivery, delivery_state, generation, attempt, dead_letter, transition, repeat, repeat_count, "
-    "rejection, receiver_duplicate, destination, subscription, handler, worker, audit, gate, pending_key"
+    "rejection, receiver_duplicate, destination, subscription, handler, worker, audit, gate, pending_key, "
+    "order_member, order_queue, order_turn, order_wakeup"
 )
 RESET_STATEMENTS = (
     "DROP SCHEMA IF EXISTS trap CASCADE",

@@ -107,9 +107,13 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
         return f"partly stopped: stuck past the timeout: {stuck}{dead_suffix} | restart the worker if this persists"
     for load in view.overloads[:1]:
         return f"{capacity.describe_overload(load)}{dead_suffix} | {capacity.format_remedies(load)}"
-    if view.held.count:
-        held_by_operator = view.held_singly
-        held_by_destination = Count(view.held.count - held_by_operator.count, view.held.more or held_by_operator.more)
+    held_by_operator, blocked = view.held_singly, view.held_in_order
+    held_by_destination = Count(
+        view.held.count - held_by_operator.count - blocked.count, view.held.more or held_by_operator.more
+    )
+    if blocked.more and blocked.count and not view.disabled:
+        held_by_destination = Count(0)  # the rest are blocked too, but were not counted
+    if held_by_operator.count or held_by_destination.count:
         parts = []
         if held_by_destination.count:
             parts.append(f"{held_by_destination} waiting for a disabled destination")
@@ -126,6 +130,8 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     unfinished_count = view.dispositions["waiting"].count + view.dispositions["leased"].count
     if unfinished_count:
         pending_text = f"{view.dispositions['waiting']} scheduled for later, {view.dispositions['leased']} running"
+        if blocked.count:
+            pending_text = f"{view.dispositions['waiting']} waiting, of which {blocked} for a lock or sequence"
         next_step = dead_next_step if view.workers else "no worker is running; start one: redrive up"
         return f"on time: {pending_text}{dead_suffix} | {next_step}"
     if dead.count:

@@ -9,6 +9,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import Gate
+from redrive.domain.ordering import Ordering
 from redrive.domain.outcome import SUCCESS, Outcome
 from redrive.domain.pending import Merge
 from redrive.domain.policy import Policy
@@ -57,6 +58,8 @@ class HoldReason(enum.IntEnum):
     DESTINATION_DISABLED = 1
     OPERATOR = 2
     """An operator is holding this delivery until it is explicitly released."""
+    BLOCKED = 3
+    """Another delivery has the turn of this delivery's lock or sequence."""
 
 
 class QueueStage(enum.IntEnum):
@@ -164,6 +167,7 @@ class NewDelivery(NamedTuple):
     merge: Merge | None = None
     budget: tuple[int, int] | None = None
     """The attempts and deadline inherited from a replaced job, which override those of the policy."""
+    ordering: Ordering | None = None
 
 
 class EventToInsert(NamedTuple):
@@ -181,6 +185,7 @@ class EventToInsert(NamedTuple):
     occurred_at: int | None = None
     destination: str | None = None
     """Restricts the event to one destination. None means all subscribers."""
+    ordering: Ordering | None = None
 
 
 class AcceptResult(enum.StrEnum):

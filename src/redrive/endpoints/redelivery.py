@@ -132,6 +132,7 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> 
         raise Conflict("the delivery is too old or was closed by our staff, and cannot be resent", param="delivery")
     elif view.disposition != Disposition.LEASED.label or view.cancel_requested:
         state = "is on hold" if view.hold else "was cancelled"
+        state = "is waiting for an earlier delivery" if view.hold == "blocked" else state
         raise Conflict(f"the delivery {state}, and cannot be resent", param="delivery")
     allow_attempt_now(tx, now, endpoint)
     result = timeline.load_delivery(tx, seq)

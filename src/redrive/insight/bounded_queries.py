@@ -32,8 +32,15 @@ _EFFECT_BATCH: Final = 200
 """Batch size for checking whether deliveries may have taken effect. Batches are checked until the page is full."""
 _KINDS_BY_STATE: Final = {
     "due": (WaitCondition.DUE, WaitCondition.SOLO),
-    "waiting": (WaitCondition.DUE, WaitCondition.SOLO, WaitCondition.LATER, WaitCondition.HELD, WaitCondition.DISABLED),
-    "held": (WaitCondition.HELD, WaitCondition.DISABLED),
+    "waiting": (
+        WaitCondition.DUE,
+        WaitCondition.SOLO,
+        WaitCondition.LATER,
+        WaitCondition.HELD,
+        WaitCondition.DISABLED,
+        WaitCondition.BLOCKED,
+    ),
+    "held": (WaitCondition.HELD, WaitCondition.DISABLED, WaitCondition.BLOCKED),
     "running": (WaitCondition.RUNNING, WaitCondition.LOST),
 }
 _UNKNOWN_OUTCOME_FILTER: Final = DeliveryFilter(dispositions=(Disposition.WAITING,), ambiguous=True)

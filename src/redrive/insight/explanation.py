@@ -45,6 +45,8 @@ _WAIT_REASON_TEXT: Final = {
     "no_worker": "no running worker has its handler",
     "expired": "it has expired and a worker has yet to dead-letter it",
     "held": "an operator put it on hold",
+    "lock": "another job has its lock",
+    "sequence": "another delivery is ahead of it in its sequence",
     "disabled": "its destination is disabled",
     "secrets_expired": "its destination's signing secrets have expired",
     "in_line": "it is queued for a worker",
@@ -240,6 +242,7 @@ def _explain_waiting(details: ExplanationInput) -> Explanation:
     view, last_attempt = details.view, details.last
     main_reason = details.reasons[0] if details.reasons else StateReason("turn", "")
     label = "held" if view.hold else "paused" if any(cause.code == "paused" for cause in details.reasons) else "waiting"
+    label = "blocked" if view.hold == "blocked" else label
     progress = "postponed without using an attempt" if last_attempt else "not attempted yet"
     state = f"{label}: {f'{_attempts_used(view)} failed' if view.attempt else progress}{_last_attempt_text(details)}"
     if view.available_at <= details.now and main_reason.code not in (

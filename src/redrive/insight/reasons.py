@@ -15,6 +15,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
+from redrive.insight.blockers import describe_blocker, find_blocker
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
@@ -177,7 +178,9 @@ def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: Scop
     appended if the delivery will reach its deadline while it is still blocked.
     """
     blockers: list[_RankedReason] = []
-    if view.deadline_at <= now:
+    if (blocker := find_blocker(tx, seq)) is not None:
+        blockers.append(_RankedReason(FOREVER, 1, StateReason(blocker.kind, describe_blocker(blocker, now)), True))
+    elif view.deadline_at <= now:
         text = (
             f"reached max_age {format_time(view.deadline_at, now)}: "
             "a running worker will dead-letter it as age_exhausted"

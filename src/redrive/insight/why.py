@@ -53,6 +53,7 @@ _EXPLAIN_ORDER: Final = (
     WaitCondition.LOST,
     WaitCondition.LATER,
     WaitCondition.RUNNING,
+    WaitCondition.BLOCKED,
 )
 """Order of preference for choosing the delivery to explain."""
 _ALWAYS_REPORTED: Final = ("paused", "blocked", "breaker_open", "breaker_half_open")
@@ -61,7 +62,7 @@ _PROGRESSING_CODES: Final = ("in_line", "rate", "concurrency", "solo")
 """Reasons that still allow progress. Drain time is estimated only for these."""
 _BLOCKED_CODES: Final = ("blocked", "breaker_open", "breaker_half_open")
 """Reasons that :meth:`Insight.describe_blocks` reports."""
-_STATE_CODES: Final = ("in_line", "solo", "rate", "concurrency", "not_due", "held")
+_STATE_CODES: Final = ("in_line", "solo", "rate", "concurrency", "not_due", "held", "lock", "sequence")
 """Reasons whose text can follow the word "is"."""
 _LABELS: Final = {
     WaitCondition.DUE: "due",
@@ -69,6 +70,7 @@ _LABELS: Final = {
     WaitCondition.LATER: "scheduled",
     WaitCondition.DISABLED: "held for a disabled destination",
     WaitCondition.HELD: "held by an operator",
+    WaitCondition.BLOCKED: "blocked by a lock or sequence",
     WaitCondition.RUNNING: "running",
     WaitCondition.LOST: "with an expired lease",
 }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypeVar
 
 from redrive.domain.delivery import EnqueueResult, EventToInsert, LeaseKey, NewDelivery, PublishResult
@@ -26,6 +26,8 @@ class WriteRequest(Generic[R]):
 
     path: str
     producer: str
+    is_ordered: bool = field(default=False, kw_only=True)
+    """Whether any of the work has a lock or a sequence."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,6 +153,10 @@ class Ledger(WorkLedger, Protocol):
 
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:
         """Call ``listener``, from any thread, when there may be new work. Return a function that unsubscribes."""
+        ...
+
+    def announce(self) -> None:
+        """Wake the workers, because a committed transaction has made deliveries claimable."""
         ...
 
     def check_structure(self) -> list[str]:

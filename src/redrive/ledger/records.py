@@ -15,6 +15,7 @@ from typing import Any, Final, Self
 from redrive.domain.delivery import Disposition, HoldReason, Lane
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import attempt_id, replay_id, to_text
+from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.outcome import Flag
 from redrive.domain.stack import ExceptionTrace, decode_stack
 from redrive.ledger.times import format_iso as format_iso
@@ -129,7 +130,7 @@ class DeliveryView(Record):
             generation=generation,
             attempt=attempt,
             max_attempts=max_attempts,
-            deadline_at=deadline_at,
+            deadline_at=deadline_at % BLOCKED_OFFSET_US,
             available_at=available_at,
             fence=fence,
             lane=Lane(lane).name.lower(),
@@ -467,9 +468,11 @@ class StatusView(Record):
     closed_total: int = 0
     """Total number of limit scopes that are blocked or whose circuit breaker has tripped."""
     held_singly: Count = NONE
-    """Number of deliveries held by an operator. The rest of ``held`` are waiting for a disabled destination."""
+    """Number of deliveries held by an operator."""
     stuck_handlers: dict[str, int] = field(default_factory=dict)
     """Number of attempts that are still running after their timeout, by handler."""
+    held_in_order: Count = NONE
+    """Number of deliveries blocked by a lock or sequence. The rest of ``held`` wait for a disabled destination."""
 
     def as_dict(self) -> dict[str, Any]:
         """Return the status as a JSON-serializable dictionary, with timestamps in ISO 8601."""

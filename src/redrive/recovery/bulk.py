@@ -388,7 +388,9 @@ def _skip_reason(row: BulkCandidate, scopes: Sequence[gates.GateView], now: int,
     """
     if row.disposition == Disposition.LEASED:
         return "running"
-    if row.hold and not (row.hold == HoldReason.DESTINATION_DISABLED and row.destination in lifted.enabled):
+    if row.hold not in (HoldReason.NONE, HoldReason.BLOCKED) and not (
+        row.hold == HoldReason.DESTINATION_DISABLED and row.destination in lifted.enabled
+    ):
         return "held"
     if any(scope.paused and scope.gate not in lifted.resumed for scope in scopes):
         return "paused"

@@ -20,6 +20,7 @@ from redrive.domain.recovery_rules import RecoveryRules, is_same_person
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
+from redrive.ledger.lifecycle.enrolment import with_ordering_of
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.records import DeliveryView
@@ -257,11 +258,12 @@ class DeadLetters:
 
     def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any) -> str:
         request = self._build_correction(view, payload, load_policy(tx, int(view.policy_version)))
+        seq = timeline.resolve_seq(tx, view.id)
         results: Sequence[EnqueueResult]
         if isinstance(request, EnqueueRequest):
-            results = self._ledger.submit_own(tx, now, request)
+            results = self._ledger.submit_own(tx, now, with_ordering_of(tx, seq, request))
         else:
-            results = self._ledger.submit_own(tx, now, request)[0].deliveries
+            results = self._ledger.submit_own(tx, now, with_ordering_of(tx, seq, request))[0].deliveries
         if len(results) != 1 or results[0].decided is not AcceptResult.CREATED:
             raise Conflict(
                 f"the destination no longer accepts {view.event_type or view.handler}",

@@ -27,6 +27,7 @@ from redrive.ledger.tx import Tx, int_array
 from redrive.recovery import obstacles, resend
 from redrive.recovery.obstacles import ReleaseCandidate, Scanner
 from redrive.recovery.plans import audit_facts, find_skip_reason
+from redrive.recovery.sequence_order import in_sequence_order
 
 SYSTEM_ACTOR: Final = "redrive"
 """Actor name recorded for automatic actions, such as halting a failing replay."""
@@ -133,6 +134,10 @@ def _release_more(
             tx, view, reached, frozenset(block.gate for block in blocked), release_count
         )
         has_more = not is_last and allowed > len(rows)
+        if rows and not view.is_resend:
+            rows, displaced = in_sequence_order(tx, view.number, rows)
+            if displaced is not None:
+                reached, has_more = min(reached, displaced - 1), allowed > len(rows)
         released = (resend.release if view.is_resend else _reopen)(tx, now, view, rows) if rows else 0
         bucket_full_ns = gates.spend_tokens(bucket_full_ns, interval_ns, now, released)
         skipped = progress.skipped + len(rows) - released

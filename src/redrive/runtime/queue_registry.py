@@ -10,6 +10,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 from redrive.domain.identity import Key, Unique
+from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, InvalidInput, UnknownHandler
 from redrive.ledger.base import EnqueueRequest, PublishRequest
@@ -65,10 +66,12 @@ class QueueRegistry(HandlerRegistry):
         priority: int = 2,
         policy: Policy | None = None,
         connection: Any = None,
+        sequence: OrderKey | None = None,
+        on_dead: OnDead = "continue",
     ) -> Job:
         """Store a message for a worker to publish. This call never contacts the broker.
 
-        Sending is idempotent: the same key and message return the existing delivery. Order is not guaranteed.
+        Sending is idempotent: the same key and message return the existing delivery. Order requires ``sequence``.
 
         Args:
             queue: Name of a configured queue.
@@ -84,6 +87,10 @@ class QueueRegistry(HandlerRegistry):
             policy: Retry policy for publishing. Defaults to the queue's.
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction (the outbox pattern).
+            sequence: Key, such as an order ID. Messages with this sequence and tenant are published one at a
+                time, in the order accepted.
+            on_dead: ``continue`` lets the sequence continue if this message becomes a dead letter. ``block`` stops it
+                until the dead letter is replayed or discarded.
 
         Returns:
             The delivery ID, and whether this call created the delivery.
@@ -95,7 +102,9 @@ class QueueRegistry(HandlerRegistry):
             InvalidInput: An argument is invalid, or the message breaks one of the broker's limits.
             LedgerError: The database cannot be used.
         """
-        spec = JobSpec(queue, body, key, tenant, scope, "", delay, at, priority, policy)
+        spec = JobSpec(
+            queue, body, key, tenant, scope, "", delay, at, priority, policy, sequence=sequence, on_dead=on_dead
+        )
         request = self._message_request(spec, headers, group, connection)
         return to_jobs(request.items, self._submit(request, connection))[0]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from functools import lru_cache
 from typing import Any, Final
@@ -15,6 +15,7 @@ from redrive.domain.delivery import EventToInsert, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
+from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json, check_json_bytes
 from redrive.domain.values import check_event_type, check_label, utc_us
 from redrive.errors import InvalidInput, NotFound, PayloadTooLarge
@@ -40,6 +41,10 @@ class Event:
         content_type: Value of the Content-Type header.
         occurred_at: When the event happened, as a timezone-aware datetime.
         destination: Name or ID of the only destination that gets the event, if it subscribes to the event type.
+        sequence: Key, such as an order ID. Each destination gets the events of a sequence
+            one at a time, in the order accepted.
+        on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
+            until the dead letter is replayed or discarded.
     """
 
     event_type: str
@@ -50,6 +55,8 @@ class Event:
     content_type: str = "application/json"
     occurred_at: datetime | None = None
     destination: str | None = None
+    sequence: OrderKey | None = field(default=None, kw_only=True)
+    on_dead: OnDead = field(default="continue", kw_only=True)
 
 
 def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
@@ -80,6 +87,7 @@ def prepare_event(event: Event, max_payload_bytes: int) -> EventToInsert:
         CURRENT_VERSION,
         None if event.occurred_at is None else utc_us(event.occurred_at, "occurred_at"),
         None if event.destination is None else check_label(event.destination, "destination"),
+        parse_ordering(None, event.sequence, event.on_dead),
     )
 
 

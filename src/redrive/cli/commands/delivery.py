@@ -147,6 +147,8 @@ def _last_outcome_text(view: DeliveryView) -> str:
 def _state_label(view: DeliveryView, *, paused: bool) -> str:
     if view.disposition != "waiting":
         return view.disposition
+    if view.hold == "blocked":
+        return "blocked"
     return "held" if view.hold else "paused" if paused else view.disposition
 
 
@@ -230,7 +232,7 @@ def print_details(session: CliSession, view: DeliveryView) -> None:
         ("attempts", f"{view.attempt} of {view.max_attempts}{request_count(view)}"),
         ("accepted", format_time(view.first_queued_at, now)),
         ("due", format_time(view.available_at, now) if view.disposition == "waiting" else "-"),
-        ("deadline", format_time(view.deadline_at, now)),
+        ("deadline", "suspended while blocked" if view.hold == "blocked" else format_time(view.deadline_at, now)),
         ("last", last_result(view)),
         ("effect", f"{view.effect}{f' ({view.ambiguity})' if view.ambiguity else ''}".replace("_", " ")),
         ("content type", view.content_type),

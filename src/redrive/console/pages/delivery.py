@@ -25,6 +25,7 @@ from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.recovery import ExclusionReason, ReplayEligibility, exclusion_reason
 from redrive.domain.stack import Stack, StackFrame
 from redrive.domain.values import check_reason
+from redrive.insight.blockers import describe_ordering
 from redrive.insight.explanation import Explanation, request_count
 from redrive.insight.repeated_attempts import RepeatedAttempts, attempt_numbers, attempt_result, collapse_attempts
 from redrive.insight.why import StatusExplanation
@@ -37,7 +38,7 @@ _MIN_GAP_US: Final = 60_000_000
 _MAX_PAYLOAD: Final = 256 * 1024
 """Maximum bytes of a payload that the console displays."""
 _ICONS: Final = {
-    **dict.fromkeys(("paused", "held"), ("pause", "warn")),
+    **dict.fromkeys(("paused", "held", "lock", "sequence"), ("pause", "warn")),
     **dict.fromkeys(("breaker_open", "breaker_half_open"), ("breaker", "warn")),
     **dict.fromkeys(("no_worker", "expired"), ("warn", "warn")),
     **dict.fromkeys(("running", "lost"), ("run", "run")),
@@ -91,12 +92,15 @@ def show(visit: UserContext) -> Response:
     explanation = visit.app.insight.explain(view.id, actor=visit.actor)
     repeats = visit.count_duplicates(view.destination, view.first_queued_at)
     badges = _badges(view, attempts, entries)
+    ordering, blocker = visit.app.ledger.read_sync(lambda tx: describe_ordering(tx, view.id))
     return visit.page(
         "delivery.html",
         "deliveries",
         f"{view.event_type or view.handler} to {visit.destination_label(view.destination)}",
         state=f"{view.disposition} {view.generation} {view.attempt} {view.hold} {view.cancel_requested}",
         view=view,
+        ordering=ordering,
+        blocker=blocker,
         headline=_headline(explanation, visit.now),
         explanation=explanation,
         closed=_is_discarded(entries),

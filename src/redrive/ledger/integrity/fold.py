@@ -13,6 +13,7 @@ from redrive.domain import identity
 from redrive.domain.decide import MIN_DEFERRAL
 from redrive.domain.delivery import AFTER_SUCCESS, MAX_RECORDED_DUPLICATES, Disposition, HoldReason, Lane
 from redrive.domain.effect import AttemptRecord, leaves_open, may_have_taken_effect
+from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.outcome import Category, Flag, OutcomeKind
 from redrive.domain.pending import REPLACES
 from redrive.domain.policy import Policy
@@ -66,6 +67,8 @@ class ConsistencyRules:
         self.facts, self.state = entries.facts, entries.state
         self.policies = policies
         self.times = times
+        self.blocked_us = entries.state.blocked_us or 0
+        """Time spent blocked, which was added to the deadlines and due times of the generations in which it passed."""
         self.leased = entries.state.leased_by is not None
         original_generation = Generation(
             self.facts.seq,
@@ -133,8 +136,12 @@ class ConsistencyRules:
             elif (facts.max_attempts, facts.deadline_at) != (policy.max_attempts, deadline):
                 yield RuleViolation("grant", "the initial retry budget does not match the delivery's policy")
         latest = self.grants[-1]
-        expected = (latest.generation, latest.max_attempts, self.history.deadline(latest))
-        actual = (state.generation, state.max_attempts, state.deadline_at)
+        stored_deadline = state.deadline_at - (0 if state.blocked_at is None else BLOCKED_OFFSET_US)
+        credit_us = self.blocked_us
+        if self.latest:
+            credit_us = max(0, min(credit_us, stored_deadline - self.history.deadline(latest)))
+        expected = (latest.generation, latest.max_attempts, self.history.deadline(latest) + credit_us)
+        actual = (state.generation, state.max_attempts, stored_deadline)
         if actual != expected:
             names = ("generation", "max_attempts", "deadline_at")
             mismatches = [
@@ -193,14 +200,16 @@ class ConsistencyRules:
             budget = budgets.get(attempt.generation)
             if budget is None:
                 continue
-            if attempt.started_at >= self.history.deadline(budget, attempt.fence):
+            if attempt.started_at - self.blocked_us >= self.history.deadline(budget, attempt.fence):
                 yield RuleViolation("age", f"attempt {attempt.number} started at or after its deadline")
-            if attempt.next_at is not None and attempt.next_at >= self.history.deadline(
+            if attempt.next_at is not None and attempt.next_at - self.blocked_us >= self.history.deadline(
                 budget, attempt.fence, attempt.ended_at
             ):
                 yield RuleViolation("age", f"attempt {attempt.number} scheduled a retry at or after the deadline")
         started_at = self.state.started_at
-        if started_at is not None and started_at >= self.history.deadline(self.grants[-1], self.state.fence):
+        if started_at is not None and started_at - self.blocked_us >= self.history.deadline(
+            self.grants[-1], self.state.fence
+        ):
             yield RuleViolation("age", "the running attempt started at or after its deadline")
 
     def early(self) -> Iterator[RuleViolation]:
@@ -357,7 +366,7 @@ class ConsistencyRules:
             if self.state.disposition <= Disposition.LEASED:
                 deferral_ends = [entry.at + MIN_DEFERRAL for entry in self.deferred if entry.fence > last_fence]
                 earliest = max([earliest, *deferral_ends])
-        if expected is not None and actual != expected:
+        if expected is not None and not expected <= actual <= expected + self.blocked_us:
             yield RuleViolation(
                 "available", f"available_at is {format_iso(actual)}, but the history implies {format_iso(expected)}"
             )
@@ -421,7 +430,7 @@ class ConsistencyRules:
             elif transition.kind in _DEFERRALS:
                 is_disabled = transition.category == Category.DESTINATION_DISABLED
                 hold = int(HoldReason.DESTINATION_DISABLED if is_disabled else HoldReason.NONE)
-        return hold
+        return hold or int(HoldReason.NONE if self.state.blocked_at is None else HoldReason.BLOCKED)
 
     def columns(self) -> Iterator[RuleViolation]:
         """Check that the derived columns of a delivery's state row match values recomputed from its history.

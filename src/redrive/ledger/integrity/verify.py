@@ -44,6 +44,8 @@ The other rules are:
 - *receiver_duplicate*: each destination's counter equals the number of its flagged attempts.
 - *lease*, *repeat*, *event*, *policy*: these rows are complete and consistent.
 - *payload*, *audit*: payloads match their hashes, and the audit hash chain is intact.
+- *overlap*, *order*, *queue*, *stuck*: one delivery of a lock or sequence runs at a time, a sequence runs in order, and
+  every free key is passed on. The time for which a delivery was blocked is added to its due time and deadline.
 - *file*: the database's own integrity check passes. This runs only on request.
 """
 
@@ -59,7 +61,7 @@ from redrive.domain.outcome import Flag
 from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.integrity import audit_chain
+from redrive.ledger.integrity import audit_chain, ordering
 from redrive.ledger.integrity.clock_repair import ClockRepair as ClockRepair
 from redrive.ledger.integrity.clock_repair import repair_clock as repair_clock
 from redrive.ledger.integrity.fold import ConsistencyRules
@@ -202,6 +204,9 @@ def verify(
         after = ledger.read_sync(lambda tx, after=after: _check_events(tx, after, chunk, problems)) or max_event  # type: ignore[misc]
         if progress is not None:
             progress(max_seq + min(after, max_event), max_seq + max_event)
+    key_id: int | None = -1
+    while key_id is not None:
+        key_id = ledger.read_sync(lambda tx, after=key_id: _check_keys(tx, after, chunk, problems))  # type: ignore[misc]
     _check_audit_log(ledger, problems)
     return IntegrityReport(checked, tuple(problems.problems), problems.total)
 
@@ -404,6 +409,14 @@ def _check_events(tx: Tx, after: int, chunk: int, problems: _ProblemCollector) -
             if digest is not None and payload_hash(content_type, payload) != digest:
                 problems.add(None, "payload", f"{name}: the payload does not match its hash")
     return int(rows[-1][0]) if rows else 0
+
+
+def _check_keys(tx: Tx, after: int, chunk: int, problems: _ProblemCollector) -> int | None:
+    """Check the next chunk of locks and sequences. Return the last key's ID, or None if there are no more."""
+    last, violations = ordering.check_keys(tx, after, chunk, _read_clock_history(tx))
+    for violation in violations:
+        problems.add(*violation)
+    return last
 
 
 def _duplicate_counts(tx: Tx) -> dict[str, int]:

@@ -61,6 +61,7 @@ class _PendingJob(NamedTuple):
     due_at: int
     deadline_at: int
     attempted: bool
+    is_blocked: bool
 
 
 def _content(job: _PendingJob | NewDelivery) -> tuple[object, ...]:
@@ -119,8 +120,11 @@ class _Merger:
     def _lock_pending(self, jobs: Iterable[_PendingJob], item: NewDelivery, now: int) -> _PendingJob | None:
         """Lock the first job that can absorb new work, and return its current state."""
         for job in jobs:
-            can_merge = job.disposition == Disposition.WAITING and not self._timing(job, item).expiring(now)
+            is_expiring = not job.is_blocked and self._timing(job, item).expiring(now)
+            can_merge = job.disposition == Disposition.WAITING and not is_expiring
             if can_merge and self.tx.rows(sql("pending_job_lock"), (job.seq,)):
+                if job.is_blocked:
+                    self.tx.run(sql("order_settle"), (job.seq, now))
                 return self._read_job(job.seq)
         return None
 
@@ -144,7 +148,8 @@ class _Merger:
         reason = f"replaced by {to_text('dlv', item.delivery_id)}"
         tx.run(sql("transition_insert"), (job.seq, now, "cancelled", 0, job.fence, None, self.order.producer, reason))
         budget = min(job.attempts_left, item.policy.max_attempts), timing.deadline_at
-        (result,) = self.store(item._replace(available_at=timing.due_at, hold=HoldReason(job.hold), budget=budget))
+        hold = HoldReason.NONE if job.hold == HoldReason.BLOCKED else HoldReason(job.hold)
+        (result,) = self.store(item._replace(available_at=timing.due_at, hold=hold, budget=budget))
         entry = (REPLACES, "attempted" if job.attempted else None, to_text("dlv", old_id), timing.deadline_at)
         tx.run(sql("pending_job_note"), (result.seq, ledger_now(tx, now), *entry))
         return MatchedJob.of(result, replaced=old_id)

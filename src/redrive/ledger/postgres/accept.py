@@ -14,6 +14,7 @@ from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, 
 from redrive.domain.pending import Merge
 from redrive.domain.policy import Policy
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
+from redrive.ledger.lifecycle.enrolment import accept_ordered
 from redrive.ledger.lifecycle.merge import accept_merging
 from redrive.ledger.limits.admission import ENGINES_PATH, parse_rejection
 from redrive.ledger.postgres.statements import array_literal
@@ -73,10 +74,12 @@ def is_rejected(results: Sequence[EnqueueResult | PublishResult]) -> bool:
 
 
 def write_request(tx: Tx, environment: str, order: WriteRequest[R], mode: int = 0) -> R:
-    """Write one request in an open transaction, using one statement unless it merges jobs.
+    """Write one request in an open transaction, using one statement unless it merges or orders work.
 
     Store its policies first. Otherwise this inserts them, which blocks other producers until the transaction ends.
     """
+    if order.is_ordered:
+        return accept_ordered(tx, order, lambda plain: write_request(tx, environment, plain, mode))
     if isinstance(order, MergingEnqueueRequest):
         return cast("R", accept_merging(tx, order, lambda part: write_request(tx, environment, part, mode)))
     return write_requests(tx, environment, [order], mode, policies_of(order))[0]

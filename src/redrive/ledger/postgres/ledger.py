@@ -6,7 +6,7 @@ import asyncio
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, TypeVar
 
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
@@ -27,7 +27,7 @@ from redrive.domain.worker_report import WorkerReport
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerError
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, WriteRequest
 from redrive.ledger.lifecycle import reap as reaper
-from redrive.ledger.lifecycle import worker_report
+from redrive.ledger.lifecycle import turns, worker_report
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.batch_writer import RequestWriter
@@ -132,14 +132,14 @@ class PostgresLedger:
 
         ``rejected`` counts earlier rejected calls by error code, and is stored in the same write.
         """
-        if isinstance(order, MergingEnqueueRequest):
-            return cast("R", self._write_ungrouped(order, rejected))
+        if order.is_ordered or isinstance(order, MergingEnqueueRequest):
+            return self._write_ungrouped(order, rejected)
         return self._coalescer.submit(order, rejected)
 
     async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
-        if isinstance(order, MergingEnqueueRequest):
+        if order.is_ordered or isinstance(order, MergingEnqueueRequest):
             # Waiting for another producer's key must not occupy the threads that a worker in this process needs.
-            return cast("R", await asyncio.shield(asyncio.to_thread(self._write_ungrouped, order, rejected)))
+            return await asyncio.shield(asyncio.to_thread(self._write_ungrouped, order, rejected))
         return await self._coalescer.submit_async(order, rejected)
 
     def submit_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> dict[int, EnqueueResult] | None:
@@ -162,11 +162,11 @@ class PostgresLedger:
         self._notifier.notify_local()
         return duplicates
 
-    def _write_ungrouped(self, order: MergingEnqueueRequest, rejected: Mapping[str, int]) -> list[EnqueueResult]:
+    def _write_ungrouped(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Write a request that needs several statements, and therefore cannot join a group commit."""
         self._request_writer.store_policies(accept.policies_of(order))
 
-        def operation(tx: Tx, now: int) -> list[EnqueueResult]:
+        def operation(tx: Tx, now: int) -> R:
             result = accept.write_request(tx, self._ledger_identity, order)
             tx.many(sql("rejection_count"), sorted(rejected.items()))
             return result
@@ -213,10 +213,13 @@ class PostgresLedger:
         """
         result = self._transactions.write(operation, point)
         if point in _WAKEUP_POINTS:
-            self._notifier.notify_local()
-            if self.url.notify:
-                self._notifier.notify_remote()
+            self.announce()
         return result
+
+    def announce(self) -> None:
+        self._notifier.notify_local()
+        if self.url.notify:
+            self._notifier.notify_remote()
 
     def run_in(self, connection: Any, operation: Operation[T]) -> T:
         """Run ``operation(tx, now)`` in the caller's transaction, after checking that it is on this ledger."""
@@ -358,11 +361,14 @@ class PostgresLedger:
     async def outstanding(self, routes: Sequence[tuple[str, int]]) -> bool:
         """Return whether any (handler, payload version) in ``routes`` has a running or waiting delivery.
 
-        Deliveries on hold do not count.
+        Deliveries on hold do not count, unless they are blocked by a lock or sequence that is advancing.
         """
         route_ids = [identity.compute_route_id(*route) for route in routes]
         return await self._peek(
-            lambda tx: any(tx.rows(sql("outstanding"), (route_id,))[0][0] for route_id in route_ids)
+            lambda tx: (
+                any(tx.rows(sql("outstanding"), (route_id,))[0][0] for route_id in route_ids)
+                or turns.has_outstanding(tx, self.estimate(), route_ids)
+            )
         )
 
     def stamp(self) -> int:

@@ -34,7 +34,7 @@ def accept_parts(
     try:
         with tx.conn.pipeline():
             for part in parts:
-                if isinstance(part, MergingEnqueueRequest):
+                if part.is_ordered or isinstance(part, MergingEnqueueRequest):
                     raise NeedsOneStatement
                 pending[offset] = accept.send(tx, environment, part, mode | accept.MODE_SHORT_WAIT)
                 offset += len(part.items)

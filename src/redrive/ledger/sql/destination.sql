@@ -131,7 +131,8 @@ WITH RECURSIVE f (flow) AS (
   FROM f WHERE f.flow IS NOT NULL
 )
 SELECT (SELECT d.destination FROM {schema}.delivery d
-        WHERE d.seq = (SELECT s.seq FROM {schema}.delivery_state s WHERE s.hold <> 0 AND s.flow = f.flow LIMIT 1))
+        WHERE d.seq = (SELECT s.seq FROM {schema}.delivery_state s
+                       WHERE s.hold <> 0 AND s.hold <> 3 AND s.flow = f.flow LIMIT 1))
 FROM f WHERE f.flow IS NOT NULL
 
 -- name: hold_destinations (sqlite)
@@ -145,7 +146,7 @@ WITH RECURSIVE f (flow) AS (
   FROM f WHERE f.flow IS NOT NULL
 )
 SELECT (SELECT d.destination FROM delivery_state s INDEXED BY delivery_state_held CROSS JOIN delivery d ON d.seq = s.seq
-        WHERE s.hold <> 0 AND s.flow = f.flow LIMIT 1)
+        WHERE s.hold <> 0 AND s.hold <> 3 AND s.flow = f.flow LIMIT 1)
 FROM f WHERE f.flow IS NOT NULL
 
 -- name: destinations_to_tell
@@ -172,14 +173,15 @@ FROM (SELECT d.seq FROM {schema}.delivery d WHERE d.destination = $1::text AND d
       ORDER BY d.destination, d.seq OFFSET 0) d
 CROSS JOIN LATERAL (SELECT s.seq, s.generation, s.fence FROM {schema}.delivery_state s
                     WHERE s.seq = d.seq AND s.disposition + 0 = 0 AND s.hold + 0 = 1
-                      AND s.available_at + 0 <= $2::bigint AND s.deadline_at + 0 > $2::bigint FOR UPDATE SKIP LOCKED) s
+                      AND s.available_at + 0 <= $2::bigint AND s.deadline_at + 0 > $2::bigint
+                      AND s.blocked_at IS NULL FOR UPDATE SKIP LOCKED) s
 LIMIT 1
 
 -- name: probe_pick (sqlite)
 SELECT s.seq, s.generation, s.fence
 FROM delivery d INDEXED BY delivery_by_destination CROSS JOIN delivery_state s ON s.seq = d.seq
 WHERE d.destination = ?1 AND d.handler = 'webhook' AND s.disposition = 0 AND s.hold = 1 AND s.available_at <= ?2
-  AND s.deadline_at > ?2
+  AND s.deadline_at > ?2 AND s.blocked_at IS NULL
 ORDER BY d.seq LIMIT 1
 
 -- name: destination_tried

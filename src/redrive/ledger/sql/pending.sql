@@ -14,9 +14,11 @@ UPDATE {schema}.pending_key SET seq = $2::bigint, earlier = $3::text, first_at =
 -- name: pending_job
 -- An unfinished job as merge._Job. Replayed jobs are excluded, because halting a replay withdraws them. $1 seq
 SELECT s.seq, d.delivery_id, i.payload_hash, d.envelope_version, d.scope, d.destination, s.priority, d.policy_version,
-       s.disposition, s.hold, s.fence, s.max_attempts - s.attempt, s.available_at, s.deadline_at,
+       s.disposition, s.hold, s.fence, s.max_attempts - s.attempt, s.available_at,
+       s.deadline_at - CASE WHEN s.blocked_at IS NULL THEN 0 ELSE 30000000000000000 END,
        s.fence > 0 OR EXISTS (SELECT 1 FROM {schema}.transition t
-                              WHERE t.seq = $1::bigint AND t.kind = 'replaces' AND t.category = 'attempted')
+                              WHERE t.seq = $1::bigint AND t.kind = 'replaces' AND t.category = 'attempted'),
+       s.blocked_at IS NOT NULL
 FROM {schema}.delivery_state s
 JOIN {schema}.delivery d ON d.seq = s.seq
 JOIN {schema}.identity i ON i.delivery_id = d.delivery_id
@@ -28,7 +30,9 @@ SELECT 1 FROM {schema}.delivery_state WHERE seq = $1::bigint AND disposition + 0
 
 -- name: pending_job_extend
 -- $1 seq $2 deadline
-UPDATE {schema}.delivery_state SET deadline_at = $2::bigint WHERE seq = $1::bigint
+UPDATE {schema}.delivery_state
+SET deadline_at = $2::bigint + CASE WHEN blocked_at IS NULL THEN 0 ELSE 30000000000000000 END
+WHERE seq = $1::bigint
 
 -- name: pending_job_note
 -- Add a history entry to a job that has never been leased. $1 seq $2 now $3 kind $4 category $5 reason $6 amount

@@ -188,7 +188,8 @@ SELECT count(*) FROM (
 
 -- name: why_live (postgres)
 -- Unfinished deliveries by condition: 0 running, 1 lease expired, 2 held for a disabled destination, 3 held by an
--- operator, 4 awaiting an isolated attempt, 5 due, 6 scheduled. Returns each group's count and the start or due time
+-- operator, 4 awaiting an isolated attempt, 5 due, 6 scheduled, 7 blocked by a lock or sequence.
+-- Returns each group's count and the start or due time
 -- and seq of its earliest delivery.
 -- $1 handler $2 destination $3 tenant (null: any) $4 now $5 cap
 WITH s AS MATERIALIZED (
@@ -198,7 +199,7 @@ WITH s AS MATERIALIZED (
 )
 SELECT what, count(*), (min(ARRAY[at, seq]))[1], (min(ARRAY[at, seq]))[2] FROM (
   SELECT CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > $4::bigint THEN 0 ELSE 1 END
-              WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
+              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
               WHEN s.available_at > $4::bigint THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM s CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d
@@ -213,7 +214,7 @@ WITH s AS MATERIALIZED (
 )
 SELECT what, count(*), min(at), seq FROM (
   SELECT CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > ?4 THEN 0 ELSE 1 END
-              WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
+              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
               WHEN s.available_at > ?4 THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM s CROSS JOIN delivery d ON d.seq = s.seq
@@ -229,7 +230,7 @@ WITH d AS MATERIALIZED (
 )
 SELECT what, count(*), (min(ARRAY[at, seq]))[1], (min(ARRAY[at, seq]))[2] FROM (
   SELECT CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > $2::bigint THEN 0 ELSE 1 END
-              WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
+              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
               WHEN s.available_at > $2::bigint THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM d CROSS JOIN LATERAL (SELECT s.* FROM {schema}.delivery_state s WHERE s.seq = d.seq OFFSET 0) s
@@ -242,7 +243,7 @@ WITH d AS MATERIALIZED (
 )
 SELECT what, count(*), min(at), seq FROM (
   SELECT CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > ?2 THEN 0 ELSE 1 END
-              WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
+              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
               WHEN s.available_at > ?2 THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM d CROSS JOIN delivery_state s ON s.seq = d.seq
@@ -283,7 +284,7 @@ s AS MATERIALIZED (
 SELECT destination, what, count(*), (min(ARRAY[at, seq]))[1], (min(ARRAY[at, seq]))[2], (SELECT count(*) FROM s) FROM (
   SELECT d.destination,
          CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > $3::bigint THEN 0 ELSE 1 END
-              WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
+              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
               WHEN s.available_at > $3::bigint THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM s CROSS JOIN LATERAL (SELECT d.handler, d.destination FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) d
@@ -304,7 +305,7 @@ WITH s AS MATERIALIZED (
 SELECT destination, what, count(*), min(at), seq, (SELECT count(*) FROM s) FROM (
   SELECT d.destination,
          CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > ?3 THEN 0 ELSE 1 END
-              WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
+              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
               WHEN s.available_at > ?3 THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM s CROSS JOIN delivery d ON d.seq = s.seq

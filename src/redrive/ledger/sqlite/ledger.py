@@ -32,8 +32,9 @@ from redrive.domain.worker_report import WorkerReport
 from redrive.errors import LedgerError, LedgerReadOnly
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.lifecycle import reap as reaper
-from redrive.ledger.lifecycle import worker_report
+from redrive.ledger.lifecycle import turns, worker_report
 from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
+from redrive.ledger.lifecycle.enrolment import accept_ordered
 from redrive.ledger.lifecycle.merge import accept_merging
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.migrate import SchemaMigration
@@ -195,6 +196,10 @@ class SqliteLedger:
         self.writer.on_commit.append(committed)
         return lambda: self.writer.on_commit.remove(committed)
 
+    def announce(self) -> None:
+        for listener in list(self.writer.on_commit):
+            listener("enqueue")
+
     # Transactions for the layers above: enqueue, publish, registry, operator decisions.
 
     async def transact(self, operation: Operation[T], point: str = "operator") -> T:
@@ -352,7 +357,12 @@ class SqliteLedger:
     async def outstanding(self, routes: Sequence[tuple[str, int]]) -> bool:
         """Return whether any (handler, payload version) in ``routes`` has an unfinished delivery that is not held."""
         route_ids = [identity.compute_route_id(*route) for route in routes]
-        return await self.read(lambda tx: any(tx.rows(sql("outstanding"), (route_id,))[0][0] for route_id in route_ids))
+        return await self.read(
+            lambda tx: (
+                any(tx.rows(sql("outstanding"), (route_id,))[0][0] for route_id in route_ids)
+                or turns.has_outstanding(tx, self.estimate(), route_ids)
+            )
+        )
 
     def stamp(self) -> int:
         """Return a number that changes whenever another connection commits to the file."""
@@ -415,6 +425,8 @@ def _write_operation(request: WriteRequest[R], rejected: Mapping[str, int]) -> A
 
     def operation(tx: Tx, now: int) -> Any:
         enqueue.count_rejections(tx, rejected)
+        if request.is_ordered:
+            return accept_ordered(tx, request, lambda plain: _write_operation(plain, {})(tx, now))
         if isinstance(request, MergingEnqueueRequest):
             return accept_merging(tx, request, lambda part: _write_operation(part, {})(tx, now))
         if isinstance(request, EnqueueRequest):

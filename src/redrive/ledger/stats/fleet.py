@@ -123,6 +123,11 @@ def count_due(tx: Tx, now: int) -> DueView:
         ready, oldest_due_at, blocked = due_work.free, due_work.free_since, due_work.gated
         next_due_at = min((at for at in (next_due_at, due_work.opens_at) if at is not None), default=None)
     next_due_at = min((at for at in (next_due_at, schedules.next_wakeup_at(tx, now)) if at is not None), default=None)
+    startable_count = startable.count_within_shared_limits(tx, now, ready)
+    if not ready.count:
+        # Only workers unblock ordered deliveries, so these must make an autoscaler start one.
+        ready = startable_count = Count(tx.rows(sql("order_awaiting_turn"), (_MAX_ROUTES,))[0][0])
+        oldest_due_at = now if ready.count else oldest_due_at
     return DueView(
         now_at=now,
         due=ready,
@@ -132,7 +137,7 @@ def count_due(tx: Tx, now: int) -> DueView:
         kept_back=blocked,
         leased=leased,
         expired_leases=expired,
-        startable=startable.count_within_shared_limits(tx, now, ready),
+        startable=startable_count,
     )
 
 

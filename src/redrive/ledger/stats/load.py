@@ -53,6 +53,7 @@ class WaitCondition(enum.IntEnum):
     SOLO = 4
     DUE = 5
     LATER = 6
+    BLOCKED = 7
 
 
 _WEBHOOKS: Final = Gate(GateKind.HANDLER, WEBHOOK)

@@ -41,7 +41,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
     leases, oldest_lease, expired = tx.rows(sql("leases"), (now,))[0]
     workers = _live_workers(tx, now)
     due, oldest_due, unclaimed = _summarize_waiting(tx, now, workers)
-    dispositions, held, held_by_operator = _count_by_state(tx, leases)
+    dispositions, held, held_by_operator, blocked = _count_by_state(tx, leases)
     blocked_scopes = _blocked_scopes(tx, now)
     duplicates, conflicts, repeat_rows = tx.rows(sql("repeats_total"), (COUNT_CAP + 1,))[0]
     return StatusView(
@@ -58,6 +58,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
         expired_leases=expired,
         held=held,
         held_singly=held_by_operator,
+        held_in_order=blocked,
         disabled=tuple(DisabledDestination(*row) for row in tx.rows(sql("destinations_disabled"), (_MAX_DISABLED,))),
         pauses=pauses.list_active(tx, now),
         dead_letters_open=_capped(tx.rows(sql("count_dead_letters"), (COUNT_CAP + 1,))[0][0]),
@@ -138,24 +139,25 @@ def _summarize_waiting(
     return _capped(total), oldest, tuple(unclaimed)
 
 
-def _count_by_state(tx: Tx, leased: int) -> tuple[dict[str, Count], Count, Count]:
-    """Return the counts by state, the number of held deliveries, and the number held by an operator.
+def _count_by_state(tx: Tx, leased: int) -> tuple[dict[str, Count], Count, Count, Count]:
+    """Return the counts by state, and the numbers of deliveries held for any reason, by an operator and by their order.
 
     Unfinished and dead deliveries are counted through indexes. Other states are counted among the newest
     :data:`COUNT_CAP` deliveries, so they are lower bounds on a larger ledger.
     """
     recent_counts: dict[int, int] = {}
-    held = held_by_operator = scanned = 0
+    held = held_by_operator = blocked = scanned = 0
     for disposition, hold, count in tx.rows(sql("count_newest"), (COUNT_CAP + 1,)):
         recent_counts[disposition] = recent_counts.get(disposition, 0) + count
         scanned += count
         if hold != HoldReason.NONE and disposition == Disposition.WAITING:
             held += count
-            held_by_operator += count if hold != HoldReason.DESTINATION_DISABLED else 0
+            held_by_operator += count if hold == HoldReason.OPERATOR else 0
+            blocked += count if hold == HoldReason.BLOCKED else 0
     is_complete = scanned <= COUNT_CAP
     counts = {state.label: Count(recent_counts.get(state, 0), not is_complete) for state in Disposition}
     if is_complete:
-        return counts, Count(held), Count(held_by_operator)
+        return counts, Count(held), Count(held_by_operator), Count(blocked)
     unfinished = tx.rows(sql("count_live"), (LIVE_CAP + 1,))[0][0]
     ready = tx.rows(sql("count_ready"), (LIVE_CAP + 1,))[0][0]
     counts[Disposition.WAITING.label] = Count(min(unfinished, LIVE_CAP) - leased, unfinished > LIVE_CAP)
@@ -165,4 +167,5 @@ def _count_by_state(tx: Tx, leased: int) -> tuple[dict[str, Count], Count, Count
         # Each dead delivery has exactly one dead letter that has not been replayed.
         counts[Disposition.DEAD.label] = Count(dead_letters - replayed)
     is_exact = unfinished <= LIVE_CAP and ready <= LIVE_CAP
-    return counts, Count(unfinished - leased - ready) if is_exact else Count(held, True), Count(held_by_operator, True)
+    all_held = Count(unfinished - leased - ready) if is_exact else Count(held, True)
+    return counts, all_held, Count(held_by_operator, True), Count(blocked, True)

@@ -184,9 +184,9 @@ def has_waiting(tx: Tx, destination_id: str) -> bool:
 
 
 def held_destinations(tx: Tx) -> set[str]:
-    """Return the destinations with held deliveries. The cost does not depend on the number of deliveries."""
+    """Return the destinations with held deliveries, not counting those blocked by a lock or sequence."""
     prefer_index_scans(tx, sort=False)
-    return {row[0] for row in tx.rows(sql("hold_destinations"))}
+    return {row[0] for row in tx.rows(sql("hold_destinations")) if row[0] is not None}
 
 
 def receiver_duplicates(tx: Tx, destination_id: str) -> int:

@@ -64,6 +64,9 @@ class DeliveryStateRecord(NamedTuple):
     cancel_requested: int
     last_category: str | None
     share: int
+    blocked_us: int | None = None
+    """Total time for which a lock or sequence has blocked the delivery. None if it has neither."""
+    blocked_at: int | None = None
 
 
 class StoredAttempt(NamedTuple):

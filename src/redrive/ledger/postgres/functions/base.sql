@@ -52,3 +52,53 @@ BEGIN
   RETURN NULL;
 END
 $$;
+
+-- Keep the queues of a delivery's lock and sequence current, and ask workers to review their turns. A delivery that
+-- would become claimable (after an attempt, a replay or a hold) is blocked instead, whichever release changed it.
+CREATE OR REPLACE FUNCTION {schema}.order_changed() RETURNS trigger LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+DECLARE
+  blocked_offset constant bigint := 30000000000000000;
+BEGIN
+  IF NEW.disposition IN (2, 3, 5) THEN
+    WITH gone AS (DELETE FROM {schema}.order_queue q WHERE q.seq = NEW.seq RETURNING q.key_id)
+    INSERT INTO {schema}.order_wakeup (key_id) SELECT g.key_id FROM gone g;
+    RETURN NULL;
+  END IF;
+  IF OLD.disposition = 4 THEN
+    INSERT INTO {schema}.order_queue (seq, key_id, place)
+    SELECT m.seq, m.key_id, m.place FROM {schema}.order_member m WHERE m.seq = NEW.seq
+    ORDER BY m.key_id & 1 DESC LIMIT 1
+    ON CONFLICT DO NOTHING;
+  END IF;
+  INSERT INTO {schema}.order_wakeup (key_id) SELECT q.key_id FROM {schema}.order_queue q WHERE q.seq = NEW.seq;
+  IF NEW.disposition = 4 THEN
+    DELETE FROM {schema}.order_queue q
+    WHERE q.seq = NEW.seq
+      AND q.key_id NOT IN (SELECT m.key_id FROM {schema}.order_member m WHERE m.seq = NEW.seq AND m.blocks_when_dead = 1);
+    RETURN NULL;
+  END IF;
+  UPDATE {schema}.order_queue q SET place = NEW.available_at WHERE q.seq = NEW.seq AND q.key_id & 1 = 0;
+  IF OLD.disposition <> 0 OR (NEW.hold = 0 AND OLD.hold <> 0) THEN
+    UPDATE {schema}.delivery_state s
+    SET hold = CASE WHEN s.hold = 0 THEN 3 ELSE s.hold END,
+        deadline_at = mod(s.deadline_at, blocked_offset) + blocked_offset,
+        blocked_at = CASE WHEN s.deadline_at >= blocked_offset THEN s.blocked_at ELSE {schema}.clock_us() END
+    WHERE s.seq = NEW.seq;
+  END IF;
+  RETURN NULL;
+END
+$$;
+
+-- Remove a discarded dead letter or a deleted delivery from its lock and sequence.
+CREATE OR REPLACE FUNCTION {schema}.order_left() RETURNS trigger LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+BEGIN
+  WITH gone AS (DELETE FROM {schema}.order_queue q WHERE q.seq = OLD.seq RETURNING q.key_id)
+  INSERT INTO {schema}.order_wakeup (key_id) SELECT g.key_id FROM gone g;
+  IF TG_OP = 'DELETE' THEN
+    DELETE FROM {schema}.order_member m WHERE m.seq = OLD.seq;
+  END IF;
+  RETURN NULL;
+END
+$$;

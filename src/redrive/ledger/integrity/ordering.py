@@ -1,0 +1,172 @@
+"""The rules of ``redrive ledger verify`` for locks and sequences. Each key is read in one snapshot."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from redrive.domain.delivery import Disposition, HoldReason
+from redrive.domain.identity import to_text
+from redrive.domain.ordering import is_sequence
+from redrive.domain.units import SECOND
+from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables.history import ClockHistory
+from redrive.ledger.tx import Tx
+
+_CLAIM_US: Final = SECOND
+"""How much a PostgreSQL claim's start time, which it reads first, can precede the outcome that it followed."""
+_STILL_RUNNING: Final = 2**63 - 1
+
+
+class OrderViolation(NamedTuple):
+    """A violation of a lock or a sequence."""
+
+    delivery: str
+    rule: str
+    message: str
+
+
+class _Member(NamedTuple):
+    key_id: int
+    seq: int
+    name: str
+    place: int
+    blocks_when_dead: int
+    delivery_id: bytes
+    queued_at: int
+    disposition: int
+    hold: int
+    is_blocked: bool
+    generation: int
+    started_at: int | None
+    is_queued: int
+    is_in_other_queue: int
+    has_open_dead_letter: int
+    has_turn: int
+
+    @property
+    def id(self) -> str:
+        return to_text("dlv", self.delivery_id)
+
+    @property
+    def rank(self) -> tuple[int, int]:
+        return self.place, self.seq
+
+    def violation(self, rule: str, message: str) -> OrderViolation:
+        kind = "sequence" if is_sequence(self.key_id) else "lock"
+        return OrderViolation(self.id, rule, f"{kind} {self.name!r}: {message}")
+
+
+class _Attempt(NamedTuple):
+    started_at: int
+    ended_at: int
+    seq: int
+    generation: int
+
+
+def check_keys(tx: Tx, after: int, chunk: int, times: ClockHistory) -> tuple[int | None, list[OrderViolation]]:
+    """Check the keys of about ``chunk`` deliveries after the key ``after``. Return the last key, or None at the end."""
+    prefer_index_scans(tx)
+    last = max((row[0] for row in tx.rows(sql("verify_order_keys"), (after, chunk))), default=None)
+    if last is None:
+        return None, []
+    members: dict[int, dict[int, _Member]] = defaultdict(dict)
+    attempts: dict[int, list[_Attempt]] = defaultdict(list)
+    for member in map(_Member._make, tx.rows(sql("verify_order_members"), (after, last))):
+        members[member.key_id][member.seq] = member
+        if member.started_at is not None:
+            attempts[member.key_id].append(_Attempt(member.started_at, _STILL_RUNNING, member.seq, member.generation))
+    for key_id, *attempt in tx.rows(sql("verify_order_attempts"), (after, last)):
+        attempts[key_id].append(_Attempt(*attempt))
+    woken_ids = {row[0] for row in tx.rows(sql("verify_order_wakeups"), (after, last))}
+    is_sqlite = tx.dialect == "sqlite"
+    violations: list[OrderViolation] = []
+    for key_id, by_seq in members.items():
+        violations += _check_turn(list(by_seq.values()), is_woken=key_id in woken_ids)
+        # Times from before a clock repair cannot be compared with later ones.
+        repaired_until = max((old_time for old_time, _ in times.repairs), default=-1)
+        history = sorted(attempt for attempt in attempts[key_id] if attempt.started_at > repaired_until)
+        violations += _check_overlap(by_seq, history, 0 if is_sqlite else _CLAIM_US)
+        if is_sequence(key_id):
+            violations += _check_retries(by_seq, history)
+            violations += _check_accepted_order(by_seq, history, has_one_writer=is_sqlite)
+    return last, violations
+
+
+def _check_turn(members: Sequence[_Member], *, is_woken: bool) -> Iterator[OrderViolation]:
+    """Check that only the key's holder can run, that the queue is complete, and that a free key has been passed on."""
+    for member in members:
+        is_unfinished = member.disposition <= Disposition.LEASED
+        if is_unfinished and member.hold == HoldReason.NONE and not (member.has_turn and member.is_queued):
+            yield member.violation("overlap", "the delivery is running or claimable, but does not have the turn")
+        belongs = is_unfinished or bool(member.blocks_when_dead and member.has_open_dead_letter)
+        awaits_sequence = member.is_in_other_queue and not is_sequence(member.key_id)
+        if belongs and not (member.is_queued or awaits_sequence):
+            yield member.violation("queue", "the delivery is missing from the queue")
+        elif member.is_queued and not belongs:
+            yield member.violation("queue", "the delivery has finished, but is still in the queue")
+    queue = sorted((member for member in members if member.is_queued), key=lambda member: member.rank)
+    if is_woken or not queue or any(member.disposition == Disposition.LEASED for member in queue):
+        return
+    first = queue[0]
+    if is_sequence(first.key_id):
+        is_stuck = first.disposition == Disposition.WAITING and first.is_blocked and not first.is_in_other_queue
+    else:
+        holds = {member.hold for member in queue}
+        is_stuck = HoldReason.BLOCKED in holds and HoldReason.NONE not in holds
+    if is_stuck:
+        yield first.violation("stuck", "the delivery is blocked, although no other delivery has the turn")
+
+
+def _check_overlap(
+    members: Mapping[int, _Member], history: Sequence[_Attempt], slack_us: int
+) -> Iterator[OrderViolation]:
+    """Check that each attempt started after the previous one was recorded."""
+    previous: _Attempt | None = None
+    for attempt in history:
+        if previous is not None and previous.seq != attempt.seq:
+            margin_us = 0 if attempt.ended_at <= previous.ended_at else slack_us
+            if attempt.started_at + margin_us < previous.ended_at:
+                yield members[attempt.seq].violation(
+                    "overlap", f"it ran at the same time as {members[previous.seq].id}"
+                )
+        if previous is None or attempt.ended_at > previous.ended_at:
+            previous = attempt
+
+
+def _check_retries(members: Mapping[int, _Member], history: Sequence[_Attempt]) -> Iterator[OrderViolation]:
+    """Check that no delivery ran between two attempts of an earlier one, unless the second was a replay."""
+    last_starts = {(attempt.seq, attempt.generation): attempt.started_at for attempt in history}
+    retrying: dict[tuple[int, int], int] = {}
+    for attempt in history:
+        retrying = {run: since for run, since in retrying.items() if last_starts[run] > attempt.started_at}
+        member = members[attempt.seq]
+        for (seq, _), since in retrying.items():
+            if since < attempt.started_at and members[seq].rank < member.rank:
+                yield member.violation("order", f"it ran while the earlier {members[seq].id} awaited a retry")
+        retrying.setdefault((attempt.seq, attempt.generation), attempt.started_at)
+
+
+def _check_accepted_order(
+    members: Mapping[int, _Member], history: Sequence[_Attempt], *, has_one_writer: bool
+) -> Iterator[OrderViolation]:
+    """Check that deliveries started in the order accepted.
+
+    PostgreSQL does not record the order of commits, so there only deliveries of the same call are compared.
+    """
+    first_starts = {attempt.seq: attempt.started_at for attempt in reversed(history) if attempt.generation == 0}
+    latest_by_call: dict[int, _Member] = {}
+    previous_place = None
+    for member in sorted(members.values(), key=lambda member: member.rank):
+        # A correction inherits the position of a dead letter, which retention may have deleted.
+        is_correction = member.place == previous_place or (has_one_writer and member.place < member.seq)
+        previous_place = member.place
+        if is_correction or member.seq not in first_starts:
+            continue
+        call = 0 if has_one_writer else member.queued_at
+        latest = latest_by_call.get(call)
+        if latest is not None and first_starts[member.seq] < first_starts[latest.seq]:
+            yield member.violation("order", f"it started before the earlier {latest.id}")
+        else:
+            latest_by_call[call] = member

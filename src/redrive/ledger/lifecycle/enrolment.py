@@ -1,0 +1,93 @@
+"""Add new deliveries to their locks and sequences, in the producer's transaction.
+
+A producer only inserts rows and changes its own new deliveries, so it never waits for a worker or another producer of
+the same key. Every delivery starts blocked. :mod:`redrive.ledger.lifecycle.turns` unblocks it after the commit.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple, TypeVar
+
+from redrive.domain.delivery import AcceptResult, EnqueueResult
+from redrive.domain.ordering import Ordering, is_sequence, lock_id, sequence_id
+from redrive.ledger.base import EnqueueRequest, PublishRequest, WriteRequest
+from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.tx import Tx, int_array
+
+R = TypeVar("R")
+
+
+class _NewMember(NamedTuple):
+    seq: int
+    tenant: str
+    ordering: Ordering
+
+
+def accept_ordered(tx: Tx, request: WriteRequest[R], write: Callable[[WriteRequest[R]], R]) -> R:
+    """Store a request with ``write``, and block its new deliveries that have a lock or a sequence."""
+    with tx.savepoint():
+        results = write(replace(request, is_ordered=False))
+        if members := list(_new_members(request, results)):
+            _enrol(tx, members)
+    return results
+
+
+def with_ordering_of(tx: Tx, seq: int, request: WriteRequest[R]) -> WriteRequest[R]:
+    """Give a request's work the lock of the delivery ``seq``, and its position in its sequence."""
+    ordering = load_ordering(tx, seq)
+    if ordering is None:
+        return request
+    original: Any = request
+    field = "items" if isinstance(request, EnqueueRequest) else "events"
+    work = [item._replace(ordering=ordering) for item in getattr(request, field)]
+    ordered: WriteRequest[R] = replace(original, is_ordered=True, **{field: work})
+    return ordered
+
+
+def load_ordering(tx: Tx, seq: int) -> Ordering | None:
+    """Return a delivery's lock and sequence, or None if it has neither."""
+    rows = tx.rows(sql("order_of"), (seq,))
+    ordering = Ordering(None, None)
+    for key_id, name, place, blocks_when_dead in rows:
+        if is_sequence(key_id):
+            ordering = ordering._replace(sequence=name, blocks_when_dead=bool(blocks_when_dead), position=place)
+        else:
+            ordering = ordering._replace(lock=name)
+    return ordering if rows else None
+
+
+def _new_members(request: WriteRequest[Any], results: Any) -> Iterator[_NewMember]:
+    """Yield the ordered deliveries that a request created, in the order of the request."""
+    if any(result.decided in (AcceptResult.CONFLICT, AcceptResult.REFUSED) for result in results):
+        return  # nothing was stored
+    assert isinstance(request, EnqueueRequest | PublishRequest)
+    work = request.items if isinstance(request, EnqueueRequest) else request.events
+    for item, result in zip(work, results, strict=True):
+        if item.ordering is not None:
+            for delivery in (result,) if isinstance(result, EnqueueResult) else result.deliveries:
+                if delivery.decided is AcceptResult.CREATED:
+                    yield _NewMember(delivery.seq, item.tenant, item.ordering)
+
+
+def _enrol(tx: Tx, members: Sequence[_NewMember]) -> None:
+    seqs = sorted(member.seq for member in members)
+    blocked = {row[0]: row for row in tx.rows(sql("order_enrol"), (int_array(tx, seqs), ledger_now(tx, 0)))}
+    member_rows, queue_rows = [], []
+    # Merging inserts jobs in key order. Dealing out the sorted seqs restores the order of the request.
+    for place, (seq, tenant, ordering) in zip(seqs, members, strict=True):
+        if seq not in blocked:
+            continue  # replaced by a later job of the same request
+        _, due_at, destination = blocked[seq]
+        if ordering.lock is not None:
+            queue_row = (seq, lock_id(tenant, ordering.lock), due_at)
+            member_rows.append((seq, queue_row[1], place, 0, ordering.lock))
+        if ordering.sequence is not None:
+            queue_row = (seq, sequence_id(tenant, destination, ordering.sequence), ordering.position or place)
+            member_rows.append((*queue_row, int(ordering.blocks_when_dead), ordering.sequence))
+        queue_rows.append(queue_row)
+    tx.run(sql("order_members_add"), (json.dumps(member_rows),))
+    tx.run(sql("order_queue_add"), (json.dumps(queue_rows),))
+    tx.run(sql("order_wake"), (int_array(tx, dict.fromkeys(key_id for _, key_id, _ in queue_rows)),))

@@ -1,0 +1,316 @@
+-- Locks and sequences. The migration "ordering" describes the tables, and lifecycle/turns.py the rules.
+-- 30000000000000000 is domain.ordering.BLOCKED_OFFSET_US.
+
+-- name: order_enrol (postgres)
+-- Block new deliveries, and return each one's due time and destination. $1 seqs $2 now
+UPDATE {schema}.delivery_state s
+SET hold = CASE WHEN s.hold = 0 THEN 3 ELSE s.hold END, deadline_at = s.deadline_at + 30000000000000000,
+    blocked_at = $2::bigint, blocked_us = 0
+WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0
+RETURNING s.seq, s.available_at, (SELECT d.destination FROM {schema}.delivery d WHERE d.seq = s.seq)
+
+-- name: order_enrol (sqlite)
+UPDATE delivery_state
+SET hold = CASE WHEN hold = 0 THEN 3 ELSE hold END, deadline_at = deadline_at + 30000000000000000,
+    blocked_at = ?2, blocked_us = 0
+WHERE seq IN (SELECT value FROM json_each(?1)) AND disposition + 0 = 0
+RETURNING seq, available_at, (SELECT d.destination FROM delivery d WHERE d.seq = delivery_state.seq)
+
+-- name: order_members_add (postgres)
+-- $1 JSON [[seq, key_id, place, blocks_when_dead, name], ...]
+INSERT INTO {schema}.order_member (seq, key_id, place, blocks_when_dead, name)
+SELECT (j ->> 0)::bigint, (j ->> 1)::bigint, (j ->> 2)::bigint, (j ->> 3)::smallint, j ->> 4
+FROM jsonb_array_elements($1::text::jsonb) j
+
+-- name: order_members_add (sqlite)
+INSERT INTO order_member (seq, key_id, place, blocks_when_dead, name)
+SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]'),
+       json_extract(value, '$[3]'), json_extract(value, '$[4]')
+FROM json_each(?1)
+
+-- name: order_queue_add (postgres)
+-- $1 JSON [[seq, key_id, place], ...]
+INSERT INTO {schema}.order_queue (seq, key_id, place)
+SELECT (j ->> 0)::bigint, (j ->> 1)::bigint, (j ->> 2)::bigint FROM jsonb_array_elements($1::text::jsonb) j
+ON CONFLICT DO NOTHING
+
+-- name: order_queue_add (sqlite)
+INSERT INTO order_queue (seq, key_id, place)
+SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]') FROM json_each(?1)
+WHERE true ON CONFLICT DO NOTHING
+
+-- name: order_wake (postgres)
+-- $1 key IDs
+INSERT INTO {schema}.order_wakeup (key_id) SELECT unnest($1::text::bigint[])
+
+-- name: order_wake (sqlite)
+INSERT INTO order_wakeup (key_id) SELECT value FROM json_each(?1)
+
+-- name: order_settle
+-- Add the time for which a delivery has been blocked so far to its deadline. $1 seq $2 now
+UPDATE {schema}.delivery_state
+SET deadline_at = deadline_at + ($2::bigint - greatest(blocked_at, available_at)),
+    blocked_us = blocked_us + ($2::bigint - greatest(blocked_at, available_at)), blocked_at = $2::bigint
+WHERE seq = $1::bigint AND blocked_at < $2::bigint AND available_at + 0 < $2::bigint
+
+-- name: order_due
+-- Whether any key's turn needs a review. $1 now
+SELECT (SELECT min(wakeup) FROM {schema}.order_wakeup) IS NOT NULL
+    OR coalesce((SELECT min(review_at) FROM {schema}.order_turn WHERE review_at IS NOT NULL) <= $1::bigint, false)
+
+-- name: order_begin (postgres)
+-- Try to become the only transaction that changes turns. The timeout limits the delay if its worker freezes.
+SELECT pg_try_advisory_xact_lock('{schema}.order_turn'::regclass::oid::int, 0),
+       set_config('idle_in_transaction_session_timeout', '10s', true)
+
+-- name: order_begin (sqlite)
+SELECT 1
+
+-- name: order_wakeups_take (postgres)
+-- Delete the oldest wake-ups and return their keys. $1 limit
+DELETE FROM {schema}.order_wakeup
+WHERE ctid = ANY (ARRAY(SELECT ctid FROM {schema}.order_wakeup ORDER BY wakeup LIMIT $1::bigint))
+RETURNING key_id
+
+-- name: order_wakeups_take (sqlite)
+DELETE FROM order_wakeup WHERE wakeup IN (SELECT wakeup FROM order_wakeup ORDER BY wakeup LIMIT ?1) RETURNING key_id
+
+-- name: order_reviews
+-- Locks that are due for a review, and the flow of each one's holder. $1 due by $2 limit
+SELECT t.key_id, (SELECT s.flow FROM {schema}.delivery_state s WHERE s.seq = t.seq)
+FROM {schema}.order_turn t WHERE t.review_at IS NOT NULL AND t.review_at <= $1::bigint
+ORDER BY t.review_at LIMIT $2::bigint
+
+-- name: order_sequences (postgres)
+-- The holder and the first delivery of each sequence, as turns._Sequence. $1 key IDs
+SELECT k.key_id, h.seq, h.disposition, f.seq, f.disposition = 0 AND f.blocked_at IS NOT NULL, f.available_at,
+       (SELECT m.key_id FROM {schema}.order_member m WHERE m.seq = f.seq AND m.key_id & 1 = 0)
+FROM unnest($1::text::bigint[]) k (key_id)
+LEFT JOIN LATERAL (
+  SELECT s.seq, s.disposition FROM {schema}.order_turn t
+  CROSS JOIN LATERAL (SELECT q.seq FROM {schema}.order_queue q WHERE q.seq = t.seq AND q.key_id + 0 = t.key_id OFFSET 0) q
+  CROSS JOIN LATERAL (SELECT s.seq, s.disposition FROM {schema}.delivery_state s WHERE s.seq = q.seq OFFSET 0) s
+  WHERE t.key_id = k.key_id OFFSET 0) h ON true
+LEFT JOIN LATERAL (
+  SELECT s.seq, s.disposition, s.blocked_at, s.available_at FROM {schema}.delivery_state s
+  WHERE s.seq = (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = k.key_id ORDER BY q.place, q.seq LIMIT 1)
+  OFFSET 0) f ON true
+
+-- name: order_sequences (sqlite)
+SELECT k.value, h.seq, h.disposition, f.seq, f.disposition = 0 AND f.blocked_at IS NOT NULL, f.available_at,
+       (SELECT m.key_id FROM order_member m WHERE m.seq = f.seq AND m.key_id & 1 = 0)
+FROM json_each(?1) k
+LEFT JOIN delivery_state h ON h.seq = (
+  SELECT q.seq FROM order_turn t CROSS JOIN order_queue q ON q.seq = t.seq AND q.key_id = t.key_id
+  WHERE t.key_id = k.value)
+LEFT JOIN delivery_state f ON f.seq = (
+  SELECT q.seq FROM order_queue q WHERE q.key_id = k.value ORDER BY q.place, q.seq LIMIT 1)
+
+-- name: order_locks (postgres)
+-- The running or claimable holder of each lock and its first job without another hold, as turns._Lock. $1 key IDs
+SELECT k.key_id, t.review_at, h.seq, h.disposition, h.available_at, h.flow, f.seq, f.available_at,
+       (SELECT true FROM {schema}.order_queue q WHERE q.key_id = k.key_id ORDER BY q.place, q.seq LIMIT 1 OFFSET 1)
+FROM unnest($1::text::bigint[]) k (key_id)
+LEFT JOIN LATERAL (SELECT t.seq, t.review_at FROM {schema}.order_turn t WHERE t.key_id = k.key_id OFFSET 0) t ON true
+LEFT JOIN LATERAL (
+  SELECT s.seq, s.disposition, s.available_at, s.flow FROM {schema}.delivery_state s
+  WHERE s.seq = (SELECT q.seq FROM {schema}.order_queue q WHERE q.seq = t.seq AND q.key_id + 0 = k.key_id)
+    AND s.hold + 0 = 0 OFFSET 0) h ON true
+LEFT JOIN LATERAL (
+  SELECT s.seq, s.available_at FROM {schema}.order_queue q CROSS JOIN LATERAL (
+    SELECT s.seq, s.available_at FROM {schema}.delivery_state s WHERE s.seq = q.seq AND s.hold + 0 IN (0, 3) OFFSET 0) s
+  WHERE q.key_id = k.key_id ORDER BY q.place, q.seq LIMIT 1) f ON true
+
+-- name: order_locks (sqlite)
+SELECT k.value, t.review_at, h.seq, h.disposition, h.available_at, h.flow, f.seq, f.available_at,
+       (SELECT 1 FROM order_queue q WHERE q.key_id = k.value LIMIT 1 OFFSET 1)
+FROM json_each(?1) k
+LEFT JOIN order_turn t ON t.key_id = k.value
+LEFT JOIN delivery_state h
+  ON h.seq = (SELECT q.seq FROM order_queue q WHERE q.seq = t.seq AND q.key_id = k.value) AND h.hold + 0 = 0
+LEFT JOIN delivery_state f ON f.seq = (
+  SELECT q.seq FROM order_queue q CROSS JOIN delivery_state s ON s.seq = q.seq
+  WHERE q.key_id = k.value AND s.hold + 0 IN (0, 3) ORDER BY q.place, q.seq LIMIT 1)
+
+-- name: order_rival
+-- The first job that awaits a lock and belongs to another flow, and its due time. $1 key_id $2 flow
+SELECT q.seq, (SELECT s.available_at FROM {schema}.delivery_state s WHERE s.seq = q.seq)
+FROM {schema}.order_queue q
+WHERE q.key_id = $1::bigint
+  AND (SELECT s.hold = 3 AND s.flow <> $2::bigint FROM {schema}.delivery_state s WHERE s.seq = q.seq)
+ORDER BY q.place, q.seq LIMIT 1
+
+-- name: order_demote
+-- Move one flow's due jobs to the end of a lock's queue. $1 key_id $2 flow $3 now
+UPDATE {schema}.order_queue SET place = $3::bigint + 1
+WHERE key_id + 0 = $1::bigint AND seq IN (
+  SELECT q.seq FROM {schema}.order_queue q
+  WHERE q.key_id = $1::bigint AND q.place <= $3::bigint
+    AND (SELECT s.flow FROM {schema}.delivery_state s WHERE s.seq = q.seq) = $2::bigint
+  FOR UPDATE SKIP LOCKED)
+
+-- name: order_block (postgres)
+-- Block the deliveries that are still waiting and not locked, and return them. $1 seqs $2 now
+UPDATE {schema}.delivery_state
+SET hold = CASE WHEN hold = 0 THEN 3 ELSE hold END, blocked_at = coalesce(blocked_at, $2::bigint),
+    deadline_at = deadline_at + CASE WHEN blocked_at IS NULL THEN 30000000000000000 ELSE 0 END
+WHERE seq = ANY (ARRAY(SELECT s.seq FROM {schema}.delivery_state s
+                       WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0 FOR UPDATE SKIP LOCKED))
+RETURNING seq
+
+-- name: order_block (sqlite)
+UPDATE delivery_state
+SET hold = CASE WHEN hold = 0 THEN 3 ELSE hold END, blocked_at = coalesce(blocked_at, ?2),
+    deadline_at = deadline_at + CASE WHEN blocked_at IS NULL THEN 30000000000000000 ELSE 0 END
+WHERE seq IN (SELECT value FROM json_each(?1)) AND disposition + 0 = 0
+RETURNING seq
+
+-- name: order_unblock (postgres)
+-- Unblock the deliveries that are not locked, and return them. The time for which each was due but blocked is added to
+-- its due time and deadline. $1 seqs $2 now
+UPDATE {schema}.delivery_state
+SET hold = CASE WHEN hold = 3 THEN 0 ELSE hold END, blocked_at = NULL,
+    blocked_us = blocked_us + greatest(0, $2::bigint - greatest(blocked_at, available_at)),
+    available_at = available_at + greatest(0, $2::bigint - greatest(blocked_at, available_at)),
+    deadline_at = deadline_at + greatest(0, $2::bigint - greatest(blocked_at, available_at)) - 30000000000000000
+WHERE seq = ANY (ARRAY(SELECT s.seq FROM {schema}.delivery_state s
+                       WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0 AND s.blocked_at IS NOT NULL
+                       FOR UPDATE SKIP LOCKED))
+RETURNING seq
+
+-- name: order_unblock (sqlite)
+UPDATE delivery_state
+SET hold = CASE WHEN hold = 3 THEN 0 ELSE hold END, blocked_at = NULL,
+    blocked_us = blocked_us + max(0, ?2 - max(blocked_at, available_at)),
+    available_at = available_at + max(0, ?2 - max(blocked_at, available_at)),
+    deadline_at = deadline_at + max(0, ?2 - max(blocked_at, available_at)) - 30000000000000000
+WHERE seq IN (SELECT value FROM json_each(?1)) AND disposition + 0 = 0 AND blocked_at IS NOT NULL
+RETURNING seq
+
+-- name: order_still_blocked (postgres)
+-- Lock and return the deliveries that are still blocked, skipping locked ones. $1 seqs
+SELECT s.seq FROM {schema}.delivery_state s
+WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0 AND s.blocked_at IS NOT NULL FOR UPDATE SKIP LOCKED
+
+-- name: order_still_blocked (sqlite)
+SELECT value FROM json_each(?1)
+
+-- name: order_leave_lock
+-- Remove a job, whose state is locked, from its lock's queue. $1 seq
+DELETE FROM {schema}.order_queue WHERE seq = $1::bigint AND key_id & 1 = 0 RETURNING key_id
+
+-- name: order_turns_set (postgres)
+-- $1 JSON [[key_id, seq, review_at], ...]
+INSERT INTO {schema}.order_turn (key_id, seq, review_at)
+SELECT (j ->> 0)::bigint, (j ->> 1)::bigint, (j ->> 2)::bigint FROM jsonb_array_elements($1::text::jsonb) j
+ON CONFLICT (key_id) DO UPDATE SET seq = excluded.seq, review_at = excluded.review_at
+
+-- name: order_turns_set (sqlite)
+INSERT INTO order_turn (key_id, seq, review_at)
+SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]') FROM json_each(?1)
+WHERE true ON CONFLICT (key_id) DO UPDATE SET seq = excluded.seq, review_at = excluded.review_at
+
+-- name: order_turns_delete (postgres)
+-- $1 key IDs
+DELETE FROM {schema}.order_turn WHERE key_id = ANY ($1::text::bigint[])
+
+-- name: order_turns_delete (sqlite)
+DELETE FROM order_turn WHERE key_id IN (SELECT value FROM json_each(?1))
+
+-- name: order_outstanding
+-- Whether a route has an ordered delivery that will start without an operator, in one snapshot: one that has its turn,
+-- may be about to get it, or is blocked by a delivery that is running or has a live worker.
+-- $1 route $2 routes of live workers, each between commas
+SELECT EXISTS (
+  SELECT 1 FROM (
+    SELECT t.key_id, t.review_at, s.route, s.disposition, s.hold
+    FROM {schema}.order_turn t CROSS JOIN {schema}.delivery_state s WHERE s.seq = t.seq AND s.disposition + 0 <= 1
+    UNION ALL
+    SELECT w.key_id, 0, -1, 0, 0 FROM {schema}.order_wakeup w
+  ) AS k
+  WHERE k.hold IN (0, 3)
+    AND (k.review_at IS NOT NULL OR k.disposition = 1 OR $2::text LIKE '%,' || CAST(k.route AS text) || ',%')
+    AND EXISTS (SELECT 1 FROM {schema}.order_queue q WHERE q.key_id = k.key_id AND (
+      SELECT s.route = $1::bigint AND s.disposition <= 1 AND s.hold IN (0, 3) AND (k.hold = 0 OR s.route <> k.route)
+      FROM {schema}.delivery_state s WHERE s.seq = q.seq)))
+
+-- name: order_next_due
+-- The next due time of a job that awaits a lock whose holder has not started. $1 now
+SELECT min((SELECT min(q.place) FROM {schema}.order_queue q WHERE q.key_id = t.key_id AND q.place > $1::bigint + 1))
+FROM {schema}.order_turn t WHERE t.review_at IS NOT NULL
+
+-- name: order_any
+SELECT (SELECT min(seq) FROM {schema}.order_queue) IS NOT NULL
+
+-- name: order_awaiting_turn
+-- Count the keys whose next delivery is blocked only until a worker reviews the key, up to a cap. $1 cap
+SELECT count(DISTINCT w.key_id) FROM (SELECT key_id FROM {schema}.order_wakeup ORDER BY wakeup LIMIT $1::bigint) AS w
+WHERE (SELECT min(q.place) FROM {schema}.order_queue q WHERE q.key_id = w.key_id) IS NOT NULL
+
+-- name: order_of
+-- A delivery's sequence and lock, in that order. $1 seq
+SELECT key_id, name, place, blocks_when_dead FROM {schema}.order_member WHERE seq = $1::bigint ORDER BY key_id & 1 DESC
+
+-- name: order_is_blocked
+-- $1 seq
+SELECT disposition = 0 AND blocked_at IS NOT NULL FROM {schema}.delivery_state WHERE seq = $1::bigint
+
+-- name: order_blocker
+-- The delivery that has a key's turn or, if none has, the first in its queue. $1 key_id
+SELECT coalesce(
+  (SELECT t.seq FROM {schema}.order_turn t WHERE t.key_id = $1::bigint
+     AND EXISTS (SELECT 1 FROM {schema}.order_queue q WHERE q.seq = t.seq AND q.key_id + 0 = t.key_id)),
+  (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = $1::bigint ORDER BY q.place, q.seq LIMIT 1))
+
+-- name: order_sequences_of (postgres)
+-- The sequence of each delivery that has one. $1 seqs
+SELECT seq, key_id FROM {schema}.order_member WHERE seq = ANY ($1::text::bigint[]) AND key_id & 1 = 1
+
+-- name: order_sequences_of (sqlite)
+SELECT seq, key_id FROM order_member WHERE seq IN (SELECT value FROM json_each(?1)) AND key_id & 1 = 1
+
+-- name: order_replay_items (postgres)
+-- A replay's unreleased items in one sequence, in sequence order, as obstacles.ReleaseCandidate.
+-- $1 redrive $2 key_id $3 limit
+SELECT i.dead_letter, i.seq, i.ambiguous, d.handler, d.destination, d.tenant
+FROM {schema}.order_member m
+CROSS JOIN LATERAL (SELECT x.dead_letter FROM {schema}.dead_letter x WHERE x.seq = m.seq OFFSET 0) x
+CROSS JOIN LATERAL (SELECT i.* FROM {schema}.redrive_item i
+                    WHERE i.redrive = $1::bigint AND i.dead_letter = x.dead_letter OFFSET 0) i
+CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = m.seq OFFSET 0) d
+WHERE m.key_id = $2::bigint AND i.seq = m.seq AND i.state = 'to_go'
+ORDER BY m.place, m.seq LIMIT $3::bigint
+
+-- name: order_replay_items (sqlite)
+SELECT i.dead_letter, i.seq, i.ambiguous, d.handler, d.destination, d.tenant
+FROM order_member m CROSS JOIN dead_letter x CROSS JOIN redrive_item i
+CROSS JOIN delivery d
+WHERE m.key_id = ?2 AND x.seq = m.seq AND i.redrive = ?1 AND i.dead_letter = x.dead_letter
+  AND i.seq = m.seq AND i.state = 'to_go' AND d.seq = m.seq
+ORDER BY m.place, m.seq LIMIT ?3
+
+-- name: verify_order_keys
+-- The next keys in ID order. $1 after $2 limit on members
+SELECT DISTINCT key_id FROM (
+  SELECT key_id FROM {schema}.order_member WHERE key_id > $1::bigint ORDER BY key_id LIMIT $2::bigint) AS m
+
+-- name: verify_order_members
+-- The deliveries of a range of keys, as integrity.ordering._Member. $1 after $2 to
+SELECT m.key_id, m.seq, m.name, m.place, m.blocks_when_dead, d.delivery_id, d.first_queued_at, s.disposition, s.hold,
+       s.blocked_at IS NOT NULL, s.generation, s.started_at,
+       (SELECT count(*) FROM {schema}.order_queue q WHERE q.seq = m.seq AND q.key_id + 0 = m.key_id),
+       (SELECT count(*) FROM {schema}.order_queue q WHERE q.seq = m.seq AND q.key_id + 0 <> m.key_id),
+       (SELECT count(*) FROM {schema}.dead_letter x WHERE x.seq = m.seq AND x.state || '' = 'open'),
+       (SELECT count(*) FROM {schema}.order_turn t WHERE t.key_id = m.key_id AND t.seq = m.seq)
+FROM {schema}.order_member m CROSS JOIN {schema}.delivery_state s CROSS JOIN {schema}.delivery d
+WHERE m.key_id > $1::bigint AND m.key_id <= $2::bigint AND s.seq = m.seq AND d.seq = m.seq
+
+-- name: verify_order_attempts
+-- $1 after $2 to
+SELECT m.key_id, a.started_at, a.ended_at, a.seq, a.generation
+FROM {schema}.order_member m CROSS JOIN {schema}.attempt a
+WHERE m.key_id > $1::bigint AND m.key_id <= $2::bigint AND a.seq = m.seq
+
+-- name: verify_order_wakeups
+-- $1 after $2 to
+SELECT DISTINCT key_id FROM {schema}.order_wakeup WHERE key_id > $1::bigint AND key_id <= $2::bigint

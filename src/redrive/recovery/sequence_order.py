@@ -1,0 +1,29 @@
+"""Release a replay's dead letters in the order of their sequences.
+
+A replay releases dead letters in the order in which they were created. That differs from the order of their sequence
+if, for example, the first one was replayed before and failed again.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx, int_array
+from redrive.recovery.obstacles import ReleaseCandidate
+
+
+def in_sequence_order(
+    tx: Tx, replay_number: int, candidates: Sequence[ReleaseCandidate]
+) -> tuple[list[ReleaseCandidate], int | None]:
+    """Replace a batch's dead letters with as many of the earliest unreleased ones of the same sequences.
+
+    Returns the new batch, and the lowest number of a dead letter that was displaced, or None if none was.
+    """
+    key_ids = dict(tx.rows(sql("order_sequences_of"), (int_array(tx, (row.seq for row in candidates)),)))
+    batch = [row for row in candidates if row.seq not in key_ids]
+    for key_id, count in Counter(key_ids.values()).items():
+        batch += (ReleaseCandidate(*row) for row in tx.rows(sql("order_replay_items"), (replay_number, key_id, count)))
+    displaced = {row.number for row in candidates} - {row.number for row in batch}
+    return batch, min(displaced, default=None)
