@@ -141,13 +141,13 @@ def test_cli_enqueues_into_a_sequence_and_why_names_the_blocker(tmp_path: Path) 
     where = ("--ledger", f"sqlite:///{tmp_path}/l.db")
     with Redrive(where[1]) as app:
         app.init()
-    enqueue = ("enqueue", "job", "--unique", "--allow-unknown", "--default-policy", "--json", *where)
+    enqueue = ("enqueue", "job", "--unique", "--allow-unknown", "--default-policy", "-o", "json", *where)
     options = ("--sequence", "7", "--lock", "8", "--on-dead", "block")
     ok(*enqueue, *options, "--dry-run")
     first, second = (json.loads(ok(*enqueue, *options).stdout)["delivery"] for _ in range(2))
     ok("publish", "order.paid", "--unique", "--sequence", "7", *where)
     assert first in ok("why", second, *where).stdout
-    assert json.loads(ok("status", "--json", *where).stdout)["held_in_order"]["count"] == 2
+    assert json.loads(ok("status", "-o", "json", *where).stdout)["held_in_order"]["count"] == 2
     ok("ledger", "verify", *where)
 
 

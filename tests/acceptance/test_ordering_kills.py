@@ -10,7 +10,6 @@ import os
 import random
 import subprocess
 import sys
-import threading
 import time
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
@@ -83,10 +82,11 @@ class Fleet:
         return [json.loads(line) for line in (self._folder / "effects").read_text().splitlines()]
 
 
-def produce(app: Redrive, engine: sa.Engine, seed: int, stop: threading.Event) -> set[str]:
+def produce(app: Redrive, engine: sa.Engine, seed: int, round_number: int) -> set[str]:
     """Enqueue jobs on keys that all producers share, and return the names of the committed ones."""
-    rng, committed, number = random.Random(seed), set(), 0
-    while not stop.wait(0.1):
+    rng, committed, number = random.Random(f"{seed}:{round_number}"), set(), 100 * round_number
+    for _ in range(8):
+        time.sleep(0.05)
         specs = []
         for _ in range(rng.randrange(1, 4)):
             lock = rng.choice([None, f"lock{rng.randrange(4)}"])
@@ -119,22 +119,20 @@ def test_killed_workers_cause_no_overlap_reordering_or_stuck_key(
     sources = {"new": environment()["PYTHONPATH"], "old": os.fspath(tmp_path / "old" / "src")}
     if "old" in releases:
         extract(commits()["0.6.0.dev0+1167db8"], tmp_path / "old")
-    fleet, stop, rng = Fleet(url, tmp_path, sources), threading.Event(), random.Random(1)
+    fleet, committed, rng = Fleet(url, tmp_path, sources), set(), random.Random(1)
     engine = sa.create_engine(url.replace("postgresql://", "postgresql+psycopg://"))
     with Redrive(url) as app, ThreadPoolExecutor(PRODUCERS) as pool:
         app.init()
         try:
             for release in releases:
                 fleet.start(release)
-            producers = [pool.submit(produce, app, engine, seed, stop) for seed in range(PRODUCERS)]
-            for _ in range(KILLS):
-                time.sleep(0.4)
+            for round_number in range(KILLS):
+                producers = [pool.submit(produce, app, engine, seed, round_number) for seed in range(PRODUCERS)]
+                time.sleep(0.3)
                 fleet.start(fleet.kill(rng.choice(list(fleet.workers))))
-            stop.set()
-            committed = set().union(*(producer.result() for producer in producers))
+                committed.update(*(producer.result() for producer in producers))
             until(lambda: app.operations.status().dispositions["delivered"].count == len(committed), 150)
         finally:
-            stop.set()
             for process in list(fleet.workers):
                 fleet.kill(process)
             engine.dispose()

@@ -261,7 +261,8 @@ class DeadLetters:
         seq = timeline.resolve_seq(tx, view.id)
         results: Sequence[EnqueueResult]
         if isinstance(request, EnqueueRequest):
-            results = self._ledger.submit_own(tx, now, with_ordering_of(tx, seq, request))
+            ordered = with_ordering_of(tx, seq, request)
+            results = self._ledger.submit_own(tx, now, ordered)
         else:
             results = self._ledger.submit_own(tx, now, with_ordering_of(tx, seq, request))[0].deliveries
         if len(results) != 1 or results[0].decided is not AcceptResult.CREATED:

@@ -21,7 +21,9 @@ def in_sequence_order(
 
     Returns the new batch, and the lowest number of a dead letter that was displaced, or None if none was.
     """
-    key_ids = dict(tx.rows(sql("order_sequences_of"), (int_array(tx, (row.seq for row in candidates)),)))
+    key_ids: dict[int, int] = dict(
+        tx.rows(sql("order_sequences_of"), (int_array(tx, (row.seq for row in candidates)),))
+    )
     batch = [row for row in candidates if row.seq not in key_ids]
     for key_id, count in Counter(key_ids.values()).items():
         batch += (ReleaseCandidate(*row) for row in tx.rows(sql("order_replay_items"), (replay_number, key_id, count)))

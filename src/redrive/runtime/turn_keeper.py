@@ -7,7 +7,6 @@ import contextlib
 import math
 import time
 from collections.abc import Awaitable, Callable, Collection
-from functools import partial
 from typing import Final
 
 from redrive.ledger.base import Ledger
@@ -90,12 +89,14 @@ class TurnKeeper:
                 async with asyncio.timeout(_ACTIVE_POLL_S):
                     await self._changed.wait()
 
+    def _is_due(self) -> bool:
+        return self._ledger.peek_sync(lambda tx: turns.is_due(tx, self._ledger.estimate()))
+
     async def _advance(self, expedited: Collection[int] = ()) -> turns.AdvanceResult:
         """Review one batch of keys, if any needs it."""
         ledger = self._ledger
         async with self._advancing:
-            is_due = partial(turns.is_due, now=ledger.estimate())
-            if not (expedited or await to_daemon_thread(ledger.peek_sync, is_due)):
+            if not expedited and not await to_daemon_thread(self._is_due):
                 return turns.AdvanceResult(0, 0)
             self._active_until = time.monotonic() + _ACTIVE_S
             result = await ledger.transact(lambda tx, now: turns.advance(tx, now, expedited), "turns")

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, TypeVar
 
-from redrive.domain.delivery import AcceptResult, EnqueueResult
+from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, NewDelivery
 from redrive.domain.ordering import Ordering, is_sequence, lock_id, sequence_id
 from redrive.ledger.base import EnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.statements import ledger_now, sql
@@ -64,7 +64,9 @@ def _new_members(request: WriteRequest[Any], results: Any) -> Iterator[_NewMembe
     if any(result.decided in (AcceptResult.CONFLICT, AcceptResult.REFUSED) for result in results):
         return  # nothing was stored
     assert isinstance(request, EnqueueRequest | PublishRequest)
-    work = request.items if isinstance(request, EnqueueRequest) else request.events
+    work: Sequence[NewDelivery | EventToInsert] = (
+        request.items if isinstance(request, EnqueueRequest) else request.events
+    )
     for item, result in zip(work, results, strict=True):
         if item.ordering is not None:
             for delivery in (result,) if isinstance(result, EnqueueResult) else result.deliveries:
