@@ -144,10 +144,10 @@ def test_cli_enqueues_into_a_sequence_and_why_names_the_blocker(tmp_path: Path) 
     enqueue = ("enqueue", "job", "--unique", "--allow-unknown", "--default-policy", "-o", "json", *where)
     options = ("--sequence", "7", "--lock", "8", "--on-dead", "block")
     ok(*enqueue, *options, "--dry-run")
-    first, second = (json.loads(ok(*enqueue, *options).stdout)["delivery"] for _ in range(2))
+    first, second = (json.loads(ok(*enqueue, *options).out)["delivery"] for _ in range(2))
     ok("publish", "order.paid", "--unique", "--sequence", "7", *where)
-    assert first in ok("why", second, *where).stdout
-    assert json.loads(ok("status", "-o", "json", *where).stdout)["held_in_order"]["count"] == 2
+    assert first in ok("why", second, *where).out
+    assert json.loads(ok("status", "-o", "json", *where).out)["held_in_order"]["count"] == 2
     ok("ledger", "verify", *where)
 
 

@@ -226,6 +226,8 @@ def test_verify_reports_a_stuck_key_an_overlap_and_a_reordering(rig: Rig) -> Non
     rig.harness.change("INSERT INTO @order_wakeup (key_id) SELECT key_id FROM @order_queue")
     assert list(rig.claim()) == ["a"]
     assert rules() == {"overlap", "order"}
+    rig.harness.change("DELETE FROM @order_queue")
+    assert "queue" in rules()
     rig.is_damaged = True
 
 

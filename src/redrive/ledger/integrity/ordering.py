@@ -1,4 +1,10 @@
-"""The rules of ``redrive ledger verify`` for locks and sequences. Each key is read in one snapshot."""
+"""The rules of ``redrive ledger verify`` for locks and sequences. Each key is read in one snapshot.
+
+- *overlap*: one delivery of a key runs at a time, and only the one that has the turn is claimable.
+- *order*: a sequence runs in the order accepted.
+- *queue*: a key's queue has its unfinished deliveries and blocking dead letters, and no others.
+- *stuck*: a key that nobody holds has been passed on, or has a wake-up.
+"""
 
 from __future__ import annotations
 

@@ -24,6 +24,8 @@ column               rule        expected value
 ``ambiguous``        ambiguous   an attempt may have taken effect, with no later success or ``ruled_out``
 ``cancel_requested`` cancel      the transitions include a cancellation request
 ``route``, ``flow``  route       derived from handler, envelope version, destination and tenant
+``blocked_us``       grant       time blocked by a lock or sequence, which extends the deadline and the due time
+``blocked_at``       hold        set while blocked, when ``hold`` is not 0 and the deadline is suspended
 ``share``            route       derived from the tenant; 0 if enqueued by a release before 0.3.0
 ==================== =========== ==============================================================================
 
@@ -44,9 +46,9 @@ The other rules are:
 - *receiver_duplicate*: each destination's counter equals the number of its flagged attempts.
 - *lease*, *repeat*, *event*, *policy*: these rows are complete and consistent.
 - *payload*, *audit*: payloads match their hashes, and the audit hash chain is intact.
-- *overlap*, *order*, *queue*, *stuck*: one delivery of a lock or sequence runs at a time, a sequence runs in order, and
-  every free key is passed on. The time for which a delivery was blocked is added to its due time and deadline.
 - *file*: the database's own integrity check passes. This runs only on request.
+
+:mod:`redrive.ledger.integrity.ordering` lists the rules for locks and sequences.
 """
 
 from __future__ import annotations
