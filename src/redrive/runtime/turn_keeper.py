@@ -21,7 +21,8 @@ _IDLE_GAP_S: Final = 0.25
 _ACTIVE_S: Final = 30.0
 """Seconds after a change for which the ledger is checked more often."""
 _ACTIVE_POLL_S: Final = 0.1
-_ACTIVE_GAP_S: Final = 0.003
+_ACTIVE_GAP_S: Final = 0.002
+"""Seconds after a check that found nothing. Doubles up to ``_ACTIVE_POLL_S`` while only unordered work finishes."""
 _GATHER_S: Final = 0.01
 """Seconds between batches of at least ``_GATHER_FROM`` keys, so that a backlog advances in few transactions."""
 _GATHER_FROM: Final = 50
@@ -72,19 +73,23 @@ class TurnKeeper:
 
     async def _run(self) -> None:
         """Advance turns until none has changed for a while."""
+        gap_s = _ACTIVE_GAP_S
         while True:
             self._changed.clear()
             result = await self._advance()
             if time.monotonic() >= self._active_until:
                 await asyncio.sleep(_IDLE_GAP_S)
                 return
+            if result.reviewed:
+                gap_s = _ACTIVE_GAP_S
             if result.reviewed >= turns.BATCH_SIZE:
                 continue
             if result.reviewed >= _GATHER_FROM or result.is_contended:
                 await asyncio.sleep(_GATHER_S)
                 continue
             if not result.reviewed:
-                await asyncio.sleep(_ACTIVE_GAP_S)
+                await asyncio.sleep(gap_s)
+                gap_s = min(2 * gap_s, _ACTIVE_POLL_S)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_ACTIVE_POLL_S):
                     await self._changed.wait()
