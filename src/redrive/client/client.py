@@ -14,6 +14,7 @@ from redrive.client.http import Http
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.key_json import write_key
 from redrive.domain.keyless import request_key
+from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.values import duration_us
@@ -80,6 +81,8 @@ class Client:
         content_type: str = "application/json",
         occurred_at: datetime | None = None,
         destination: str | None = None,
+        sequence: OrderKey | None = None,
+        on_dead: OnDead = "continue",
     ) -> Publication:
         """Publish an event to the tenant's subscribed destinations.
 
@@ -95,6 +98,10 @@ class Client:
             occurred_at: Timezone-aware time of the event.
             destination: Name or ID of the only destination or endpoint that gets the event, if it subscribes to the
                 event type.
+            sequence: Key, such as an order ID. Each destination gets the events of a sequence
+                one at a time, in the order accepted.
+            on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
+                until the dead letter is replayed or discarded.
 
         Raises:
             Conflict: The event ID was already published with a different type, payload or destination.
@@ -102,7 +109,18 @@ class Client:
         """
         from redrive.webhooks.publish import Event
 
-        event = Event(event_type, payload, event_id, tenant, scope, content_type, occurred_at, destination)
+        event = Event(
+            event_type,
+            payload,
+            event_id,
+            tenant,
+            scope,
+            content_type,
+            occurred_at,
+            destination,
+            sequence=sequence,
+            on_dead=on_dead,
+        )
         return self.publish_many([event])[0]
 
     def publish_many(self, events: Iterable[Event]) -> list[Publication]:
@@ -127,6 +145,9 @@ class Client:
         if_pending: IfPending | None = None,
         debounce: float | timedelta | str | None = None,
         max_wait: float | timedelta | str | None = None,
+        lock: OrderKey | None = None,
+        sequence: OrderKey | None = None,
+        on_dead: OnDead = "continue",
     ) -> Job:
         """Enqueue a job. The request is retried if the response is lost.
 
@@ -146,6 +167,11 @@ class Client:
                 unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
             debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
             max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
+            lock: Key, such as an account ID. At most one job with this lock runs at a time in the tenant.
+            sequence: Key, such as an order ID. Jobs with the same sequence, tenant and destination run one at a time,
+                in the order accepted.
+            on_dead: ``continue`` lets the sequence continue if this job becomes a dead letter. ``block`` stops it
+                until the dead letter is replayed or discarded.
 
         Raises:
             Conflict: The key was already used with a different payload.
@@ -164,6 +190,9 @@ class Client:
             if_pending,
             debounce,
             max_wait,
+            lock=lock,
+            sequence=sequence,
+            on_dead=on_dead,
         )
         return self.enqueue_many([spec], allow_unknown=allow_unknown)[0]
 
@@ -310,6 +339,7 @@ def _encode_event(event: Event) -> dict[str, Any]:
         "event_id": _encode_key(event.event_id),
         "content_type": event.content_type,
         "destination": event.destination,
+        **_ordering_fields(None, event.sequence, event.on_dead),
     }
     return (
         _without_none({**fields, **_ownership_fields(event), "occurred_at": _encode_time(event.occurred_at)})
@@ -331,8 +361,16 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
         "key": _encode_key(spec.key),
         "destination": spec.destination,
         "priority": spec.priority,
+        **_ordering_fields(spec.lock, spec.sequence, spec.on_dead),
     }
     return _without_none({**fields, **_ownership_fields(spec), **timing, "policy": policy}) | {"payload": spec.payload}
+
+
+def _ordering_fields(lock: OrderKey | None, sequence: OrderKey | None, on_dead: OnDead) -> dict[str, Any]:
+    """Encode the ordering options, omitting defaults so that older servers accept unordered work."""
+    if (ordering := parse_ordering(lock, sequence, on_dead)) is None:
+        return {}
+    return {"lock": ordering.lock, "sequence": ordering.sequence, "on_dead": on_dead}
 
 
 def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:

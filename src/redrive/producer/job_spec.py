@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final, get_args
@@ -15,6 +15,7 @@ from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
+from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import OnUnknown, Policy
@@ -49,6 +50,11 @@ class JobSpec:
             unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
         debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
         max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
+        lock: Key, such as an account ID. At most one job with this lock runs at a time in the tenant.
+        sequence: Key, such as an order ID. Jobs with the same sequence, tenant and destination run one at a time,
+            in the order accepted.
+        on_dead: ``continue`` lets the sequence continue if this job becomes a dead letter. ``block`` stops it
+            until the dead letter is replayed or discarded.
     """
 
     handler: str
@@ -64,6 +70,9 @@ class JobSpec:
     if_pending: IfPending | None = None
     debounce: float | timedelta | str | None = None
     max_wait: float | timedelta | str | None = None
+    lock: OrderKey | None = field(default=None, kw_only=True)
+    sequence: OrderKey | None = field(default=None, kw_only=True)
+    on_dead: OnDead = field(default="continue", kw_only=True)
 
 
 def prepare_job(
@@ -118,6 +127,8 @@ def prepare_job(
     )
     if spec.if_pending is not None or spec.debounce is not None or spec.max_wait is not None:
         delivery = _apply_merge_options(spec, delivery)
+    if spec.lock is not None or spec.sequence is not None or spec.on_dead != "continue":
+        delivery = delivery._replace(ordering=parse_ordering(spec.lock, spec.sequence, spec.on_dead))
     # Built-in queue handlers have an admit hook, which validates and completes the delivery.
     return delivery if known is None or known.admit is None else known.admit(delivery)
 

@@ -12,11 +12,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
+from operator import attrgetter
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
 
 from redrive import tracing
 from redrive.domain.identity import Key, Unique, from_text
+from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_label, check_slug
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 MIB: Final = 1024 * 1024
 FAST_CLOSE_TIMEOUT_S: Final = 0.5
+_ORDERING: Final = attrgetter("ordering")
 
 
 def _webhooks() -> ModuleType:
@@ -253,6 +256,9 @@ class Producer:
         if_pending: IfPending | None = None,
         debounce: float | timedelta | str | None = None,
         max_wait: float | timedelta | str | None = None,
+        lock: OrderKey | None = None,
+        sequence: OrderKey | None = None,
+        on_dead: OnDead = "continue",
     ) -> Job:
         """Enqueue a job. Without ``connection``, it is durably committed when this method returns.
 
@@ -277,6 +283,11 @@ class Producer:
                 unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
             debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
             max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
+            lock: Key, such as an account ID. At most one job with this lock runs at a time in the tenant.
+            sequence: Key, such as an order ID. Jobs with the same sequence, tenant and destination run one at a time,
+                in the order accepted.
+            on_dead: ``continue`` lets the sequence continue if this job becomes a dead letter. ``block`` stops it
+                until the dead letter is replayed or discarded.
 
         Returns:
             The job's delivery ID and state, and whether this call created the job.
@@ -302,6 +313,9 @@ class Producer:
             if_pending,
             debounce,
             max_wait,
+            lock=lock,
+            sequence=sequence,
+            on_dead=on_dead,
         )
         return self.enqueue_many([spec], connection=connection, allow_unknown=allow_unknown)[0]
 
@@ -374,7 +388,7 @@ class Producer:
             parent = from_text("dlv", parent_job.delivery_id)
             items = [item._replace(parent=parent) for item in items]
         request_type = MergingEnqueueRequest if any(item.merge for item in items) else EnqueueRequest
-        return request_type(self._path_of(connection), self.producer, items)
+        return request_type(self._path_of(connection), self.producer, items, is_ordered=any(map(_ORDERING, items)))
 
     def accept(self, items: Sequence[NewDelivery]) -> list[Job]:
         """Enqueue deliveries prepared by redrive itself, bypassing queue depth limits."""
@@ -394,6 +408,8 @@ class Producer:
         occurred_at: datetime | None = None,
         connection: Any = None,
         destination: str | None = None,
+        sequence: OrderKey | None = None,
+        on_dead: OnDead = "continue",
     ) -> Publication:
         """Publish an event, creating a webhook delivery for each of the tenant's destinations that subscribes to it.
 
@@ -413,6 +429,10 @@ class Producer:
             destination: Name or ID of the only destination or endpoint that gets the event, if it subscribes to the
                 event type. To send an event to several destinations one by one, use a different ``event_id`` for each.
                 The ID of a removed destination is accepted, and gets no delivery.
+            sequence: Key, such as an order ID. Each destination gets the events of a sequence
+                one at a time, in the order accepted.
+            on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
+                until the dead letter is replayed or discarded.
 
         Returns:
             The event ID, the delivery IDs, and whether this call created the event.
@@ -424,7 +444,18 @@ class Producer:
             InvalidInput: An argument is invalid, or the payload is too large.
             LedgerError: The database cannot be used.
         """
-        event = _webhooks().Event(event_type, payload, event_id, tenant, scope, content_type, occurred_at, destination)
+        event = _webhooks().Event(
+            event_type,
+            payload,
+            event_id,
+            tenant,
+            scope,
+            content_type,
+            occurred_at,
+            destination,
+            sequence=sequence,
+            on_dead=on_dead,
+        )
         return self.publish_many([event], connection=connection)[0]
 
     def publish_many(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
@@ -478,7 +509,9 @@ class Producer:
         if any(event.destination is not None for event in prepared):
             resolve = partial(publish.resolve_destinations, events=prepared)
             prepared = self.rejections.count_error(lambda: self.ledger.read_sync(resolve))
-        return PublishRequest(self._path_of(connection), self.producer, prepared, fan_out)
+        return PublishRequest(
+            self._path_of(connection), self.producer, prepared, fan_out, is_ordered=any(map(_ORDERING, prepared))
+        )
 
     def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
         """Build the enqueue or publish request that resends a dead letter with a corrected payload.

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from redrive.domain.envelope import CURRENT_VERSION
+from redrive.ledger.lifecycle import turns
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import schedules
@@ -36,6 +37,8 @@ def build_burst_result(app: Application, next_due_at: int | None, kept: Count) -
     ``kept`` counts the due deliveries that a pause, circuit breaker or rate limit delays.
     """
     now = app.ledger.estimate()
+    if (blocked_due_at := app.ledger.peek_sync(lambda tx: turns.next_due_at(tx, now))) is not None:
+        next_due_at = min(blocked_due_at, next_due_at or blocked_due_at)
     runs = app.worker_settings.runs
     if served_schedules := {name: schedule for name, schedule in app.known_schedules.items() if runs(schedule.handler)}:
         next_schedule_at = app.ledger.read_sync(lambda tx: schedules.next_wakeup_at(tx, now, served_schedules))

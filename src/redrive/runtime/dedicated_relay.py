@@ -18,6 +18,7 @@ from redrive.runtime.periodic import check_schedules, shared_jobs
 from redrive.runtime.relay_role import RelayRole
 from redrive.runtime.runner import SCHEDULE_INTERVAL_S, create_scheduler, enable_logs, prepare_ledger, run_loop
 from redrive.runtime.selection import select_handlers
+from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.webhooks.disabling import AutoDisabler
 from redrive.worker.children import STOP_SIGNALS
 from redrive.worker.closer import OutcomeWriter
@@ -144,6 +145,7 @@ def _maintenance_jobs(
         probe_us=breaker_rules.probe_us,
     )
     jobs = [MaintenanceTask("reaping", app.worker_settings.reap_s, reap_and_report), *shared_jobs(app, auto_disabler)]
+    jobs.append(TurnKeeper(app.ledger).task)
     if app.known_schedules:
         jobs.append(
             MaintenanceTask(

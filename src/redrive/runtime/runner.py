@@ -50,6 +50,7 @@ from redrive.runtime.periodic import (
 from redrive.runtime.selection import select_handlers
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
+from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.scheduling.scheduler import Scheduler
 from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.disabling import AutoDisabler
@@ -256,9 +257,15 @@ async def _work(
     if parent_fd is not None:
         mechanism = _ReportingMechanism(mechanism, parent_fd)
 
+    turn_keeper = TurnKeeper(ledger)
+
+    def on_new_work() -> None:
+        worker.wake()
+        turn_keeper.wake()
+
     def wake_worker() -> None:
         with contextlib.suppress(RuntimeError):
-            loop.call_soon_threadsafe(worker.wake)
+            loop.call_soon_threadsafe(on_new_work)
 
     idle_s = isolation.BURST_IDLE_S if burst else isolation.IDLE_TIMEOUT_S
     isolation_pool = isolation.create_pool(app, child_command, wake_worker, idle_s) if parent_fd is None else None
@@ -290,6 +297,7 @@ async def _work(
         has_more_work = finishing_sweeps(app, has_more_work) if parent_fd is None else has_more_work
         if parent_fd is None:
             has_more_work = finishing_endpoints(app, auto_disabler, lambda: worker.report(), has_more_work)
+            has_more_work = turn_keeper.before_exit(has_more_work)
         has_more_work = partial(hooks.has_more, has_more_work)
         consumers = Consumers(
             app, app.queues.values() if parent_fd is None else (), has_more_work, bounded=burst or until_idle
@@ -310,6 +318,7 @@ async def _work(
             held_s=max((job.timeout_s or DEFAULT_BLOCK_LIMIT_S for job in app.job_handlers.values()), default=0.0),
             more=consumers.has_more,
             prepare=prepare,
+            on_recorded=turn_keeper.on_outcomes,
             webhook_slots=webhook_slots,
             siblings=Siblings.inherited(),
             uses_tickets=ticket_worker is not None and not ticket_worker.temporary,
@@ -320,6 +329,8 @@ async def _work(
             ),
         )
         jobs = background_jobs(app, worker, auto_disabler, child=parent_fd is not None)
+        if parent_fd is None:
+            jobs.append(turn_keeper.task)
         if scheduler is not None:
             jobs.append(MaintenanceTask("scheduling", SCHEDULE_INTERVAL_S, in_thread(scheduler.tick)))
         jobs = jobs if ticket_worker is None else ticket_worker.jobs(jobs, scheduler)

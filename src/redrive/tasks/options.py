@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from typing import Any, Final, TypedDict
 
 from redrive.domain.identity import Key, Unique
+from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 
@@ -26,6 +27,9 @@ class EnqueueOptions(TypedDict, total=False):
     if_pending: IfPending | None
     debounce: float | timedelta | str | None
     max_wait: float | timedelta | str | None
+    lock: OrderKey | None
+    sequence: OrderKey | None
+    on_dead: OnDead
 
 
 _CELERY_ADVICE: Final = {

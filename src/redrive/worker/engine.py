@@ -78,6 +78,7 @@ class Worker:
         webhook_slots: The number of slots that only webhooks use. With 0, webhooks share the regular slots.
         siblings: The other processes of this worker's supervisor, over which long jobs are spread.
         uses_tickets: Whether waiting on the mechanism takes a ticket that another worker could have used.
+        on_recorded: Called after each batch of outcomes is recorded.
     """
 
     def __init__(
@@ -102,6 +103,7 @@ class Worker:
         webhook_slots: int = 0,
         siblings: Siblings | None = None,
         uses_tickets: bool = False,
+        on_recorded: Callable[[], None] = lambda: None,
     ) -> None:
         self._ledger = ledger
         self._mechanism = mechanism
@@ -119,6 +121,7 @@ class Worker:
         """The load of the other worker processes under the same supervisor, if there is one."""
         self._uses_tickets = uses_tickets
         """Whether waiting for work consumes a broker's wake-up message, which another worker could have used."""
+        self._on_recorded = on_recorded
         self._has_more_work = more
         """A final check for more work before an idle worker exits."""
         self._blocked_claim: ClaimResult | None = None
@@ -195,7 +198,7 @@ class Worker:
             return
         # A backlog of outcomes pauses claiming, so recording them has the same effect as freeing a slot.
         self._outcome_writer = OutcomeWriter(
-            self._ledger, self.number, self._mechanism.hint, self._random, self._slots.freed.set
+            self._ledger, self.number, self._mechanism.hint, self._random, self._on_outcomes_recorded
         )
         loop = asyncio.get_running_loop()
         self.burst = Burst(self._ledger, self._routes, linger_s)
@@ -275,6 +278,10 @@ class Worker:
         task = asyncio.create_task(self._outcome_writer.run())
         task.add_done_callback(on_writer_done)
         return task
+
+    def _on_outcomes_recorded(self) -> None:
+        self._slots.freed.set()
+        self._on_recorded()
 
     def _on_schema_mismatch(self, exc: LedgerVersion) -> None:
         """Stop the worker because the ledger was migrated to an incompatible schema."""

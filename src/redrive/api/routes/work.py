@@ -20,6 +20,7 @@ from redrive.domain.actor import Role
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.key_json import read_key
+from redrive.domain.ordering import OnDead
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import JOBS, Jitter, OnUnknown, Policy
@@ -57,6 +58,15 @@ Time = Annotated[
     str | None,
     FieldFormat({"type": "string"}, lambda value, param, caller: _parse_duration(value, param)),
     field_doc("Duration, such as `15m`, `1h30m` or `2d`."),
+]
+
+
+OnDeadOption = Annotated[
+    str,
+    field_doc(
+        "`continue` lets the sequence continue after a dead letter. `block` stops it until the dead letter is replayed "
+        "or discarded."
+    ),
 ]
 
 
@@ -102,6 +112,10 @@ class NewEvent:
         str | None,
         field_doc("Name or ID of the only destination or endpoint that gets the event, if it subscribes to the type."),
     ] = None
+    sequence: Annotated[
+        str | None, field_doc("Each destination gets the events with this key one at a time, in the order accepted.")
+    ] = None
+    on_dead: OnDeadOption = "continue"
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +176,15 @@ def _to_event(request: NewEvent) -> Event:
         payload = canonical_json(payload)
     identity = _idempotency_key(request.event_id, request.unique, "event_id")
     other_fields = (request.scope, request.content_type, request.occurred_at, request.destination)
-    return Event(request.event_type, payload, identity, request.tenant, *other_fields)
+    return Event(
+        request.event_type,
+        payload,
+        identity,
+        request.tenant,
+        *other_fields,
+        sequence=request.sequence,
+        on_dead=cast("OnDead", request.on_dead),
+    )
 
 
 def _idempotency_key(key: Key, unique: bool, param: str) -> Key | Unique:
@@ -223,6 +245,12 @@ class NewJob:
     if_pending: str | None = None
     debounce: Time = None
     max_wait: Time = None
+    lock: Annotated[str | None, field_doc("At most one job with this key runs at a time in the tenant.")] = None
+    sequence: Annotated[
+        str | None,
+        field_doc("Jobs with this key and the same tenant and destination run one at a time, in the order accepted."),
+    ] = None
+    on_dead: OnDeadOption = "continue"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -269,6 +297,9 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
             cast("IfPending | None", job.if_pending),
             job.debounce,
             job.max_wait,
+            lock=job.lock,
+            sequence=job.sequence,
+            on_dead=cast("OnDead", job.on_dead),
         )
 
     jobs = _convert_each(given.jobs, "jobs", to_spec)

@@ -25,6 +25,7 @@ from redrive.domain.identity import UNIQUE
 from redrive.domain.identity import delivery_id as delivery_identity
 from redrive.domain.identity import event_id as event_identity
 from redrive.domain.key_json import read_key
+from redrive.domain.ordering import OnDead
 from redrive.domain.payload import canonical_json, parse_json_bytes
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import JOBS, Policy
@@ -35,6 +36,22 @@ from redrive.process.dry_run import stop_if_dry_run
 Scope = Annotated[
     str | None,
     typer.Option("--scope", help="Label for grouping deliveries within the tenant, such as a project", metavar="NAME"),
+]
+SequenceOption = Annotated[
+    str | None,
+    typer.Option(
+        "--sequence",
+        help="Run deliveries with this key one at a time, in the order accepted, per tenant and destination",
+        metavar="KEY",
+    ),
+]
+OnDeadOption = Annotated[
+    str,
+    typer.Option(
+        "--on-dead",
+        help="After a dead letter, continue the sequence, or block it until the dead letter is replayed or discarded",
+        metavar="ACTION",
+    ),
 ]
 _HANDLER = typer.Argument(
     help="Name of the handler that runs the job", metavar="HANDLER", autocompletion=complete_handler
@@ -108,6 +125,12 @@ def enqueue(
         str | None,
         typer.Option("--max-wait", help="Longest time that --debounce postpones a job (default: ten times --debounce)"),
     ] = None,
+    lock: Annotated[
+        str | None,
+        typer.Option("--lock", help="Run at most one job with this key at a time in the tenant", metavar="KEY"),
+    ] = None,
+    sequence: SequenceOption = None,
+    on_dead: OnDeadOption = "continue",
 ) -> int | None:
     """Enqueue a job.
 
@@ -156,6 +179,9 @@ def enqueue(
             if_pending=cast("IfPending | None", if_pending),
             debounce=debounce,
             max_wait=max_wait,
+            lock=lock,
+            sequence=sequence,
+            on_dead=cast("OnDead", on_dead),
         )
     except UnknownHandler as exc:
         raise UnknownHandler(
@@ -296,6 +322,8 @@ def publish(
             autocompletion=complete_destination,
         ),
     ] = None,
+    sequence: SequenceOption = None,
+    on_dead: OnDeadOption = "continue",
 ) -> int | None:
     """Publish an event to subscribed webhook destinations.
 
@@ -329,6 +357,8 @@ def publish(
             scope=scope,
             content_type=content_type,
             destination=destination,
+            sequence=sequence,
+            on_dead=cast("OnDead", on_dead),
         )
     except RedriveError as exc:
         is_not_json = content_type == "application/json" and not looks_like_json(body)
