@@ -12,6 +12,7 @@ from redrive._compat import lazy_names
 from redrive.config.limits import format_table
 from redrive.domain.instants import read_instant
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
+from redrive.domain.pools import check_pool
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger.opening import check_url
@@ -121,6 +122,17 @@ def _list_from_text(raw: Any) -> list[Any]:
 
 def _ports_from_text(raw: Any) -> list[Any]:
     return [_integer_from_text(item) for item in _list_from_text(raw)]
+
+
+def _parse_pools(raw: Any, name: str) -> tuple[str, ...]:
+    return tuple(check_pool(item, name) for item in _list(raw))
+
+
+def _pools_from_text(raw: Any) -> list[Any]:
+    names = _list_from_text(raw)
+    if raw and not names:  # an unset shell variable must not select every pool
+        raise InvalidSetting("at least one pool name")
+    return names
 
 
 def _handlers_from_text(raw: Any) -> list[Any]:
@@ -256,6 +268,7 @@ LEDGER_URL: Final = ValueType(_parse_ledger, "URL")
 LOG_FORMAT: Final = ValueType(one_of(("text", "json")), "FORMAT")
 MECHANISM: Final = ValueType(lambda raw, name: check_mechanism(raw), "URL", display=redacted)
 NETWORKS: Final = ValueType(_parse_networks, "CIDR", _list_from_text, cli_type=list[str])
+POOLS: Final = ValueType(_parse_pools, "NAME", _pools_from_text, cli_type=list[str])
 PORTS: Final = ValueType(_parse_ports, "PORT", _ports_from_text, cli_type=list[str])
 PROCESSES: Final = COUNT._replace(read=integer_in(1, MAX_PROCESSES))
 PROXIES: Final = NETWORKS._replace(read=_parse_proxies)

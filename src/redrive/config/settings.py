@@ -283,6 +283,13 @@ class Settings:
     endpoint_template: EndpointTemplate | None = setting(
         None, types.table(_parse_template), "Settings, quotas and event catalog of customers' endpoints."
     )
+    pool: tuple[str, ...] = setting(
+        (),
+        types.POOLS,
+        "Run only these pools. ``default`` has webhooks and jobs without a pool.",
+        default_text="all",
+        worker="pools",
+    )
 
     def origin(self, name: str) -> str:
         """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""

@@ -46,7 +46,8 @@ class Hooks:
 
         Args:
             function: A generator function ``(specs)`` that yields once. Before yielding, it can replace items of the
-                ``JobSpec`` list, or raise to reject the call. The ``yield`` evaluates to the list of jobs.
+                ``JobSpec`` list, for example to set ``metadata``, or raise to reject the call. The ``yield`` evaluates
+                to the list of jobs.
         """
         _register(self.registered.enqueue, function, "specs", yields=True)
         return function

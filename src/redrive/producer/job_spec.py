@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final, get_args
@@ -15,6 +15,7 @@ from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
+from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import OnUnknown, Policy
@@ -43,12 +44,18 @@ class JobSpec:
         destination: Service that the job calls, used for rate limits and the circuit breaker.
         delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
         at: Timezone-aware due time, up to ten years ahead. Cannot be combined with ``delay``.
-        priority: 0 (highest) to 3, among jobs of the same handler. Handlers are served round robin.
+        priority: 0 (highest) to 3, among the jobs of a handler or of a named pool. Defaults to the handler's, or 2.
         policy: Retry policy. Defaults to the handler's; required if the handler is not registered here.
         if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
             unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
         debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
         max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
+        pool: Pool whose workers run the job. Defaults to the handler's pool, or else ``default``.
+        timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. Defaults to the
+            handler's.
+        retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
+            handler's.
+        metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
     """
 
     handler: str
@@ -59,11 +66,15 @@ class JobSpec:
     destination: str = ""
     delay: float | timedelta | str | None = None
     at: datetime | None = None
-    priority: int = 2
+    priority: int = DEFAULT_PRIORITY
     policy: Policy | None = None
     if_pending: IfPending | None = None
     debounce: float | timedelta | str | None = None
     max_wait: float | timedelta | str | None = None
+    pool: str | None = field(default=None, kw_only=True)
+    timeout: float | timedelta | str | None = field(default=None, kw_only=True)
+    retry_on: RetryOn | None = field(default=None, kw_only=True)
+    metadata: Mapping[str, Any] | None = field(default=None, kw_only=True)
 
 
 def prepare_job(
@@ -110,12 +121,15 @@ def prepare_job(
         _JSON,
         scope,
         CURRENT_VERSION if known is None else known.write_version,
-        int(spec.priority),
+        known.priority if known is not None and type(spec.priority) is UnsetPriority else int(spec.priority),
         0 if spec.delay is None else duration_us(spec.delay, "delay"),
         None if spec.at is None else _parse_due_time(spec.at, clock),
         _NOT_HELD,
         identity.key_text(key),
     )
+    pool = known.pool if spec.pool is None and known is not None else spec.pool
+    if pool is not None or spec.timeout is not None or spec.retry_on is not None or spec.metadata is not None:
+        delivery = delivery.with_options(check_options(pool, spec.timeout, spec.retry_on, spec.metadata))
     if spec.if_pending is not None or spec.debounce is not None or spec.max_wait is not None:
         delivery = _apply_merge_options(spec, delivery)
     # Built-in queue handlers have an admit hook, which validates and completes the delivery.

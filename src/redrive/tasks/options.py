@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, Final, TypedDict
 
 from redrive.domain.identity import Key, Unique
+from redrive.domain.job_options import RetryOn
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 
@@ -26,17 +27,22 @@ class EnqueueOptions(TypedDict, total=False):
     if_pending: IfPending | None
     debounce: float | timedelta | str | None
     max_wait: float | timedelta | str | None
+    pool: str | None
+    timeout: float | timedelta | str | None
+    retry_on: RetryOn | None
+    metadata: Mapping[str, Any] | None
 
 
 _CELERY_ADVICE: Final = {
     "acks_late": "jobs are always acknowledged after they run",
-    "autoretry_for": "exceptions are retried by default",
+    "autoretry_for": "use retry_on=; without it, every exception is retried",
     "bind": "declare ctx: redrive.Context as the first parameter",
     "countdown": "use delay=",
     "eta": "use at=",
+    "headers": "use .using(metadata=...), and read it as ctx.metadata",
     "ignore_result": "use @app.task(store_result=False)",
     "max_retries": "use policy=Policy(max_attempts=...), which includes the first attempt",
-    "queue": "select tasks by name with redrive worker --handler NAME",
+    "queue": "use pool=, and select it with redrive worker --pool NAME",
     "rate_limit": "run redrive limit set --handler NAME --rate RATE",
     "retry_backoff": "retries use exponential backoff by default",
     "soft_time_limit": "use timeout=, which interrupts a sync task only with isolate=True",

@@ -68,9 +68,8 @@ class ClaimPlanner:
         self._siblings = siblings
         handlers = {handler for handler, _ in routes}
         self._limits_cleanup = CLEANUP in handlers and len(handlers) > 1
-        self._spare_routes = tuple(
-            route for route in routes if settings.spare_slots is not None or not runs_user_code(route[0])
-        )
+        built_in_routes = tuple(route for route in routes if not runs_user_code(route[0]))
+        self._spare_routes = built_in_routes if settings.spare_slots is None else routes
         """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
         self._max_size = max(SMALL_CLAIM, settings.slots // 2)
         self._batch_size = BatchSize(self._max_size) if settings.has_default_slots else None

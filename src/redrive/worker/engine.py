@@ -36,6 +36,8 @@ from redrive.worker.heartbeat import Heartbeat, lease_clock
 from redrive.worker.lanes import Lanes
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S, LoopWatchdog
 from redrive.worker.maintenance import Maintenance
+from redrive.worker.pool_priority import PoolPriority
+from redrive.worker.pool_routes import PoolRoutes
 from redrive.worker.reaper import reap
 from redrive.worker.registration import Registration, SyncExtend, run_unless_stopped
 from redrive.worker.settings import WorkerSettings
@@ -78,6 +80,7 @@ class Worker:
         webhook_slots: The number of slots that only webhooks use. With 0, webhooks share the regular slots.
         siblings: The other processes of this worker's supervisor, over which long jobs are spread.
         uses_tickets: Whether waiting on the mechanism takes a ticket that another worker could have used.
+        pools: The routes of the worker's pools. Without it, the worker runs only the default pool.
     """
 
     def __init__(
@@ -102,6 +105,7 @@ class Worker:
         webhook_slots: int = 0,
         siblings: Siblings | None = None,
         uses_tickets: bool = False,
+        pools: PoolRoutes | None = None,
     ) -> None:
         self._ledger = ledger
         self._mechanism = mechanism
@@ -123,9 +127,13 @@ class Worker:
         """A final check for more work before an idle worker exits."""
         self._blocked_claim: ClaimResult | None = None
         """The last claim, if all due work was blocked."""
-        self._routes = tuple(
+        self._handler_routes = tuple(
             (handler.name, version) for handler in handlers.values() for version in sorted(handler.envelope_versions)
         )
+        self._routes: Sequence[tuple[str, int]] = self._handler_routes if pools is None else pools.routes
+        """The routes to claim from, which change as pools are discovered."""
+        self._pool_priority = None if pools is None else PoolPriority(pools)
+        pool_names = None if pools is None else settings.pools
         self._slots = Slots(
             settings.slots,
             ledger,
@@ -147,7 +155,7 @@ class Worker:
         self._lease_us = int(settings.lease_s * 1e6)
         self._registration = Registration(
             lambda: ledger.register_worker(
-                name, self._routes, grants, settings.slots, settings.app_version, webhook_slots
+                name, self._handler_routes, grants, settings.slots, settings.app_version, webhook_slots, pool_names
             ),
             self._stopping,
             random,
@@ -489,6 +497,14 @@ class Worker:
     async def _receive(self, plan: ClaimPlan) -> ClaimResult:
         """Claim the planned deliveries. If the ledger has lost this worker, register again and return none."""
         is_isolated = self._is_isolated_child or self._exclusive_attempts.is_next
+        if (pools := self._pool_priority) is not None and await pools.discover_first():
+            return ClaimResult([], [], more=True)
+        if pools is None or is_isolated:
+            return await self._claim_planned(plan, is_isolated=is_isolated)
+        plan = await pools.narrow(plan)
+        return pools.observe(plan, await self._claim_planned(plan, is_isolated=False))
+
+    async def _claim_planned(self, plan: ClaimPlan, *, is_isolated: bool) -> ClaimResult:
         # The demand is the claim's size, split among first attempts, retries and replays.
         lane_demand = LaneDemand(1) if is_isolated else self._lanes.wants(plan.size)
         # Hand leases to the heartbeat as soon as they are granted, because the event loop may be blocked.
@@ -523,7 +539,7 @@ class Worker:
 
         await reap(
             self._ledger,
-            self._routes,
+            self._handler_routes,
             self._outcome_writer,
             self._heartbeat.loss_cutoff,
             self._random,

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from logging import Logger
 from types import AsyncGeneratorType, GeneratorType
 from typing import Final
 
+from redrive.domain.job_options import is_listed
 from redrive.domain.outcome import (
     CONFIRM_FAILED,
     NO_OP,
@@ -25,6 +26,8 @@ HANDLER_FAILED: Final = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
 TIMED_OUT: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_TIMEOUT)
 _UNKNOWN: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR)
 SIGNALS: Final = (Retry, Snooze, Permanent, NoOp, Unknown)
+NOT_RETRIED: Final = Permanent(Category.HANDLER_ERROR)
+"""The signal for an exception that ``retry_on`` does not list."""
 _LAZY_TYPES: Final = (GeneratorType, AsyncGeneratorType, map, filter)
 """Lazy iterators, which do no work unless consumed."""
 
@@ -42,6 +45,21 @@ def check_outcomes(outcomes: object) -> dict[type[BaseException], Retry | Perman
             )
         validated[exc_type] = signal
     return validated
+
+
+def signal_for(
+    exc: BaseException, outcomes: Mapping[type[BaseException], BaseException], retry_on: Collection[str] | None
+) -> BaseException:
+    """Return the signal that a handler's options give an exception, or the exception itself if it is a plain failure.
+
+    The most specific class in ``outcomes`` or ``retry_on`` decides.
+    """
+    for exc_type in type(exc).__mro__:
+        if exc_type in outcomes:
+            return outcomes[exc_type]
+        if retry_on and is_listed(exc_type, retry_on):
+            return exc
+    return exc if retry_on is None or outcome_of(exc) is not HANDLER_FAILED else NOT_RETRIED
 
 
 def error_name(exc: BaseException) -> str:

@@ -24,6 +24,7 @@ from redrive.cli.values import (
 from redrive.domain.identity import UNIQUE
 from redrive.domain.identity import delivery_id as delivery_identity
 from redrive.domain.identity import event_id as event_identity
+from redrive.domain.job_options import DEFAULT_PRIORITY
 from redrive.domain.key_json import read_key
 from redrive.domain.payload import canonical_json, parse_json_bytes
 from redrive.domain.pending import IfPending
@@ -39,6 +40,12 @@ Scope = Annotated[
 _HANDLER = typer.Argument(
     help="Name of the handler that runs the job", metavar="HANDLER", autocompletion=complete_handler
 )
+
+
+def _given_priority(ctx: typer.Context, value: int) -> int:
+    """Leave the priority to the handler unless ``--priority`` was passed."""
+    source = ctx.get_parameter_source("priority")
+    return value if source is not None and source.name == "COMMANDLINE" else DEFAULT_PRIORITY
 
 
 def register(app: typer.Typer) -> None:
@@ -81,7 +88,10 @@ def enqueue(
         str | None, typer.Option("--at", help="Earliest time to run the job, such as 2026-08-21T02:00Z (default: now)")
     ] = None,
     priority: Annotated[
-        int, typer.Option("--priority", help="Priority among this handler's jobs, from 0 (highest) to 3")
+        int,
+        typer.Option(
+            "--priority", help="Priority in the job's handler or pool, from 0 (highest) to 3", callback=_given_priority
+        ),
     ] = 2,
     allow_unknown: Annotated[
         bool,
@@ -107,6 +117,24 @@ def enqueue(
     max_wait: Annotated[
         str | None,
         typer.Option("--max-wait", help="Longest time that --debounce postpones a job (default: ten times --debounce)"),
+    ] = None,
+    pool: Annotated[
+        str | None,
+        typer.Option("--pool", help="Pool whose workers run the job (default: the handler's)", metavar="NAME"),
+    ] = None,
+    timeout: Annotated[
+        str | None,
+        typer.Option("--timeout", help="Time limit per attempt, such as 30s (default: the handler's)", metavar="TIME"),
+    ] = None,
+    retry_on: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--retry-on", help="Retry only this exception class, such as ConnectionError; repeatable", metavar="CLASS"
+        ),
+    ] = None,
+    metadata: Annotated[
+        str | None,
+        typer.Option("--metadata", help="JSON object of up to 4 KiB for middleware and the handler", metavar="JSON"),
     ] = None,
 ) -> int | None:
     """Enqueue a job.
@@ -156,6 +184,10 @@ def enqueue(
             if_pending=cast("IfPending | None", if_pending),
             debounce=debounce,
             max_wait=max_wait,
+            pool=pool,
+            timeout=timeout,
+            retry_on=retry_on or None,
+            metadata=None if metadata is None else _parse_metadata(metadata),
         )
     except UnknownHandler as exc:
         raise UnknownHandler(
@@ -188,6 +220,14 @@ def enqueue(
         session.out.note(f"the existing job is {job.state}")
     session.out.note(f"track it with: redrive show {job.delivery_id}")
     return 0
+
+
+def _parse_metadata(text: str) -> Any:
+    try:
+        return parse_json_bytes(text.encode("utf-8", "surrogateescape"), unique_keys=True)
+    except PayloadInvalid:
+        hint = """for example --metadata '{"request_id": "r-1"}'"""
+        raise InvalidInput("--metadata must be a JSON object", param="metadata", hint=hint) from None
 
 
 def _exceeded_limits(session: CliSession, deliveries: Sequence[str]) -> list[str] | None:

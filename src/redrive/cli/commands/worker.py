@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.runtime.backlog import BurstResult
 
-_HANDLER_SETTINGS: Final = ("handler", "exclude_handler")
+_HANDLER_SETTINGS: Final = ("handler", "exclude_handler", "pool")
 _WORKER_SETTINGS: Final = (
     "app_version",
     "mechanism",
@@ -265,9 +265,10 @@ def _exit_reason(session: CliSession, app: Redrive, burst_result: BurstResult | 
         return f"nothing can start: {burst_result.kept_back} due but paused or throttled (see redrive why)"
     other_due = due_elsewhere(app) if burst_result is None else burst_result.due_elsewhere
     if other_due.count:
-        return (
-            f"nothing that this worker executes is {'left to do' if until_idle else 'due'} ({other_due} due for "
-            "handlers that it does not have: redrive worker versions)"
+        return f"nothing that this worker executes is {'left to do' if until_idle else 'due'} ({other_due} due for " + (
+            "other pools or handlers: redrive status)"
+            if app.worker_settings.pools
+            else "handlers that it does not have: redrive worker versions)"
         )
     idle_text = "nothing is left to do" if until_idle else "nothing is due"
     live_replays = app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
@@ -303,9 +304,10 @@ def _startup_summary(session: CliSession, app: Redrive) -> str:
     destinations_text = plural(destination_count, "destination") + (
         f" ({disabled_count} disabled)" if disabled_count else ""
     )
+    pools = f"pools {', '.join(settings.pools)}, " if settings.pools else ""
     broker = "" if app.mechanism == DATABASE else f", mechanism {redacted(app.mechanism)}"
     return (
-        f"{opening.redact_url(app.url)} ({app.environment}), handlers {handlers}, {destinations_text}, "
+        f"{opening.redact_url(app.url)} ({app.environment}), {pools}handlers {handlers}, {destinations_text}, "
         f"{plural(settings.slots, 'slot')}{describe_slots(settings)}, "
         f"lease {settings.lease_s:g} s{broker}; Ctrl-C drains"
     )
@@ -391,7 +393,7 @@ def list_(session: CliSession) -> int | None:
             "stale" if worker.stale else "silent" if worker.silent else "running",
             f"{worker.host}:{worker.pid}",
             worker.version + (f", app {worker.app_version}" if worker.app_version else ""),
-            format_payload_versions(worker.routes),
+            format_payload_versions(worker.routes) + _format_pools(worker.pools),
             format_time(worker.started_at, now),
             format_time(worker.seen_at, now),
             f"{worker.slots:,}" + (f" + {worker.webhook_slots:,} for webhooks" if worker.webhook_slots else ""),
@@ -402,6 +404,10 @@ def list_(session: CliSession) -> int | None:
     headers = ("WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "SLOTS", "LEASES")
     session.out.table(headers, rows, right=("LEASES",))
     return 0
+
+
+def _format_pools(pools: tuple[str, ...]) -> str:
+    return f" in {'pool' if len(pools) == 1 else 'pools'} {', '.join(pools)}" if pools else ""
 
 
 def format_payload_versions(routes: Iterable[tuple[str, int]]) -> str:

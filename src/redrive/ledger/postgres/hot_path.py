@@ -43,7 +43,7 @@ LOCK_RETRY_DELAY_S: Final = 0.04
 After ``MAX_LOCK_RETRIES`` tries, the worker retries later.
 """
 LOCK_NOT_AVAILABLE: Final = "55P03"
-_LEASE_COLUMNS: Final = itemgetter(slice(23))
+_LEASE_COLUMNS: Final = itemgetter(*range(23), 24)
 _RESULT: Final = attrgetter("outcome.result")
 _STARTED_AT: Final = itemgetter(11)
 

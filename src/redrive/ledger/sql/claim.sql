@@ -4,7 +4,7 @@
 -- Lanes: 0 first attempts, 1 retries, 2 replays. Stages: 0 ready queue, 1 scheduled for later, 2 isolated process.
 
 -- name: reserve (postgres)
--- See reserve_3. Columns are in Lease order, followed by available_at and info. The last row is not a delivery.
+-- See reserve_3. Columns are in Lease order, with available_at before the options (info). The last row is no delivery.
 -- The condition is evaluated first: unless $21 is the worker's name, nothing is claimed and there are no rows.
 SELECT seq, delivery_id, handler, tenant, scope, destination, generation, attempt, max_attempts, deadline_at, fence,
        started_at, leased_until, deferrals, ambiguous, envelope_version, content_type, payload, payload_hash,
@@ -177,7 +177,7 @@ SELECT json_group_array(json_array(share, flow)) FROM t WHERE n > 0 AND (flow >=
 SELECT json_group_array(json_array(seq, hex(delivery_id), handler, tenant, scope, destination, generation, attempt,
                                    max_attempts, deadline_at, fence, deferrals, ambiguous, envelope_version,
                                    content_type, coalesce(length(payload), 0), hex(payload_hash), policy_version,
-                                   hex(event_id), event_type, occurred_at, available_at, priority)),
+                                   hex(event_id), event_type, occurred_at, options, available_at, priority)),
        group_concat(CAST(payload AS TEXT), '')
 FROM (
   SELECT s.seq, d.delivery_id, d.handler, d.tenant, d.scope, d.destination, s.generation, s.attempt + 1 AS attempt,
@@ -185,7 +185,8 @@ FROM (
          d.content_type, coalesce(d.payload, e.payload) AS payload, i.payload_hash,
          CASE WHEN s.generation = 0 THEN d.policy_version
               ELSE (SELECT g.policy_version FROM generation g WHERE g.seq = s.seq AND g.generation = s.generation)
-         END AS policy_version, e.event_id, e.event_type, e.occurred_at, s.available_at, s.priority
+         END AS policy_version, e.event_id, e.event_type, e.occurred_at, s.available_at, s.priority,
+         (SELECT o.options FROM job_options o WHERE o.seq = s.seq) AS options
   FROM json_each(?1) c
   CROSS JOIN delivery_state s ON s.seq = c.value
   CROSS JOIN delivery d ON d.seq = s.seq

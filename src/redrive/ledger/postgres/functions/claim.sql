@@ -22,7 +22,8 @@
 --   without   destinations to skip (see exclude_1), or null
 --
 -- The remaining parameters are the worker's round-robin positions: see select_fairly_1. The last row is not a delivery.
--- Its info column holds the new positions and the throttling status as JSON.
+-- Its info column holds the new positions and the throttling status as JSON. In the other rows, info holds the job's
+-- options, or null.
 CREATE OR REPLACE FUNCTION {schema}.reserve_3(by_worker int, of_routes bigint[], fresh int, retries int, redrives int,
                                               lease_us bigint, since bigint, lost boolean, solo boolean,
                                               at_routes bigint[], at_lanes int[], at_shares bigint[], at_left int[],
@@ -55,7 +56,8 @@ BEGIN
   PERFORM pg_advisory_xact_lock_shared({schema}.gates_key()), {schema}.refresh_plans_1();
   now_us := greatest({schema}.clock_us(), since + 1);
   IF lost THEN
-    RETURN QUERY SELECT a.*, NULL::text FROM {schema}.adopt_1(by_worker, lease_us, since) a;
+    RETURN QUERY SELECT a.*, (SELECT o.options FROM {schema}.job_options o WHERE o.seq = a.seq)
+                 FROM {schema}.adopt_1(by_worker, lease_us, since) a;
     IF FOUND THEN
       RETURN;
     END IF;
@@ -118,7 +120,8 @@ BEGIN
   selected := c.selected;
   IF c.leased <> '{}' THEN
     c.leased := c.leased || {schema}.lease_1(by_worker, selected, now_us, lease_us);
-    RETURN QUERY SELECT l.*, NULL::text FROM {schema}.leases_1(c.leased) l;
+    RETURN QUERY SELECT l.*, (SELECT o.options FROM {schema}.job_options o WHERE o.seq = l.seq)
+                 FROM {schema}.leases_1(c.leased) l;
   ELSIF selected <> '{}' THEN
     -- This is lease_1 and leases_1 in one statement. Updating by ctid is safe because the rows are locked.
     RETURN QUERY
@@ -136,7 +139,9 @@ BEGIN
            CASE WHEN s.generation = 0 THEN d.policy_version
                 ELSE (SELECT h.policy_version FROM {schema}.generation h
                       WHERE h.seq = s.seq AND h.generation = s.generation) END,
-           e.event_id, e.event_type, e.occurred_at, s.available_at, NULL::text
+           e.event_id, e.event_type, e.occurred_at, s.available_at,
+           CASE WHEN (SELECT max(o.seq) FROM {schema}.job_options o) >= s.seq   -- evaluated once, and usually null
+                THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = s.seq) END
     FROM (SELECT * FROM leased l ORDER BY l.priority, l.available_at, l.seq) s
     JOIN {schema}.delivery d ON d.seq = s.seq LEFT JOIN {schema}.event e ON e.event_seq = d.event_seq
     ORDER BY s.priority, s.available_at, s.seq;

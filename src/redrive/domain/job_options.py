@@ -1,0 +1,145 @@
+"""The options that are stored with a job only if it uses them: its pool, timeout, retried exceptions and metadata."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
+from typing import Any, Final, NamedTuple
+
+from redrive.domain.payload import canonical_json
+from redrive.domain.pools import DEFAULT_POOL, check_pool
+from redrive.domain.values import duration_us
+from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
+
+MAX_METADATA_BYTES: Final = 4096
+MAX_RETRY_ON: Final = 50
+_MAX_CLASS_NAME: Final = 200
+_MAIN: Final = "__main__."
+
+RetryOn = type[BaseException] | str | Sequence[type[BaseException] | str]
+"""Exception classes, or their names as a traceback prints them."""
+
+
+class UnsetPriority(int):
+    """The default priority of a call, which its handler's priority overrides."""
+
+
+DEFAULT_PRIORITY: Final[int] = UnsetPriority(2)
+
+
+class JobOptions(NamedTuple):
+    """One job's options. None means that the option is not set."""
+
+    pool: str | None = None
+    timeout_us: int | None = None
+    retry_on: tuple[str, ...] | None = None
+    metadata: str | None = None
+    """A JSON object."""
+
+    @property
+    def named_pool(self) -> str | None:
+        """The job's pool, or None for the default pool."""
+        return None if self.pool == DEFAULT_POOL else self.pool
+
+    def over(self, earlier: JobOptions) -> JobOptions:
+        """Return these options, with those of an ``earlier`` job in place of the unset ones."""
+        return JobOptions._make(old if new is None else new for new, old in zip(self, earlier, strict=True))
+
+
+NO_OPTIONS: Final = JobOptions()
+
+
+def check_options(pool: object, timeout: Any, retry_on: object, metadata: object) -> JobOptions:
+    """Validate the options of an enqueue call, or raise :class:`InvalidInput`."""
+    timeout_us = None if timeout is None else duration_us(timeout, "timeout")
+    if timeout_us == 0:
+        raise InvalidInput("timeout must be greater than 0", param="timeout", hint="omit it to use the handler's")
+    return JobOptions(
+        None if pool is None else check_pool(pool),
+        timeout_us,
+        None if retry_on is None else check_retry_on(retry_on),
+        None if metadata is None else _encode_metadata(metadata),
+    )
+
+
+def check_priority(priority: object) -> int:
+    """Validate a priority, or raise :class:`InvalidInput`."""
+    if isinstance(priority, bool) or priority not in (0, 1, 2, 3):
+        raise InvalidInput("priority must be 0, 1, 2 or 3", param="priority")
+    return int(priority)
+
+
+def _encode_metadata(metadata: object) -> str:
+    if not isinstance(metadata, Mapping):
+        raise InvalidInput(f"metadata must be a JSON object, not {type(metadata).__name__}", param="metadata")
+    try:
+        encoded = canonical_json(dict(metadata))
+    except PayloadInvalid as exc:
+        raise PayloadInvalid(f"metadata must be JSON: {exc.message}", param="metadata") from None
+    if len(encoded) > MAX_METADATA_BYTES:
+        raise PayloadTooLarge(
+            f"the metadata is {len(encoded)} bytes, the limit is {MAX_METADATA_BYTES}",
+            param="metadata",
+            hint="put larger values in the payload",
+        )
+    return encoded.decode()
+
+
+def check_retry_on(retry_on: object) -> tuple[str, ...]:
+    """Return the sorted names of the exception classes in ``retry_on``, or raise :class:`InvalidInput`."""
+    names = set()
+    for item in retry_on if isinstance(retry_on, list | tuple | set | frozenset) else (retry_on,):
+        if isinstance(item, type) and issubclass(item, BaseException):
+            names.add(_class_name(item))
+        elif isinstance(item, str) and len(item) <= _MAX_CLASS_NAME and _is_class_name(item):
+            names.add(item.removeprefix("builtins."))
+        else:
+            raise InvalidInput(
+                "retry_on must contain exception classes or their names",
+                param="retry_on",
+                hint='for example retry_on=[ConnectionError, "shop.errors.GatewayDown"]',
+            )
+    if len(names) > MAX_RETRY_ON:
+        raise InvalidInput(f"retry_on has more than {MAX_RETRY_ON} classes", param="retry_on", hint="name a base class")
+    return tuple(sorted(names))
+
+
+def _is_class_name(text: str) -> bool:
+    return all(part.isidentifier() or part == "<locals>" for part in text.split("."))
+
+
+def _class_name(cls: type) -> str:
+    return f"{cls.__module__}.{cls.__qualname__}".removeprefix("builtins.")
+
+
+def is_listed(cls: type, names: Iterable[str]) -> bool:
+    """Return whether ``names`` lists this very class. Names are compared, so that no module is imported for a job."""
+    # A worker imports the producer's main script under another name.
+    return not {_class_name(cls), _MAIN + cls.__qualname__}.isdisjoint(names)
+
+
+def encode_options(options: JobOptions, priority: int) -> str:
+    """Encode options for the ledger. They include the priority, so that a lease identifies its route."""
+    fields = {name: value for name, value in options._asdict().items() if value is not None}
+    return json.dumps({**fields, "priority": priority}, ensure_ascii=False, separators=(",", ":"))
+
+
+@lru_cache(maxsize=1024)
+def decode_options(text: str) -> tuple[JobOptions, int]:
+    """Return the options and priority that :func:`encode_options` stored. Unknown fields are ignored."""
+    fields = json.loads(text)
+    retry_on = fields.get("retry_on")
+    retried = None if retry_on is None else tuple(retry_on)
+    return JobOptions(fields.get("pool"), fields.get("timeout_us"), retried, fields.get("metadata")), fields["priority"]
+
+
+def options_of(text: str | None) -> JobOptions:
+    """Return the options that are stored as ``text``, which is None for a job without any."""
+    return NO_OPTIONS if text is None else decode_options(text)[0]
+
+
+def metadata_of(text: str | None) -> dict[str, Any]:
+    """Return a new dictionary with the metadata in a job's stored options."""
+    metadata: dict[str, Any] = json.loads(options_of(text).metadata or "{}")
+    return metadata

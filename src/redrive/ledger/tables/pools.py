@@ -1,0 +1,104 @@
+"""Jobs' stored options, the routes of named pools, and the pools that workers run."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from redrive.domain.delivery import NewDelivery
+from redrive.domain.identity import compute_route_id
+from redrive.domain.job_options import encode_options
+from redrive.domain.pools import DEFAULT_POOL, Route, route_name, serves
+from redrive.domain.ports import LIVE_US
+from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tx import Tx, int_array
+
+_MAX_ROUTES: Final = 10_000
+_MAX_WORKERS: Final = 1000
+
+
+class WaitingRoute(NamedTuple):
+    """A route with waiting deliveries. ``pool`` is None for the default pool, whose routes mix all priorities."""
+
+    route_id: int
+    handler: str
+    envelope_version: int
+    pool: str | None
+    priority: int
+    is_due: bool
+
+    @property
+    def route(self) -> Route:
+        """The route as a worker claims it."""
+        return route_name(self.handler, self.pool, self.priority), self.envelope_version
+
+
+def options_row(item: NewDelivery) -> tuple[str | None, str] | None:
+    """Return the ``pool`` and ``options`` columns of a new job, or None if it has no options."""
+    return None if item.options is None else (item.pool, encode_options(item.options, item.priority))
+
+
+def stored_options(tx: Tx, seq: int) -> str | None:
+    """Return a job's encoded options, or None if it has none."""
+    return next((options for (options,) in tx.rows(sql("job_options_find"), (seq,))), None)
+
+
+def any_options(tx: Tx) -> bool:
+    """Return whether any job has options. If none has, there are no named pools."""
+    return bool(tx.rows(sql("job_options_used"))[0][0])
+
+
+def waiting_routes(tx: Tx, now: int) -> list[WaitingRoute]:
+    """Return the routes of all pools that have waiting deliveries, except those whose deliveries are all held."""
+    prefer_index_scans(tx, sort=False)
+    return list(map(WaitingRoute._make, tx.rows(sql("pool_waiting_routes"), (now, _MAX_ROUTES))))
+
+
+def pool_route_ids(tx: Tx, handler: str) -> set[int]:
+    """Return the IDs of the routes through which a handler's jobs wait in named pools."""
+    routes = waiting_routes(tx, 0) if any_options(tx) else ()
+    return {route.route_id for route in routes if route.pool is not None and route.handler == handler}
+
+
+def ready_tenants(tx: Tx, routes: Iterable[Route], limit: int) -> set[str]:
+    """Return the tenants with ready deliveries on these routes. With ``limit`` or more, some may be missing."""
+    route_ids = int_array(tx, [compute_route_id(*route) for route in routes])
+    return {tenant for (tenant,) in tx.rows(sql("pool_tenants"), (route_ids, limit))}
+
+
+def parse_worker_pools(text: str | None) -> tuple[str, ...]:
+    """Parse a worker's ``pools`` column. An empty result means all pools."""
+    return (DEFAULT_POOL,) if text is None else tuple(json.loads(text))
+
+
+class Coverage:
+    """The handlers and pools that live workers run."""
+
+    def __init__(self, tx: Tx, now: int) -> None:
+        self._workers = [
+            (set(map(tuple, json.loads(routes))), parse_worker_pools(pools))
+            for routes, pools in set(tx.rows(sql("worker_pools"), (now - LIVE_US, _MAX_WORKERS)))
+        ]
+
+    def unserved_pool(self, handler: str, envelope_version: int, pool: str | None) -> str | None:
+        """Return the pool that needs a worker for such a job, or None if there is one or the pool is not the problem.
+
+        The default pool is returned only if workers run other pools instead of it.
+        """
+        selections = [pools for routes, pools in self._workers if (handler, envelope_version) in routes]
+        if any(serves(selected, pool) for selected in selections):
+            return None
+        if pool is None and self._workers and not any(serves(pools, None) for _, pools in self._workers):
+            return DEFAULT_POOL
+        return pool or (DEFAULT_POOL if selections else None)
+
+
+def unserved_pools(tx: Tx, now: int) -> dict[int, str]:
+    """Return the pool of each route whose waiting deliveries have no worker in that pool, by route ID."""
+    coverage = Coverage(tx, now)
+    return {
+        route.route_id: pool
+        for route in waiting_routes(tx, now)
+        if (pool := coverage.unserved_pool(route.handler, route.envelope_version, route.pool))
+    }

@@ -1,0 +1,98 @@
+"""Application-wide defaults for the options of handlers and tasks."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Mapping
+from datetime import timedelta
+from types import MappingProxyType
+from typing import Any, Final, TypedDict, TypeVar, cast
+
+from redrive.domain.job_options import RetryOn, check_priority, check_retry_on
+from redrive.domain.policy import JOBS, OnUnknown, Policy
+from redrive.domain.pools import check_pool
+from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
+from redrive.domain.spelling import did_you_mean
+from redrive.domain.values import duration_us
+from redrive.errors import ConfigError
+from redrive.worker.jobs import with_unknown
+from redrive.worker.outcomes import check_outcomes
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class TaskDefaults(TypedDict, total=False):
+    """The options of ``Redrive.handler`` that can have an application-wide default."""
+
+    policy: Policy
+    timeout: float | timedelta | str | None
+    unknown: OnUnknown | str | None
+    outcomes: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] | None
+    idempotent: bool
+    store_error_message: bool
+    store_result: bool
+    isolate: bool
+    pool: str | None
+    priority: int
+    retry_on: RetryOn | None
+
+
+_FLAGS: Final = ("idempotent", "store_error_message", "store_result", "isolate")
+_BUILT_IN: Final[Mapping[str, Any]] = {
+    **dict.fromkeys(("timeout", "unknown", "outcomes", "pool", "retry_on")),
+    **dict.fromkeys(_FLAGS, False),
+    "priority": 2,
+}
+"""The options of redrive's own handlers, which override every default except ``policy``."""
+
+
+def check_task_defaults(defaults: object) -> Mapping[str, Any]:
+    """Validate ``task_defaults`` and return a read-only copy, or raise :class:`InvalidInput`."""
+    if not isinstance(defaults, Mapping):
+        raise ConfigError(f"task_defaults must be a dictionary, not {type(defaults).__name__}", param="task_defaults")
+    known = sorted(TaskDefaults.__annotations__)
+    for name, value in defaults.items():
+        if name not in known:
+            hint = did_you_mean(str(name), known, f"the options are {', '.join(known)}")
+            raise ConfigError(f"task_defaults has no option {name!r}", param="task_defaults", hint=hint)
+        expected = bool if name in _FLAGS else Policy if name == "policy" else object
+        if not isinstance(value, expected):
+            raise ConfigError(f"{name} in task_defaults must be a {expected.__name__}", param=name)
+    check_priority(defaults.get("priority", 2))
+    for name, check in (
+        ("timeout", _check_timeout),
+        ("unknown", functools.partial(with_unknown, JOBS)),
+        ("outcomes", check_outcomes),
+        ("pool", check_pool),
+        ("retry_on", check_retry_on),
+    ):
+        if defaults.get(name) is not None:
+            check(defaults[name])
+    return MappingProxyType(dict(defaults))
+
+
+def _check_timeout(timeout: Any) -> None:
+    if duration_us(timeout, "timeout") == 0:
+        raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
+
+
+def with_task_defaults(handler: F) -> F:
+    """Make the ``handler`` method take its omitted options from the application's defaults.
+
+    An option that is passed overrides the default even if it has the method's own default value, as in
+    ``timeout=None``.
+    """
+
+    @functools.wraps(handler)
+    def register(self: Any, *args: Any, **options: Any) -> Any:
+        defaults = dict(self._task_defaults)
+        if getattr(options.get("policy"), "on_unknown", OnUnknown.RETRY) is not OnUnknown.RETRY:
+            defaults.pop("unknown", None)  # the handler's own policy has chosen
+        return handler(self, *args, **{**defaults, **options})
+
+    return cast("F", register)
+
+
+def register_built_in(app: Any, name: str, policy: Policy, function: Callable[..., Any]) -> None:
+    """Register one of redrive's own handlers, to which the application's defaults do not apply."""
+    app.handler(name, policy=policy, **_BUILT_IN)(function)

@@ -1,0 +1,75 @@
+"""The routes that a worker claims from, given its pools."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final
+
+from redrive.domain.pools import DEFAULT_POOL, PRIORITIES, Route, route_name, serves
+from redrive.ledger.base import Ledger
+from redrive.ledger.tables import pools
+from redrive.ledger.tables.pools import WaitingRoute
+from redrive.process.threads import to_daemon_thread
+
+DISCOVERY_INTERVAL_S: Final = 1.0
+_FORGET_AFTER_S: Final = 3600.0
+"""Seconds without a waiting job after which a worker stops asking for a route that it had discovered."""
+
+
+class PoolRoutes:
+    """A worker's routes. Any call can name a pool, so those that no handler declares are discovered in the ledger.
+
+    Args:
+        handler_routes: The (handler, envelope version) pairs that the worker can run.
+        declared: The pool of each handler that has one.
+        selected: The worker's pools, or nothing for all of them.
+    """
+
+    def __init__(
+        self, ledger: Ledger, handler_routes: Sequence[Route], declared: Mapping[str, str], selected: Collection[str]
+    ) -> None:
+        self.ledger = ledger
+        self._handler_routes = frozenset(handler_routes)
+        self._selected = selected
+        self._default_routes = list(handler_routes) if serves(selected, None) else []
+        self._declared = [(route, declared[route[0]]) for route in handler_routes if route[0] in declared]
+        self._last_seen: dict[tuple[Route, str], float] = {}
+        """When jobs last waited in each discovered pool, by handler route and pool."""
+        self.routes = self._build()
+        """The routes to claim from. This list is updated in place."""
+
+    @property
+    def has_named_pools(self) -> bool:
+        """Whether any route belongs to a named pool."""
+        return len(self.routes) > len(self._default_routes)
+
+    async def discover(self) -> bool:
+        """Look for jobs in other pools, and return whether :attr:`routes` changed."""
+        return self.learn(await to_daemon_thread(self.read_waiting))
+
+    def read_waiting(self) -> Sequence[WaitingRoute]:
+        """Return the waiting routes, or nothing if they cannot include a pool of this worker. Blocks."""
+        if set(self._selected) == {DEFAULT_POOL} or not self.ledger.peek_sync(pools.any_options):
+            return ()
+        return self.ledger.read_sync(lambda tx: pools.waiting_routes(tx, 0))
+
+    def learn(self, waiting: Iterable[WaitingRoute]) -> bool:
+        """Add the pools of the ``waiting`` routes that this worker can run, and return whether any route changed."""
+        now, known = time.monotonic(), set(self._last_seen)
+        for _, handler, version, pool, _, _ in waiting:
+            if pool is not None and (handler, version) in self._handler_routes:
+                self._last_seen[(handler, version), pool] = now
+        self._last_seen = {key: at for key, at in self._last_seen.items() if now - at < _FORGET_AFTER_S}
+        if known == self._last_seen.keys() or (routes := self._build()) == self.routes:
+            return False
+        self.routes[:] = routes
+        return True
+
+    def _build(self) -> list[Route]:
+        return self._default_routes + [
+            (route_name(handler, pool, priority), version)
+            for (handler, version), pool in dict.fromkeys([*self._declared, *self._last_seen])
+            if pool != DEFAULT_POOL and serves(self._selected, pool)
+            for priority in PRIORITIES
+        ]
