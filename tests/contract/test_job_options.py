@@ -13,7 +13,7 @@ import pytest
 from tests.contract.reads_support import LEDGERS, LedgerHarness, ledger_location, opened
 
 from redrive import UNIQUE, Conflict, Context, InvalidInput, JobSpec, NoOp, Policy, Redrive, Retry, current_context
-from redrive.domain.units import DAY
+from redrive.domain.units import DAY, SECOND
 from redrive.errors import NotFound
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.tables.retention import RetentionRules
@@ -35,6 +35,7 @@ def app(harness: LedgerHarness) -> Iterator[Redrive]:
     with Redrive(harness.url, environment="test", clock=harness.clock, task_defaults=defaults) as application:
         application.handler("echo", store_result=True)(lambda ctx, payload: [ctx.pool, ctx.metadata, payload])
         yield application
+        harness.pass_time(SECOND)  # on a stopped clock, PostgreSQL dates successive claims a microsecond apart
         assert application.operations.verify().problems == ()
 
 
@@ -85,6 +86,7 @@ def test_invalid_defaults_are_rejected_at_once(defaults: Any) -> None:
 
 
 @pytest.mark.promise("job-options-survive")
+@pytest.mark.full_except("sqlite")
 def test_timeout_of_a_call_applies_to_every_attempt(app: Redrive) -> None:
     async def sleep(ctx: Context, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -99,6 +101,7 @@ def test_timeout_of_a_call_applies_to_every_attempt(app: Redrive) -> None:
 
 
 @pytest.mark.promise("retry-on")
+@pytest.mark.full_except("sqlite")
 def test_only_listed_exceptions_are_retried(app: Redrive) -> None:
     @app.handler("job", retry_on=OSError, outcomes={FileNotFoundError: NoOp()})
     def fail(ctx: Context, name: str) -> None:
@@ -142,6 +145,7 @@ def test_options_survive_retries_replays_and_corrections(app: Redrive, harness: 
 
     job = fail.using(pool="slow", retry_on=KeyError, metadata={"user": "é\x00"}).enqueue()
     run(app)
+    harness.pass_time(SECOND)
     plan = app.plans.create(Selection(DeadLetterFilter()), reason="fixed", actor="ann")
     app.releases.start(plan.id, actor="ann")
     app.releases.advance()
@@ -183,6 +187,7 @@ def test_only_new_jobs_with_options_store_them(app: Redrive, harness: LedgerHarn
     assert harness.ask("SELECT count(*) FROM @job_options") == [(300,)]
 
 
+@pytest.mark.full_except("sqlite")
 def test_retention_deletes_metadata_with_the_job(app: Redrive, harness: LedgerHarness) -> None:
     job = app.enqueue("echo", key=1, metadata={"email": "ann@example.com"})
     run(app)

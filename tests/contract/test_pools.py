@@ -59,6 +59,7 @@ def register_worker(app: Redrive, *pools: str) -> None:
 
 
 @pytest.mark.promise("pool-selection")
+@pytest.mark.full_except("sqlite")
 def test_worker_runs_only_its_pools_and_all_of_them_by_default(app: Redrive, started: Started) -> None:
     for handler, pool in itertools.product(("export", "email"), (None, "default", "reports", "adhoc", "other")):
         app.enqueue(handler, pool, key=UNIQUE, pool=pool)
@@ -72,6 +73,7 @@ def test_worker_runs_only_its_pools_and_all_of_them_by_default(app: Redrive, sta
         assert {(handler, payload) for handler, _, payload in started} == expected
 
 
+@pytest.mark.full_except("sqlite")
 def test_running_workers_find_a_pool_that_only_a_call_names(app: Redrive, started: Started) -> None:
     async def scenario() -> None:
         stop = asyncio.Event()
@@ -114,6 +116,7 @@ def test_each_tenants_jobs_start_in_priority_order_across_tasks(app: Redrive, st
 
 
 @pytest.mark.promise("pool-priority")
+@pytest.mark.full_except("sqlite")
 def test_one_tenants_priority_starves_no_other_tenant_task_or_pool(app: Redrive, started: Started) -> None:
     enqueue(app, 100, "export", 0, tenant="noisy")
     enqueue(app, 8, "export", 3, tenant="noisy")
@@ -127,6 +130,7 @@ def test_one_tenants_priority_starves_no_other_tenant_task_or_pool(app: Redrive,
     assert set(started[-8:]) == {("export", "noisy", 3)}
 
 
+@pytest.mark.full_except("sqlite")
 def test_tenants_at_the_same_priority_take_turns(app: Redrive, started: Started) -> None:
     enqueue(app, 40, "export", tenant="noisy")
     enqueue(app, 4, "export", tenant="quiet")
@@ -134,6 +138,7 @@ def test_tenants_at_the_same_priority_take_turns(app: Redrive, started: Started)
     assert [tenant for _, tenant, _ in started[:12]].count("quiet") == 4
 
 
+@pytest.mark.full_except("sqlite")
 def test_paused_task_does_not_block_lower_priorities(app: Redrive, started: Started) -> None:
     enqueue(app, 8, "export", 0, tenant="a")
     enqueue(app, 4, "invoice", 3, tenant="a")

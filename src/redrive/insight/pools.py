@@ -30,6 +30,14 @@ def describe_unserved_pool(tx: Tx, now: int, view: DeliveryView) -> str | None:
     )
 
 
+def describe_unserved_pools(tx: Tx, now: int) -> list[str]:
+    """Describe each pool that has waiting deliveries and no worker."""
+    return [
+        f"pool {name} has waiting deliveries that no worker runs; start one with {worker_command([name])}"
+        for name in sorted({*pools.unserved_pools(tx, now).values()})
+    ]
+
+
 def check_pools(ledger: Ledger) -> list[CheckResult]:
     """Warn of pools whose waiting deliveries no worker runs."""
     estimate = ledger.estimate()
