@@ -38,7 +38,7 @@ AUDIT_DETAILS = {
     "dead.discard_approved": "Digest of the dead letters | The selection and count",
     "deliveries.cancelled deliveries.retried": "Delivery ID or `deliveries` | The selection and count, per 1,000",
     "delivery.cancel_requested delivery.cancelled delivery.held delivery.released": "Delivery ID | Old and new state",
-    "delivery.payload_viewed delivery.result_viewed": "Delivery ID |",
+    "delivery.metadata_viewed delivery.payload_viewed delivery.result_viewed": "Delivery ID |",
     "destination.add destination.change": "Destination ID | Changed settings, without URL paths or header values",
     "destination.disable destination.enable": "Destination ID | Old and new state",
     "destination.remove": "Destination ID | Old and new name",

@@ -18,7 +18,9 @@ from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
 from redrive.queues.url import DATABASE, check_mechanism
+from redrive.runtime.pools import selecting_pools
 from redrive.runtime.queue_registry import QueueRegistry
+from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
 from redrive.runtime.task_registry import TaskRegistry
 from redrive.runtime.webhook_registry import WebhookRegistry
 from redrive.worker.context import Context
@@ -90,6 +92,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
             a reference or any text of 32 or more characters. The first encrypts, and all of them decrypt.
         signature_formats: Named HMAC schemes, such as ``{"legacy": {"header": "X-Signature", "algorithm": "sha1"}}``.
         endpoint_template: Settings, quotas and event catalog of customers' endpoints, such as ``{"max_endpoints": 5}``.
+        task_defaults: Options for every handler and task that does not set them, such as ``{"timeout": "5m"}``.
 
     Raises:
         InvalidInput: A setting is invalid.
@@ -118,6 +121,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
         secret_keys: str | Sequence[str] | None = None,
         signature_formats: Mapping[str, Any] | None = None,
         endpoint_template: EndpointTemplate | Mapping[str, Any] | None = None,
+        task_defaults: TaskDefaults | Mapping[str, Any] | None = None,
     ) -> None:
         super().__init__(
             ledger,
@@ -130,6 +134,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
             schedules=schedules,
             random=random,
         )
+        self._task_defaults = check_task_defaults({} if task_defaults is None else task_defaults)
         self.mechanism = check_mechanism(mechanism)
         self._retention = None if retention is None else RetentionRules.parse(retention)
         self._default_retention: tuple[RetentionRules, int] | None = None
@@ -374,7 +379,12 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
     # Running workers.
 
     def run(
-        self, *, until_idle: bool = False, burst: bool = False, linger: float | timedelta | str = 0.0
+        self,
+        *,
+        until_idle: bool = False,
+        burst: bool = False,
+        linger: float | timedelta | str = 0.0,
+        pool: str | Sequence[str] | None = None,
     ) -> BurstResult | None:
         """Run a worker in this process, by default until SIGTERM or SIGINT.
 
@@ -384,13 +394,16 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
             burst: Exit when nothing is due or running in this worker, without waiting for future deliveries.
             linger: With ``burst``, how long to stay idle before exiting: seconds, a timedelta or a string such as
                 ``30s``.
+            pool: Run only this pool or list of pools. ``default`` has webhooks and jobs without a pool. Defaults to
+                ``WorkerSettings.pools``, or else all pools.
 
         Returns:
             With ``burst``, a :class:`BurstResult` that tells when the next delivery is due. Otherwise None.
         """
         from redrive.runtime.runner import run
 
-        return run(self, until_idle=until_idle, burst=burst, linger=linger)
+        with selecting_pools(self, pool):
+            return run(self, until_idle=until_idle, burst=burst, linger=linger)
 
     async def work(
         self,
@@ -399,6 +412,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
         burst: bool = False,
         linger: float | timedelta | str = 0.0,
         stop: asyncio.Event | None = None,
+        pool: str | Sequence[str] | None = None,
     ) -> BurstResult | None:
         """Run a worker in the current event loop, without installing signal handlers.
 
@@ -408,10 +422,13 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
             linger: With ``burst``, how long to stay idle before exiting: seconds, a timedelta or a string such as
                 ``30s``.
             stop: Set this event to shut down gracefully.
+            pool: Run only this pool or list of pools. ``default`` has webhooks and jobs without a pool. Defaults to
+                ``WorkerSettings.pools``, or else all pools.
 
         Returns:
             With ``burst``, a :class:`BurstResult` that tells when the next delivery is due. Otherwise None.
         """
         from redrive.runtime.runner import work
 
-        return await work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)
+        with selecting_pools(self, pool):
+            return await work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)

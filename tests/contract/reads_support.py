@@ -190,7 +190,7 @@ class LedgerHarness:
                 ).leases
             array = "{" + ",".join(map(str, numbers)) + "}"
             params = (self.worker, array, limit, 0, 0, lease_us, 0, False, solo, *["{}"] * 9, None, None, None)
-            return [Lease._make(row[:23]) for row in tx.rows(sql("reserve"), params) if row[0] is not None]
+            return [Lease(*row[:23], row[24]) for row in tx.rows(sql("reserve"), params) if row[0] is not None]
 
         leases: list[Lease] = self.ledger.transact_sync(operation)
         return leases

@@ -168,7 +168,8 @@ def test_diagnostic_statements_use_indexes_and_bounded_sorts(ledger_file: Path) 
             "reserve_select",
             ["SCAN c VIRTUAL TABLE"]
             + [rf"SEARCH {table} USING INTEGER PRIMARY KEY \(rowid=\?\)" for table in "sdie"]
-            + ["CORRELATED SCALAR SUBQUERY", r"SEARCH g USING PRIMARY KEY \(seq=\? AND generation=\?\)"],
+            + ["CORRELATED SCALAR SUBQUERY", r"SEARCH g USING PRIMARY KEY \(seq=\? AND generation=\?\)"]
+            + ["CORRELATED SCALAR SUBQUERY", r"SEARCH o USING INTEGER PRIMARY KEY \(rowid=\?\)"],
         ),
         (
             "reserve_update",

@@ -110,6 +110,7 @@ def cases(world, tenant):
         "operations.timeline": delivery(),
         "operations.payload": delivery(),
         "operations.result": delivery(),
+        "operations.metadata": delivery(),
         "operations.has_result": delivery(),
         "operations.progress": delivery(),
         "operations.payload_size": delivery(),

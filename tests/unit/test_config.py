@@ -56,6 +56,7 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "sign_in_link": [("false", False), ("true", True), ("false", False), ("true", True), ("false", False)],
     "handler": [(f"{c},x.*", (c, "x.*")) for c in "abcde"],
     "exclude_handler": [(f"{c},x.*", (c, "x.*")) for c in "abcde"],
+    "pool": [(f"{c},default", (c, "default")) for c in "abcde"],
     "log_format": [(form, form) for form in ("json", "text", "json", "text", "json")],
     "actor": [(f"{c}@host", f"{c}@host") for c in "abcde"],
     "secret_keys": [(f"env:{c},file:/key", (f"env:{c}", "file:/key")) for c in "ABCDE"],

@@ -9,6 +9,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import compute_route_id
 from redrive.ledger.limits import gates
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables.pools import pool_route_ids
 from redrive.ledger.tx import Tx
 
 
@@ -20,7 +21,6 @@ def backpressure(
         if (view := gates.find(tx, now, gate)) is not None and view.paused:
             return "paused"
     prefer_index_scans(tx, sort=False)
-    waiting = sum(
-        tx.rows(sql("route_waiting"), (compute_route_id(handler, version), max_backlog))[0][0] for version in versions
-    )
+    routes = {compute_route_id(handler, version) for version in versions} | pool_route_ids(tx, handler)
+    waiting = sum(tx.rows(sql("route_waiting"), (route, max_backlog))[0][0] for route in routes)
     return "backlog" if waiting >= max_backlog else None

@@ -17,6 +17,7 @@ from redrive.insight.explanation import ExplanationInput as ExplanationInput
 from redrive.insight.explanation import describe, last_result
 from redrive.insight.explanation import format_attempt_result as format_attempt_result
 from redrive.insight.failures.records import FailureGroup, FailureReport
+from redrive.insight.pools import worker_command
 from redrive.insight.reasons import StateReason
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import (
@@ -93,12 +94,16 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     if due.count and not view.workers:
         return f"stopped: {due} due{oldest}, and no worker is running{pause_suffix}{dead_suffix} | {start_hint}"
     unclaimed = [
-        f"{item.handler} (envelope {item.envelope_version}), for which {_waiting_text(item.waiting)}"
+        f"{item.handler} (envelope {item.envelope_version}){f' in pool {item.pool}' if item.pool else ''}, "
+        f"for which {_waiting_text(item.waiting)}"
         for item in view.unclaimed
     ]
     if unclaimed and view.workers:
-        unclaimed_text = ", ".join(unclaimed)
-        return f"partly stopped: no running worker executes {unclaimed_text}{dead_suffix} | start one that does"
+        unclaimed_text, pools = ", ".join(unclaimed), [item.pool for item in view.unclaimed if item.pool]
+        command = f": {worker_command(pools)}" if pools else ""
+        return (
+            f"partly stopped: no running worker executes {unclaimed_text}{dead_suffix} | start one that does{command}"
+        )
     if pause_summary:
         severity = "stopped" if global_pauses else "partly stopped"
         return f"{severity}: {pause_summary}{dead_suffix} | end it with: {resume_command}"

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from redrive.client.http import Http
 from redrive.domain.identity import UNIQUE, Key, Unique
+from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
 from redrive.domain.key_json import write_key
 from redrive.domain.keyless import request_key
 from redrive.domain.pending import IfPending
@@ -121,12 +122,16 @@ class Client:
         destination: str = "",
         delay: float | timedelta | str | None = None,
         at: datetime | None = None,
-        priority: int = 2,
+        priority: int = DEFAULT_PRIORITY,
         policy: Policy | None = None,
         allow_unknown: bool = False,
         if_pending: IfPending | None = None,
         debounce: float | timedelta | str | None = None,
         max_wait: float | timedelta | str | None = None,
+        pool: str | None = None,
+        timeout: float | timedelta | str | None = None,
+        retry_on: RetryOn | None = None,
+        metadata: Mapping[str, Any] | None = None,
     ) -> Job:
         """Enqueue a job. The request is retried if the response is lost.
 
@@ -139,13 +144,19 @@ class Client:
             destination: Service that the job calls, used for rate limits and the circuit breaker.
             delay: Time before the first attempt, as seconds, a timedelta or a string such as ``15m``.
             at: Timezone-aware earliest time of the first attempt.
-            priority: Priority among the handler's jobs, from 0 (highest) to 3.
+            priority: 0 (highest) to 3, among the jobs of a handler or of a named pool. Defaults to the handler's, or 2.
             policy: Retry policy. Defaults to the handler's.
             allow_unknown: Accept a handler that the server does not define. Requires ``policy``.
             if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
                 unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
             debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
             max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
+            pool: Pool whose workers run the job. Defaults to the handler's pool, or else ``default``.
+            timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. Defaults to the
+                handler's.
+            retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
+                handler's.
+            metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
 
         Raises:
             Conflict: The key was already used with a different payload.
@@ -164,6 +175,10 @@ class Client:
             if_pending,
             debounce,
             max_wait,
+            pool=pool,
+            timeout=timeout,
+            retry_on=retry_on,
+            metadata=metadata,
         )
         return self.enqueue_many([spec], allow_unknown=allow_unknown)[0]
 
@@ -323,14 +338,18 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
         policy = json.loads(spec.policy.spec())
         policy |= {name: f"{policy[name]}us" for name in _POLICY_DURATIONS}
     timing = {"at": _encode_time(spec.at), "if_pending": spec.if_pending}
-    for name in ("delay", "debounce", "max_wait"):
+    for name in ("delay", "debounce", "max_wait", "timeout"):
         if (duration := getattr(spec, name)) is not None:
             timing[name] = f"{duration_us(duration, name)}us"
+    options = check_options(spec.pool, spec.timeout, spec.retry_on, spec.metadata)
     fields = {
         "handler": spec.handler,
         "key": _encode_key(spec.key),
         "destination": spec.destination,
-        "priority": spec.priority,
+        "priority": None if isinstance(spec.priority, UnsetPriority) else spec.priority,
+        "pool": options.pool,
+        "retry_on": options.retry_on,
+        "metadata": options.metadata and json.loads(options.metadata),
     }
     return _without_none({**fields, **_ownership_fields(spec), **timing, "policy": policy}) | {"payload": spec.payload}
 

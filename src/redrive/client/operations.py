@@ -95,6 +95,7 @@ class RemoteOperations(RemoteService):
     attempts = remote(Operations.attempts)
     timeline = remote(Operations.timeline)
     result = remote(Operations.result, actor=None)
+    metadata = remote(Operations.metadata, actor=None)
     progress = remote(Operations.progress)
     cancel = remote(Operations.cancel)
     status = remote(Operations.status, _decode_status)

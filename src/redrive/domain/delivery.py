@@ -9,6 +9,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import Gate
+from redrive.domain.job_options import NO_OPTIONS, JobOptions
 from redrive.domain.outcome import SUCCESS, Outcome
 from redrive.domain.pending import Merge
 from redrive.domain.policy import Policy
@@ -112,6 +113,8 @@ class Lease(NamedTuple):
     event_id: bytes | None
     event_type: str | None
     occurred_at: int | None
+    options: str | None = None
+    """The job's encoded options, if it has any. See :mod:`redrive.domain.job_options`."""
 
 
 LeaseKey = tuple[int, int, int]
@@ -164,6 +167,13 @@ class NewDelivery(NamedTuple):
     merge: Merge | None = None
     budget: tuple[int, int] | None = None
     """The attempts and deadline inherited from a replaced job, which override those of the policy."""
+    pool: str | None = None
+    """The job's named pool, or None for the default pool. Set it with :meth:`with_options`."""
+    options: JobOptions | None = None
+
+    def with_options(self, options: JobOptions) -> NewDelivery:
+        """Return a copy of this job with the given options, in the pool that they name."""
+        return self._replace(pool=options.named_pool, options=options if options != NO_OPTIONS else None)
 
 
 class EventToInsert(NamedTuple):

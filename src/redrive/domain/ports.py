@@ -181,12 +181,13 @@ class WorkLedger(Protocol):
         slots: int = 0,
         app_version: str | None = None,
         webhook_slots: int = 0,
+        pools: Sequence[str] | None = None,
     ) -> int:
         """Register a worker and return its :class:`WorkerId`. Registering a name again returns the same ID.
 
         ``grants`` describe the handlers to other processes. ``slots`` is the worker's concurrency, or 0 if
         unspecified. ``app_version`` is the application's version. ``webhook_slots`` is the additional concurrency
-        for webhooks.
+        for webhooks. ``pools`` are the pools that it runs: all if empty, and the default pool if None.
         """
         ...
 

@@ -15,6 +15,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
+from redrive.insight.pools import describe_unserved_pool
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
@@ -262,6 +263,8 @@ def _expired_secrets_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason
 
 def _no_worker_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason | None:
     live_workers = tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
+    if pool_text := describe_unserved_pool(tx, now, view):
+        return StateReason("no_worker", pool_text, over=str(Gate(GateKind.HANDLER, view.handler)))
     if not live_workers:
         return StateReason("no_worker", "no worker is running; start one with redrive up", over=str(Gate(GateKind.ALL)))
     if any([view.handler, view.envelope_version] in json.loads(routes) for routes, _ in live_workers):

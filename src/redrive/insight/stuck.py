@@ -8,9 +8,9 @@ from typing import Final
 from redrive.insight.reasons import StateReason, explain_delivery
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.records import Record
-from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet, load
 from redrive.ledger.stats.load import WaitCondition
+from redrive.ledger.tables import pools
 from redrive.ledger.tx import Tx
 
 STUCK_AFTER_US: Final = 300_000_000
@@ -48,9 +48,12 @@ def find_stuck_delivery(
 
 
 def handlers_without_worker(tx: Tx, now: int) -> tuple[str, ...]:
-    """Return the handlers that have waiting deliveries but no running worker."""
+    """Return the handlers that have waiting deliveries but no running worker, with the pool if that lacks one."""
     served_routes = {route for worker in fleet.list_workers(tx, now) if not worker.stale for route in worker.routes}
-    waiting_routes = [tx.rows(sql("route_name"), row)[0] for row in tx.rows(sql("routes_waiting"), (load.MAX_ROUTES,))]
-    return tuple(
-        dict.fromkeys(handler for handler, version in waiting_routes if (handler, version) not in served_routes)
-    )
+    coverage, names = pools.Coverage(tx, now), []
+    for _, handler, version, pool, _, _ in pools.waiting_routes(tx, now):
+        if unserved_pool := coverage.unserved_pool(handler, version, pool):
+            names.append(f"{handler} in pool {unserved_pool}")
+        elif (handler, version) not in served_routes:
+            names.append(handler)
+    return tuple(dict.fromkeys(names))

@@ -21,6 +21,7 @@ from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity, explanation
 from redrive.insight.explanation import Explanation
 from redrive.insight.overview import Overview
+from redrive.insight.pools import describe_unserved_pools
 from redrive.insight.reasons import (
     StateReason,
     describe_planned_replay,
@@ -372,6 +373,8 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
         )
         if main_state in (WaitCondition.RUNNING, WaitCondition.LOST):
             reasons += blockers
+    if gate.kind is GateKind.ALL:
+        reasons += [StateReason("no_worker", text) for text in describe_unserved_pools(tx, now)]
     main_reason, *other_reasons = reasons
     scope_load = (
         load_meter.load(gate, _due_count(unfinished_by_state))

@@ -378,6 +378,8 @@ class UnclaimedWork(Record):
     handler: str
     envelope_version: int
     waiting: Count
+    pool: str | None = None
+    """The pool that needs a worker. None if the deliveries are in the default pool and workers lack their handler."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,6 +30,7 @@ _TEMPLATES: Final = {
     "secrets.rekeyed": "encrypted the stored secrets with the current key",
     "delivery.payload_viewed": "viewed the payload of {}",
     "delivery.result_viewed": "viewed the result of {}",
+    "delivery.metadata_viewed": "viewed the metadata of {}",
     "delivery.cancel_requested": "requested cancellation of {}",
     "deliveries.retried": "requested an early retry of {}",
     "deliveries.cancelled": "cancelled {}",

@@ -6,13 +6,14 @@ import hashlib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from itertools import islice
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import Key, delivery_id, event_id, from_text, look_alikes, to_text
+from redrive.domain.job_options import metadata_of
 from redrive.domain.policy import Policy
 from redrive.domain.results import JobProgress
 from redrive.domain.values import check_label, check_reason
@@ -36,6 +37,7 @@ from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import load_policy
+from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 from redrive.operations.results import JobResult, read_result
@@ -265,6 +267,24 @@ class Operations:
         if actor is not None:
             self._audit_view(delivery_id, actor, "delivery.result_viewed")
         return self._ledger.read_sync(lambda tx: read_result(tx, delivery_id))
+
+    @operation(
+        Role.OPERATOR,
+        "view metadata",
+        BY_EVENT_TYPE,
+        get("/deliveries/{delivery}/metadata", "show_metadata", wrapper="JobMetadata.metadata"),
+    )
+    def metadata(self, delivery_id: str, *, actor: str | None = None) -> dict[str, Any]:
+        """Return a job's metadata, which may be empty. Each read by an ``actor`` is recorded in the audit log."""
+        if actor is not None:
+            self._audit_view(delivery_id, actor, "delivery.metadata_viewed")
+
+        def query(tx: Tx) -> dict[str, Any]:
+            seq = timelines.resolve_seq(tx, delivery_id)
+            timelines.load_delivery(tx, seq)  # raises if ledger retention has deleted the delivery
+            return metadata_of(stored_options(tx, seq))
+
+        return self._ledger.read_sync(query)
 
     def _audit_view(self, delivery_id: str, actor: str, action: str) -> None:
         """Check that the actor may read a delivery's data, and record the read."""

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
 
 from redrive import tracing
 from redrive.domain.identity import Key, Unique, from_text
+from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_label, check_slug
@@ -246,13 +247,17 @@ class Producer:
         destination: str = "",
         delay: float | timedelta | str | None = None,
         at: datetime | None = None,
-        priority: int = 2,
+        priority: int = DEFAULT_PRIORITY,
         policy: Policy | None = None,
         connection: Any = None,
         allow_unknown: bool = False,
         if_pending: IfPending | None = None,
         debounce: float | timedelta | str | None = None,
         max_wait: float | timedelta | str | None = None,
+        pool: str | None = None,
+        timeout: float | timedelta | str | None = None,
+        retry_on: RetryOn | None = None,
+        metadata: Mapping[str, Any] | None = None,
     ) -> Job:
         """Enqueue a job. Without ``connection``, it is durably committed when this method returns.
 
@@ -268,7 +273,7 @@ class Producer:
             destination: Service that the job calls, used for rate limits and the circuit breaker.
             delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
             at: Timezone-aware due time, up to ten years ahead. Cannot be combined with ``delay``.
-            priority: 0 (highest) to 3, among jobs of the same handler. Handlers are served round robin.
+            priority: 0 (highest) to 3, among the jobs of a handler or of a named pool. Defaults to the handler's, or 2.
             policy: Retry policy. Defaults to the handler's; required if the handler is not registered here.
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction (the outbox pattern).
@@ -277,6 +282,12 @@ class Producer:
                 unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
             debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
             max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
+            pool: Pool whose workers run the job. Defaults to the handler's pool, or else ``default``.
+            timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. Defaults to the
+                handler's.
+            retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
+                handler's.
+            metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
 
         Returns:
             The job's delivery ID and state, and whether this call created the job.
@@ -302,6 +313,10 @@ class Producer:
             if_pending,
             debounce,
             max_wait,
+            pool=pool,
+            timeout=timeout,
+            retry_on=retry_on,
+            metadata=metadata,
         )
         return self.enqueue_many([spec], connection=connection, allow_unknown=allow_unknown)[0]
 

@@ -15,6 +15,7 @@ from redrive.domain.actor import Role, require_work_permission
 from redrive.domain.delivery import AcceptResult, DeadLetterState, EnqueueResult
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import to_text
+from redrive.domain.job_options import NO_OPTIONS, options_of
 from redrive.domain.policy import Policy
 from redrive.domain.recovery_rules import RecoveryRules, is_same_person
 from redrive.domain.values import check_label, check_reason
@@ -27,6 +28,7 @@ from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import load_policy
+from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.tables.redrives import lock_dead_letters
 from redrive.ledger.tx import Tx
 from redrive.recovery.preview import (
@@ -259,7 +261,9 @@ class DeadLetters:
         request = self._build_correction(view, payload, load_policy(tx, int(view.policy_version)))
         results: Sequence[EnqueueResult]
         if isinstance(request, EnqueueRequest):
-            results = self._ledger.submit_own(tx, now, request)
+            options = options_of(stored_options(tx, timeline.resolve_seq(tx, view.id)))
+            items = [item.with_options(options.over(item.options or NO_OPTIONS)) for item in request.items]
+            results = self._ledger.submit_own(tx, now, replace(request, items=items))
         else:
             results = self._ledger.submit_own(tx, now, request)[0].deliveries
         if len(results) != 1 or results[0].decided is not AcceptResult.CREATED:

@@ -11,6 +11,7 @@ from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import schedules
 from redrive.webhooks.handler import WebhookHandler
+from redrive.worker.pool_routes import PoolRoutes
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
@@ -46,19 +47,19 @@ def build_burst_result(app: Application, next_due_at: int | None, kept: Count) -
 
 def due_elsewhere(app: Application) -> Count:
     """Count due deliveries that this application has no handler for."""
-    ledger = app.ledger
-    return ledger.read_sync(lambda tx: fleet.due_elsewhere(tx, ledger.estimate(), worker_routes(app)))
+    ledger, routes = app.ledger, _claimed_routes(app)
+    return ledger.read_sync(lambda tx: fleet.due_elsewhere(tx, ledger.estimate(), routes))
 
 
 def count_throttled(app: Application) -> tuple[Count, int | None]:
     """Return the count of this application's due but blocked deliveries, and when the first is unblocked."""
-    ledger = app.ledger
-    return ledger.read_sync(lambda tx: fleet.count_throttled(tx, ledger.estimate(), worker_routes(app)))
+    ledger, routes = app.ledger, _claimed_routes(app)
+    return ledger.read_sync(lambda tx: fleet.count_throttled(tx, ledger.estimate(), routes))
 
 
 def is_idle(app: Application) -> bool:
     """Return whether this application's handlers have no waiting or running deliveries."""
-    return not asyncio.run(app.ledger.outstanding(worker_routes(app)))
+    return not asyncio.run(app.ledger.outstanding(_claimed_routes(app)))
 
 
 def worker_routes(app: Application) -> list[fleet.Route]:
@@ -68,12 +69,24 @@ def worker_routes(app: Application) -> list[fleet.Route]:
     return [route for route in (*routes, (WebhookHandler.name, CURRENT_VERSION)) if runs(route[0])]
 
 
+def pool_routes(app: Application) -> PoolRoutes:
+    """Return the routes of the pools that this application's workers run."""
+    declared = {job.name: job.pool for job in app.job_handlers.values() if job.pool is not None}
+    return PoolRoutes(app.ledger, worker_routes(app), declared, app.worker_settings.pools)
+
+
+def _claimed_routes(app: Application) -> list[fleet.Route]:
+    pools = pool_routes(app)
+    pools.learn(pools.read_waiting())
+    return pools.routes
+
+
 def next_due(app: Application) -> BurstResult:
     """Report when this application next has work to do."""
     blocked_count, unblocked_at = count_throttled(app)
     # Blocked deliveries are already due, so use their unblock time or the next future due time.
     due_after = app.ledger.estimate() if blocked_count.count else -1
-    next_due_at = asyncio.run(app.ledger.next_due(worker_routes(app), due_after))
+    next_due_at = asyncio.run(app.ledger.next_due(_claimed_routes(app), due_after))
     return build_burst_result(
         app, min((at for at in (next_due_at, unblocked_at) if at is not None), default=None), blocked_count
     )

@@ -154,7 +154,7 @@ class _IsolatedHandler:
     async def _run(self, process: JobProcess, context: Context) -> Outcome:
         """Run an attempt. After a timeout or crash, return only once the process is dead, so no retry overlaps it."""
         try:
-            async with asyncio.timeout(self._job.timeout_s):
+            async with asyncio.timeout(self._job.timeout_of(context._lease)):
                 await process.channel.send_lease(context._lease)
                 outcome = await process.channel.receive_outcome()
         except TimeoutError:

@@ -154,7 +154,7 @@ async def serve(app: Application, jobs: Mapping[str, JobHandler], sock: socket.s
 
 
 async def _run_attempt(app: Application, job: JobHandler, lease: Lease, channel: JobChannel) -> None:
-    job.timeout_s = None  # the worker enforces it
+    job.timeout_s, job.enforces_timeouts = None, False  # the worker enforces it
     logs.set_log_context(lease)
     outcome = await job.execute(lease, _ChildLeaseGuard(app, lease))
     with contextlib.suppress(OSError, ValueError):

@@ -16,6 +16,7 @@ from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, to_jobs
 from redrive.runtime.registry import HandlerRegistry
+from redrive.runtime.task_defaults import register_built_in
 
 if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
@@ -46,7 +47,7 @@ class QueueRegistry(HandlerRegistry):
         for name, settings in parse_queues(queues).items():
             if name in self.queues:
                 del self._handlers[settings.handler]
-            self.handler(settings.handler, policy=settings.policy)(_publish)
+            register_built_in(self, settings.handler, settings.policy, _publish)
             self._handlers[settings.handler].admit = partial(admit_job, settings)
             self.queues = MappingProxyType({**self.queues, name: settings})
 

@@ -12,13 +12,17 @@ from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
 from redrive.domain.envelope import CURRENT_VERSION, Decoder, Decoders
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.job_options import RetryOn, check_priority, check_retry_on
 from redrive.domain.policy import JOBS, OnUnknown, Policy
+from redrive.domain.pools import check_pool
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
 from redrive.producer.producer import Producer
 from redrive.runtime.job_control import LedgerJobControl
 from redrive.runtime.job_ledger import JobLedger
+from redrive.runtime.pools import with_selected_pools
+from redrive.runtime.task_defaults import with_task_defaults
 from redrive.tasks.schedules import check_scheduled
 from redrive.tasks.task import Task
 from redrive.worker.context import current_context
@@ -57,6 +61,7 @@ class HandlerRegistry(Producer):
         random: Callable[[], float] | None,
     ) -> None:
         self._handlers: dict[str, JobHandler] = {}
+        self._task_defaults: Mapping[str, Any] = {}
         self._schedules: dict[str, Schedule] = {}
         self._confirms: dict[str, Confirm] = {}
         """Functions that check whether a webhook with an unknown outcome was received, by name."""
@@ -97,6 +102,7 @@ class HandlerRegistry(Producer):
             self._pool = None
         super().close()
 
+    @with_task_defaults
     def handler(
         self,
         name: str,
@@ -112,11 +118,15 @@ class HandlerRegistry(Producer):
         store_error_message: bool = False,
         store_result: bool = False,
         isolate: bool = False,
+        pool: str | None = None,
+        priority: int = 2,
+        retry_on: RetryOn | None = None,
     ) -> Callable[[F], F]:
         """Register a sync or async function ``(context, payload)`` as a job handler.
 
         The job succeeds if the function returns. Raise ``Retry``, ``Snooze``, ``Permanent``, ``NoOp`` or ``Unknown``
-        to choose another outcome. Other exceptions are retried unless ``outcomes`` maps them.
+        to choose another outcome. Other exceptions are retried unless ``outcomes`` or ``retry_on`` prevents it.
+        The application's ``task_defaults`` replace the defaults below.
 
         Args:
             name: The handler name to pass to ``enqueue``. ``webhook`` is reserved.
@@ -137,6 +147,10 @@ class HandlerRegistry(Producer):
                 messages can contain personal data and redaction is best effort.
             store_result: Store the function's return value as JSON, up to ``max_payload_bytes``. Off by default.
             isolate: Run the function in a child process, which is killed at the timeout. Off by default.
+            pool: The pool whose workers run new jobs. Defaults to ``default``.
+            priority: The priority of new jobs, from 0 (highest) to 3. Defaults to 2.
+            retry_on: The only exception classes to retry, with their subclasses. Other exceptions dead-letter the job.
+                By default, every exception is retried.
 
         Returns:
             A decorator that registers the function and returns it unchanged.
@@ -166,6 +180,8 @@ class HandlerRegistry(Producer):
         timeout_s = None if timeout is None else duration_us(timeout, "timeout") / 1e6
         if timeout_s == 0:
             raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
+        pool, priority = None if pool is None else check_pool(pool), check_priority(priority)
+        retried = None if retry_on is None else check_retry_on(retry_on)
         payload_decoders = Decoders(decoders)
         self._control = self._control or LedgerJobControl(self, self._handlers)
         job_ledger = JobLedger(lambda: self.ledger, lambda: self._random())
@@ -197,6 +213,9 @@ class HandlerRegistry(Producer):
                 store_result=store_result,
                 isolate=isolate,
                 control=self._control,
+                pool=pool,
+                priority=priority,
+                retry_on=retried,
             )
             return function
 
@@ -298,7 +317,7 @@ class HandlerRegistry(Producer):
         is_threaded = any(
             (job.isolate or not job.is_async) and self._worker.runs(job.name) for job in self._handlers.values()
         )
-        return self._worker.for_threads() if is_threaded else self._worker
+        return with_selected_pools(self, self._worker.for_threads() if is_threaded else self._worker)
 
     @worker_settings.setter
     def worker_settings(self, settings: WorkerSettings) -> None:

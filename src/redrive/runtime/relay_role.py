@@ -16,7 +16,8 @@ from redrive.process.threads import to_daemon_thread
 from redrive.queues.broker import TicketBroker
 from redrive.queues.relay import Relay
 from redrive.queues.tickets import subscribe
-from redrive.runtime.backlog import worker_routes
+from redrive.runtime.backlog import pool_routes, worker_routes
+from redrive.runtime.pools import discovery_task
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
 
 if TYPE_CHECKING:
@@ -40,11 +41,17 @@ class RelayRole:
         self._random = app.random
         self._broker = broker
         self.routes = sorted(worker_routes(app))
+        self.pools = pool_routes(app)
         schedules = sorted((schedule.name, str(schedule.timing)) for schedule in app.known_schedules.values())
         # Processes with the same broker, handlers, schedules and retention elect one relay between them.
-        fingerprint = (broker.where, self.routes, schedules, str(app.retention))
+        fingerprint = (
+            broker.where,
+            [*sorted(self.pools.routes), *app.worker_settings.pools],
+            schedules,
+            str(app.retention),
+        )
         self._name = f"relay {hashlib.sha256(repr(fingerprint).encode()).hexdigest()[:16]}"
-        self._relay = Relay(app.ledger, broker, self.routes, app.worker_settings.slots, claim_locally)
+        self._relay = Relay(app.ledger, broker, self.pools.routes, app.worker_settings.slots, claim_locally)
         self.is_held = False
         """Whether this process held the role at its last attempt to take or renew it."""
 
@@ -60,6 +67,7 @@ class RelayRole:
         """
         _log.debug("this process is now the relay for %s", self._broker.where)
         jobs = [*jobs, MaintenanceTask("sending tickets", _STEP_S, self._relay.step)]
+        jobs.append(discovery_task(self.pools, self._relay.hint))
         unsubscribe = subscribe(self._ledger, self._relay.hint)
         serve_task = asyncio.create_task(Maintenance(jobs, self._random, partial(try_acquire_turn, self._ledger)).run())
         try:

@@ -34,7 +34,7 @@ from redrive.queues.database import DatabaseMechanism
 from redrive.queues.url import DATABASE
 from redrive.runtime import isolation, open_files
 from redrive.runtime.backlog import BurstResult as BurstResult  # re-exported for compatibility with 0.3.0
-from redrive.runtime.backlog import build_burst_result, count_throttled
+from redrive.runtime.backlog import build_burst_result, count_throttled, pool_routes
 from redrive.runtime.consuming import Consumers
 from redrive.runtime.gc_tuning import reduce_gc_frequency
 from redrive.runtime.hook_runner import HookRunner
@@ -47,6 +47,7 @@ from redrive.runtime.periodic import (
     finishing_replays,
     finishing_sweeps,
 )
+from redrive.runtime.pools import discovery_task, finishing_pools
 from redrive.runtime.selection import select_handlers
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
@@ -290,7 +291,8 @@ async def _work(
         has_more_work = finishing_sweeps(app, has_more_work) if parent_fd is None else has_more_work
         if parent_fd is None:
             has_more_work = finishing_endpoints(app, auto_disabler, lambda: worker.report(), has_more_work)
-        has_more_work = partial(hooks.has_more, has_more_work)
+        pools = pool_routes(app)
+        has_more_work = finishing_pools(pools, partial(hooks.has_more, has_more_work))
         consumers = Consumers(
             app, app.queues.values() if parent_fd is None else (), has_more_work, bounded=burst or until_idle
         )
@@ -310,6 +312,7 @@ async def _work(
             held_s=max((job.timeout_s or DEFAULT_BLOCK_LIMIT_S for job in app.job_handlers.values()), default=0.0),
             more=consumers.has_more,
             prepare=prepare,
+            pools=pools,
             webhook_slots=webhook_slots,
             siblings=Siblings.inherited(),
             uses_tickets=ticket_worker is not None and not ticket_worker.temporary,
@@ -320,6 +323,9 @@ async def _work(
             ),
         )
         jobs = background_jobs(app, worker, auto_disabler, child=parent_fd is not None)
+        jobs.append(
+            discovery_task(pools, worker.wake, lambda: ticket_worker is not None and ticket_worker.is_dormant())
+        )
         if scheduler is not None:
             jobs.append(MaintenanceTask("scheduling", SCHEDULE_INTERVAL_S, in_thread(scheduler.tick)))
         jobs = jobs if ticket_worker is None else ticket_worker.jobs(jobs, scheduler)

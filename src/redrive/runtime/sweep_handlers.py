@@ -25,6 +25,7 @@ from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.purge import purge
 from redrive.producer.job_spec import JobSpec, prepare_job
+from redrive.runtime.task_defaults import register_built_in
 from redrive.worker.context import Context
 
 if TYPE_CHECKING:
@@ -78,14 +79,14 @@ class CleanupPolicies:
             _retry_policy(policy)  # raises ConfigError now instead of in the first sweep
         if parsed and not self._policies:
             self.serve_schedules()
-            self._app.handler(HANDLER, policy=SWEEP_RETRY_POLICY)(self.sweeps.cleaner.clean)
+            register_built_in(self._app, HANDLER, SWEEP_RETRY_POLICY, self.sweeps.cleaner.clean)
         self._policies.update(parsed)
         self._policies.update(with_shared_sources(self._policies))
 
     def serve_schedules(self) -> None:
         """Register the ``sweep`` handler that schedules use."""
         if not self._has_sweep_handler:
-            self._app.handler(SWEEP, policy=SWEEP_RETRY_POLICY)(self._start_sweep)
+            register_built_in(self._app, SWEEP, SWEEP_RETRY_POLICY, self._start_sweep)
             self._has_sweep_handler = True
 
     def target(self, policy: str) -> SweptDatabase:

@@ -71,7 +71,8 @@ class TaskRegistry(HandlerRegistry):
             ConfigError: The name is already registered, a job could not call the function, or pydantic is missing.
         """
         check_options("task", options, _OPTIONS)
-        results = (lambda: self.results) if options.setdefault("store_result", True) else None
+        stores_result = options.setdefault("store_result", self._task_defaults.get("store_result", True))
+        results = (lambda: self.results) if stores_result else None
 
         def register(function: Callable[..., Any], /) -> Task[..., Any]:
             _check_function(function)

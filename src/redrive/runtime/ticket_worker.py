@@ -105,7 +105,7 @@ class TicketWorker:
         except TimeoutError:
             self._standby_s = STANDBY_S * (1 - self._random() / 4)
             # The relay may be alive but cut off from the broker.
-            due_at = await self._ledger.next_due(self._role.routes)
+            due_at = await self._ledger.next_due(self._role.pools.routes)
             if due_at is not None and due_at <= self._ledger.estimate():
                 self.mechanism.hint()
 

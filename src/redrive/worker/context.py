@@ -10,7 +10,9 @@ from typing import Any, Final, Protocol
 
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.identity import attempt_id, to_text
+from redrive.domain.job_options import metadata_of, options_of
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
+from redrive.domain.pools import DEFAULT_POOL
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.results import EncodedResult, JobProgress, check_progress
 from redrive.errors import Conflict, LedgerError
@@ -115,6 +117,16 @@ class Context:
     def destination(self) -> str:
         """The service that the job calls, used for rate limits and the circuit breaker. Empty if not set."""
         return self._lease.destination
+
+    @property
+    def pool(self) -> str:
+        """The job's pool, or ``default``."""
+        return options_of(self._lease.options).pool or DEFAULT_POOL
+
+    @property
+    def metadata(self) -> dict[str, Any]:
+        """A copy of the metadata that the job was enqueued with. Empty if it has none."""
+        return metadata_of(self._lease.options)
 
     @property
     def generation(self) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+from redrive.domain.pools import handler_of
 from redrive.domain.ports import ClaimResult, WorkLedger
 from redrive.worker.burst import EXIT_POLL_INTERVAL_S, Burst
 from redrive.worker.claim_planner import ClaimPlanner, Routes
@@ -78,7 +79,7 @@ class ExitCondition:
         # A stuck handler's pending deliveries count only if they can start before it returns.
         if stuck and not claimed.full and await self._ledger.next_due(self._planner.routes()) is not None:
             return False
-        routes = [route for route in self._routes if route[0] not in stuck]
+        routes = [route for route in self._routes if handler_of(route) not in stuck]
         return not await self._ledger.outstanding(routes) and not await self._check_for_more_work()
 
     async def _is_burst_finished(self, claimed: ClaimResult, blocked_claim: ClaimResult | None) -> bool:

@@ -19,6 +19,7 @@ from typing import Any, Final, TypedDict, TypeVar
 from redrive.domain.delivery import Lease, NewDelivery
 from redrive.domain.envelope import Decoder, Decoders, Undecodable
 from redrive.domain.identity import to_text
+from redrive.domain.job_options import RetryOn, options_of
 from redrive.domain.outcome import (
     DELIVERED,
     OWN_FAULT,
@@ -44,12 +45,14 @@ from redrive.worker.django import fresh_async_connections, fresh_connections
 from redrive.worker.error_details import InvalidArguments, message_of, package_of
 from redrive.worker.outcomes import (
     HANDLER_FAILED,
+    NOT_RETRIED,
     SIGNALS,
     TIMED_OUT,
     confirm_effect,
     error_name,
     invalid_result_error,
     outcome_of,
+    signal_for,
 )
 from redrive.worker.stack_capture import capture
 from redrive.worker.threads import Threads
@@ -86,6 +89,9 @@ class HandlerOptions(TypedDict, total=False):
     store_error_message: bool
     store_result: bool
     isolate: bool
+    pool: str | None
+    priority: int
+    retry_on: RetryOn | None
 
 
 class JobHandler:
@@ -116,6 +122,9 @@ class JobHandler:
         store_result: bool = False,
         isolate: bool = False,
         control: JobControl | None = None,
+        pool: str | None = None,
+        priority: int = 2,
+        retry_on: tuple[str, ...] | None = None,
     ) -> None:
         """Store a job function with its options and its callbacks to the ledger.
 
@@ -126,6 +135,12 @@ class JobHandler:
         self.function = function
         self.policy = policy
         self.timeout_s = timeout_s
+        self.enforces_timeouts = True
+        """False in a child process, whose worker enforces them."""
+        self.pool = pool
+        self.priority = priority
+        self._retry_on = retry_on
+        """The names of the only exception classes to retry, or None for all."""
         self.decoders = decoders
         self.write_version = write_version
         self.confirm = confirm
@@ -164,6 +179,13 @@ class JobHandler:
     def grant(self) -> HandlerDefaults:
         """The settings that a worker stores in the ledger when it starts."""
         return HandlerDefaults(self.name, self.write_version, self.policy, self.idempotent)
+
+    def timeout_of(self, lease: Lease) -> float | None:
+        """Return an attempt's time limit in seconds: the job's own, or else the handler's."""
+        if lease.options is None or not self.enforces_timeouts:
+            return self.timeout_s
+        timeout_us = options_of(lease.options).timeout_us
+        return self.timeout_s if timeout_us is None else timeout_us / 1e6
 
     async def execute(self, lease: Lease, guard: LeaseGuard, call: Call | None = None) -> Outcome | None:
         """Run one attempt. ``call`` replaces calling the function in this process."""
@@ -215,8 +237,8 @@ class JobHandler:
             if not self.is_async:
                 return await self._call_in_thread(context, payload, guard)
             guard.start()
-            if self.timeout_s is not None:
-                value = await self._await_with_timeout(self.timeout_s, self.function(context, payload))
+            if (timeout_s := self.timeout_of(context._lease)) is not None:
+                value = await self._await_with_timeout(timeout_s, self.function(context, payload))
             elif (value := await self.function(context, payload)) is not None:
                 value = await _await_nested(value)
         except _TimedOut as timeout:
@@ -248,7 +270,7 @@ class JobHandler:
 
     async def _call_in_thread(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
         start_times: list[float] = []
-        queued_at = time.monotonic()
+        queued_at, timeout_s = time.monotonic(), self.timeout_of(context._lease)
 
         def call() -> tuple[Any, BaseException | None]:
             try:
@@ -266,11 +288,13 @@ class JobHandler:
 
         work = functools.partial(contextvars.copy_context().run, call)
         try:
-            future = self._threads().start(work) if self.timeout_s is None else self._threads().submit(work)
+            future = self._threads().start(work) if timeout_s is None else self._threads().submit(work)
         except Exception as failure:
             return self._defer_uncalled(context, failure)
         value, exc = await (
-            future if isinstance(future, asyncio.Future) else self._wait_for_thread(future, start_times, guard)
+            future
+            if isinstance(future, asyncio.Future)
+            else self._wait_for_thread(future, start_times, guard, timeout_s)
         )
         if value is _LEASE_GONE:
             return None
@@ -279,19 +303,21 @@ class JobHandler:
         if exc is not None:
             return await self._outcome_of_error(context, exc) if start_times else self._defer_uncalled(context, exc)
         if value is not None:
-            remaining_s = None if self.timeout_s is None else start_times[0] + self.timeout_s - time.monotonic()
+            remaining_s = None if timeout_s is None else start_times[0] + timeout_s - time.monotonic()
             value = await self._await_with_timeout(remaining_s, _await_nested(value))
         return await self._outcome_of_return(context, value)
 
-    async def _wait_for_thread(self, thread_future: Future[T], start_times: list[float], guard: LeaseGuard) -> T:
+    async def _wait_for_thread(
+        self, thread_future: Future[T], start_times: list[float], guard: LeaseGuard, timeout_s: float | None
+    ) -> T:
         """Wait for a thread. If it exceeds the timeout, raise :class:`_TimedOut` once it has returned."""
-        assert self.timeout_s is not None
+        assert timeout_s is not None
         future = asyncio.wrap_future(thread_future)
-        remaining_s = self.timeout_s
+        remaining_s = timeout_s
         try:
             while not (await asyncio.wait({future}, timeout=remaining_s))[0]:
                 # The timeout starts when a thread picks up the job.
-                remaining_s = start_times[0] + self.timeout_s - time.monotonic() if start_times else self.timeout_s
+                remaining_s = start_times[0] + timeout_s - time.monotonic() if start_times else timeout_s
                 if remaining_s <= 0:
                     # A thread cannot be stopped. Recording the outcome now would let a retry run beside it.
                     guard.occupy(future)
@@ -350,12 +376,13 @@ class JobHandler:
             return replace(TIMED_OUT, stack=capture(exc, self._package)[1])
         signal = exc
         if not isinstance(exc, SIGNALS):
-            for exc_type in type(exc).__mro__:
-                if exc_type in self._outcomes:
-                    signal = self._outcomes[exc_type]
-                    break
-            else:
+            retry_on = options_of(context._lease.options).retry_on
+            retry_on = self._retry_on if retry_on is None else retry_on
+            signal = signal_for(exc, self._outcomes, retry_on)
+            if signal is exc:
                 self._log_failure(logging.WARNING, context, "raised", exc)
+            elif signal is NOT_RETRIED:
+                self._log_failure(logging.WARNING, context, "raised an exception that retry_on does not list", exc)
         elif isinstance(exc, Permanent) and exc.reason:
             self._log_failure(logging.WARNING, context, f"gave up: {exc.reason}")
         is_interrupted = self.is_interrupted(context, exc)
@@ -401,7 +428,8 @@ class JobHandler:
                 call_confirm() if is_async(confirm) else await self._confirm_in_thread(call_confirm, guard)
             )
 
-        verdict = await confirm_effect(get_result, self.timeout_s, _log, f"{context.delivery_id}: handler {self.name}")
+        timeout_s = self.timeout_of(context._lease)
+        verdict = await confirm_effect(get_result, timeout_s, _log, f"{context.delivery_id}: handler {self.name}")
         return verdict if start_flags else OWN_FAULT  # no thread was available
 
     async def _confirm_in_thread(self, call_confirm: Callable[[], Any], guard: LeaseGuard) -> Any:

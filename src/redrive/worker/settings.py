@@ -9,6 +9,8 @@ from fnmatch import fnmatchcase
 from typing import Final
 
 from redrive.domain.breaker import BreakerRules
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.pools import check_pool, serves
 from redrive.domain.values import check_label, seconds
 from redrive.errors import ConfigError
 
@@ -54,6 +56,7 @@ class WorkerSettings:
         webhook_slots: Maximum concurrent webhooks in addition to ``slots``, of which one destination can use ``slots``.
             With 0, webhooks share ``slots`` with jobs. Defaults to 2,000, or to 0 if ``slots`` or ``spare_slots`` is
             set. The open-file limit can lower it.
+        pools: The only pools to run. ``default`` has webhooks and jobs without a pool. By default all pools run.
 
     Raises:
         ConfigError: A value is out of range.
@@ -74,6 +77,7 @@ class WorkerSettings:
     handlers: tuple[str, ...]
     exclude_handlers: tuple[str, ...]
     webhook_slots: int | None
+    pools: tuple[str, ...]
 
     def __init__(
         self,
@@ -92,6 +96,8 @@ class WorkerSettings:
         handlers: Sequence[str] = (),
         exclude_handlers: Sequence[str] = (),
         webhook_slots: int | None = None,
+        *,
+        pools: Sequence[str] = (),
     ) -> None:
         set_field = object.__setattr__  # the dataclass is frozen
         set_field(self, "slots", slots)
@@ -110,6 +116,8 @@ class WorkerSettings:
         for name, patterns in (("handlers", handlers), ("exclude_handlers", exclude_handlers)):
             pattern_list = (patterns,) if isinstance(patterns, str) else patterns
             set_field(self, name, tuple(check_label(pattern, name) for pattern in pattern_list))
+        names = pools if isinstance(pools, list | tuple | set | frozenset) else (pools,)
+        set_field(self, "pools", tuple(dict.fromkeys(check_pool(name) for name in names)))
         self._check()
 
     def _check(self) -> None:
@@ -138,6 +146,8 @@ class WorkerSettings:
 
     def runs(self, handler: str) -> bool:
         """Return whether ``handlers`` and ``exclude_handlers`` select the handler with this name."""
+        if handler == WEBHOOK and not serves(self.pools, None):
+            return False
         is_included = not self.handlers or any(fnmatchcase(handler, pattern) for pattern in self.handlers)
         return is_included and not any(fnmatchcase(handler, pattern) for pattern in self.exclude_handlers)
 

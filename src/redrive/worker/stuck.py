@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from redrive.domain.identity import to_text
 from redrive.domain.policy import OnUnknown
+from redrive.domain.pools import handler_of
 from redrive.domain.ports import Handler
 from redrive.domain.worker_report import WorkerReport
 from redrive.worker.jobs import JobHandler
@@ -23,11 +24,7 @@ class StuckAttempts:
     """
 
     def __init__(self, handlers: Mapping[str, Handler], limit: int) -> None:
-        self._timeouts = {
-            name: handler.timeout_s
-            for name, handler in handlers.items()
-            if isinstance(handler, JobHandler) and handler.timeout_s is not None
-        }
+        self._jobs = {name: handler for name, handler in handlers.items() if isinstance(handler, JobHandler)}
         self._limit = limit
         """The number of stuck attempts (still running after their timeout) at which a handler gets no more work."""
         self._first_seen: dict[RunningAttempt, float] = {}
@@ -39,11 +36,17 @@ class StuckAttempts:
 
     def scan(self, running: Iterable[RunningAttempt], now: float) -> None:
         """Find and log newly stuck attempts. A periodic scan saves every attempt the cost of a timer."""
-        timed_entries = (entry for entry in running if entry.started and entry.lease.handler in self._timeouts)
-        self._first_seen = {entry: self._first_seen.get(entry, now) for entry in timed_entries}
+        timeouts = {
+            entry: timeout_s
+            for entry in running
+            if entry.started
+            and (job := self._jobs.get(entry.lease.handler)) is not None
+            and (timeout_s := job.timeout_of(entry.lease)) is not None
+        }
+        self._first_seen = {entry: self._first_seen.get(entry, now) for entry in timeouts}
         for entry, since in self._first_seen.items():
             name = entry.lease.handler
-            timeout_s = self._timeouts[name]
+            timeout_s = timeouts[entry]
             # An attempt that first confirms an earlier unknown outcome makes two calls, each with its own timeout.
             calls = 2 if entry.on_unknown is OnUnknown.CONFIRM else 1
             # ``occupied`` is set if the handler has already timed out but its thread is still running.
@@ -78,4 +81,4 @@ class StuckAttempts:
         if not self.entries:
             return routes
         counts = self.counts()
-        return tuple(route for route in routes if counts[route[0]] < self._limit)
+        return tuple(route for route in routes if counts[handler_of(route)] < self._limit)

@@ -19,6 +19,7 @@ from redrive.api.route import ApiRoute
 from redrive.domain.actor import Role
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import UNIQUE, Key, Unique
+from redrive.domain.job_options import DEFAULT_PRIORITY
 from redrive.domain.key_json import read_key
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending
@@ -218,11 +219,17 @@ class NewJob:
     ] = ""
     delay: Annotated[Time, field_doc("Time to wait before the first attempt, such as `15m`.")] = None
     at: Annotated[datetime | None, field_doc("Earliest time of the first attempt.")] = None
-    priority: Annotated[int, field_doc("Priority among the handler's jobs. 0 is highest.", minimum=0, maximum=3)] = 2
+    priority: Annotated[
+        int, field_doc("Priority in the job's handler or pool. 0 is highest.", minimum=0, maximum=3)
+    ] = DEFAULT_PRIORITY
     policy: RetryPolicy | None = None
     if_pending: str | None = None
     debounce: Time = None
     max_wait: Time = None
+    pool: str | None = None
+    timeout: Time = None
+    retry_on: tuple[str, ...] | None = None
+    metadata: Any = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -269,6 +276,10 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
             cast("IfPending | None", job.if_pending),
             job.debounce,
             job.max_wait,
+            pool=job.pool,
+            timeout=job.timeout,
+            retry_on=job.retry_on,
+            metadata=job.metadata,
         )
 
     jobs = _convert_each(given.jobs, "jobs", to_spec)

@@ -187,6 +187,7 @@ def check(session: CliSession) -> int | None:
 
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
+    from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage
     from redrive.ledger import opening
     from redrive.webhooks.secret_checks import check_expiry
@@ -202,6 +203,7 @@ def check(session: CliSession) -> int | None:
     if all(finding.state != "failed" for finding in findings):
         if session.selected_tenant is None:
             findings += check_storage(app.ledger, retention)
+            findings += check_pools(app.ledger)
         if not app.signing.keys and check_keys(app.ledger, app.signing.keys):
             session.import_app()  # secrets are stored, and the application may have their keys
             app = session.app()

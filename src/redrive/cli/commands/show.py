@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Annotated, Final
@@ -34,6 +35,7 @@ Subject = Annotated[
 OnlyTimeline = Annotated[bool, typer.Option("--timeline", help="Print only the history, also in JSON output")]
 Payload = Annotated[bool, typer.Option("--payload", help="Print only a delivery's raw payload; the read is audited")]
 Result = Annotated[bool, typer.Option("--result", help="Print only a job's result; the read is audited")]
+Metadata = Annotated[bool, typer.Option("--metadata", help="Print only a job's metadata; the read is audited")]
 
 
 def register(app: typer.Typer) -> None:
@@ -47,6 +49,7 @@ def show(
     only_timeline: OnlyTimeline = False,
     payload: Payload = False,
     result: Result = False,
+    metadata: Metadata = False,
 ) -> int | None:
     """Show a delivery, event, replay, destination or sweep, with its history.
 
@@ -61,6 +64,11 @@ def show(
     prefix = subject[:3] if is_id(subject) or subject.startswith(("dlv_", "evt_", "rdr_", "tok_", "flr_")) else None
     if subject.startswith(("att_", "gen_")) and len(subject) == len("att_") + 26:
         subject, prefix = _find_delivery(session, subject), "dlv"
+    if metadata:
+        if prefix != "dlv" or payload or result or only_timeline:
+            raise InvalidInput("--metadata requires a delivery ID (dlv_...) and no other option", param="metadata")
+        session.out.raw(json.dumps(session.operations.metadata(subject, actor=session.actor)))
+        return 0
     if payload or result:
         if prefix != "dlv":
             flag = "payload" if payload else "result"

@@ -16,6 +16,7 @@ from redrive.domain.effect import AttemptRecord, leaves_open, may_have_taken_eff
 from redrive.domain.outcome import Category, Flag, OutcomeKind
 from redrive.domain.pending import REPLACES
 from redrive.domain.policy import Policy
+from redrive.domain.pools import route_name
 from redrive.ledger.integrity.dead_letters import count_charged_attempts, find_mismatches
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.history import (
@@ -434,7 +435,9 @@ class ConsistencyRules:
         if any(attempt.next_at is not None for attempt in self.current):
             lane = Lane.RETRY
         cancel_requested = any(entry.kind == "cancel_requested" for entry in self.history.transitions)
-        route = _cached_route_id(facts.handler, facts.envelope_version)
+        route = _cached_route_id(
+            route_name(facts.handler, self.state.pool, self.state.priority), facts.envelope_version
+        )
         flow = _cached_flow_id(facts.handler, facts.envelope_version, facts.destination, facts.tenant)
         for rule, name, expected in (
             ("category", "last_category", self._expected_category()),

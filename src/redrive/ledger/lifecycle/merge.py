@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from redrive.domain.delivery import AcceptResult, Disposition, EnqueueResult, HoldReason, MatchedJob, NewDelivery
 from redrive.domain.identity import to_text
+from redrive.domain.job_options import NO_OPTIONS, options_of
 from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming
 from redrive.errors import Conflict
 from redrive.ledger.base import EnqueueRequest
@@ -61,6 +62,7 @@ class _PendingJob(NamedTuple):
     due_at: int
     deadline_at: int
     attempted: bool
+    options: str | None
 
 
 def _content(job: _PendingJob | NewDelivery) -> tuple[object, ...]:
@@ -88,10 +90,11 @@ class _Merger:
                 timing = timing.debounced(min(due_at, first_at + merge.max_wait))
             elif merge.mode is MergeMode.RESCHEDULE:
                 timing = timing.rescheduled(due_at, now)
-            if merge.mode is MergeMode.KEEP or _content(pending) == _content(item):
+            options = (item.options or NO_OPTIONS).over(pending_options := options_of(pending.options))
+            if merge.mode is MergeMode.KEEP or (_content(pending) == _content(item) and options == pending_options):
                 self._apply_timing(pending, timing, merge.mode, now)
                 return self.store(item._replace(delivery_id=bytes(pending.delivery_id)))[0]  # records the duplicate
-            result = self._replace(pending, item, timing, now)
+            result = self._replace(pending, item.with_options(options), timing, now)
         else:
             result, first_at = self.store(item)[0], now
         earlier_seqs_json = json.dumps([job.seq for job in unfinished_jobs])

@@ -13,12 +13,14 @@ from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
 from redrive.domain.pending import Merge
 from redrive.domain.policy import Policy
+from redrive.domain.pools import route_name
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.lifecycle.merge import accept_merging
 from redrive.ledger.limits.admission import ENGINES_PATH, parse_rejection
 from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.pools import options_row
 from redrive.ledger.tx import Params, Row, Tx
 
 R = TypeVar("R")
@@ -30,9 +32,10 @@ MODE_SHORT_WAIT: Final = 4
 MODE_LONG_WAIT: Final = 8
 """Mode flag to wait at most 1 s for a lock."""
 _POLICY: Final = attrgetter("policy")
+_OPTIONS: Final = attrgetter("options")
 _KIND: Final = attrgetter(
     *("handler", "tenant", "scope", "destination", "content_type", "envelope_version", "policy", "priority", "hold"),
-    *("delay_us", "available_at", "parent", "merge", "budget"),
+    *("delay_us", "available_at", "parent", "merge", "budget", "pool"),
 )
 """The attributes that many deliveries of a batch share, in the order of the parameters of :func:`_encode_kind`."""
 _CREATED: Final = AcceptResult.CREATED
@@ -105,7 +108,7 @@ def accept_each(
     """Insert deliveries independently, so that a conflict affects only its own item."""
     policies = dict(_policy_row(item.policy) for item in items)
     params = _accept_params(environment, items, range(len(items)), path, producer, 0, policies)
-    rows = tx.rows(sql("accept"), params) if items else []
+    rows = tx.rows(*_with_options(sql("accept"), params, items)) if items else []
     return [_decode_enqueued(item, row) for item, row in zip(items, rows, strict=True)]
 
 
@@ -117,8 +120,15 @@ def send(tx: PsycopgTx, environment: str, order: EnqueueRequest, mode: int) -> C
     """
     items = order.items
     params = _accept_params(environment, items, [1] * len(items), order.path, order.producer, mode, policies_of(order))
-    rows = tx.deferred_rows(sql("accept_part"), params)
-    return lambda: {row[0] - 1: _decode_enqueued(items[row[0] - 1], row) for row in rows()}
+    rows = tx.deferred_rows(*_with_options(sql("accept_part"), params, items))
+    return lambda: {row[0] - 1: _decode_enqueued(items[row[0] - 1], row) for row in rows() if row[2] != "created"}
+
+
+def _with_options(statement: str, params: Params, items: Sequence[NewDelivery]) -> tuple[str, Params]:
+    """Return an enqueue statement unchanged, or the one that also stores options if any of the jobs has some."""
+    if not any(map(_OPTIONS, items)):
+        return statement, params
+    return sql("accept_with_options"), (*params, json.dumps(list(map(options_row, items))))
 
 
 def _decode_enqueued(item: NewDelivery, row: Row) -> EnqueueResult:
@@ -146,7 +156,7 @@ def _accept(
     params = _accept_params(
         environment, items, call_numbers, first_request.path, first_request.producer, mode, policies
     )
-    rows = iter(tx.rows(sql("accept"), params))
+    rows = iter(tx.rows(*_with_options(sql("accept"), params, items)))
     return [
         [_decode_enqueued(item, row) for item, row in zip(request.items, rows, strict=False)] for request in requests
     ]
@@ -206,6 +216,7 @@ def _encode_kind(
     parent: bytes | None,
     merge: Merge | None,
     budget: tuple[int, int] | None,
+    pool: str | None,
 ) -> str:
     """Encode as JSON the fields that a group of new deliveries share, for the SQL ``kinds`` parameter.
 
@@ -220,7 +231,7 @@ def _encode_kind(
         "destination": destination,
         "content_type": content_type,
         "envelope_version": envelope_version,
-        "route": identity.compute_route_id(handler, envelope_version),
+        "route": identity.compute_route_id(route_name(handler, pool, priority), envelope_version),
         "flow": _flow(handler, envelope_version, destination, tenant),
         "share": _share(tenant),
         "priority": priority,

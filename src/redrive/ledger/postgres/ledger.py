@@ -257,6 +257,7 @@ class PostgresLedger:
         slots: int = 0,
         app_version: str | None = None,
         webhook_slots: int = 0,
+        pools: Sequence[str] | None = None,
     ) -> int:
         """Register a worker, store its handlers' retry policies (``grants``), and return its ID.
 
@@ -279,7 +280,7 @@ class PostgresLedger:
                         now,
                     ),
                 )
-            return workers.register(tx, now, name, route_list, grants, slots, app_version, webhook_slots)
+            return workers.register(tx, now, name, route_list, grants, slots, app_version, webhook_slots, pools)
 
         return await self.transact(operation, "worker")
 

@@ -130,6 +130,7 @@ DROP TABLE IF EXISTS foreign_queue;
 DROP TABLE IF EXISTS idempotent_handler;
 DROP TABLE IF EXISTS job_result;
 DROP TABLE IF EXISTS job_progress;
+DROP TABLE IF EXISTS job_options;
 DROP TABLE IF EXISTS pending_key;
 DROP TABLE IF EXISTS redrive_item;
 DROP TABLE IF EXISTS redrive;

@@ -16,7 +16,8 @@ UPDATE {schema}.pending_key SET seq = $2::bigint, earlier = $3::text, first_at =
 SELECT s.seq, d.delivery_id, i.payload_hash, d.envelope_version, d.scope, d.destination, s.priority, d.policy_version,
        s.disposition, s.hold, s.fence, s.max_attempts - s.attempt, s.available_at, s.deadline_at,
        s.fence > 0 OR EXISTS (SELECT 1 FROM {schema}.transition t
-                              WHERE t.seq = $1::bigint AND t.kind = 'replaces' AND t.category = 'attempted')
+                              WHERE t.seq = $1::bigint AND t.kind = 'replaces' AND t.category = 'attempted'),
+       (SELECT o.options FROM {schema}.job_options o WHERE o.seq = $1::bigint)
 FROM {schema}.delivery_state s
 JOIN {schema}.delivery d ON d.seq = s.seq
 JOIN {schema}.identity i ON i.delivery_id = d.delivery_id

@@ -8,7 +8,7 @@ WHERE relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = '{schema}.le
   AND relname IN ('identity', 'event', 'delivery', 'delivery_state', 'attempt', 'transition', 'generation', 'dead_letter',
                   'repeat', 'repeat_count', 'pending_key', 'job_result', 'job_progress', 'job_occurrence', 'redrive',
                   'redrive_item', 'foreign_letter', 'audit', 'worker', 'policy', 'pause', 'gate_event', 'destination',
-                  'tenant_minute', 'work_counter', 'handler_period', 'error_stack')
+                  'tenant_minute', 'work_counter', 'handler_period', 'error_stack', 'job_options')
 
 -- name: storage_size (sqlite)
 SELECT page_count * page_size FROM pragma_page_count, pragma_page_size

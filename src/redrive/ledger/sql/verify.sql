@@ -85,7 +85,8 @@ WHERE d.seq > ?1 AND d.seq <= ?2
 -- name: verify_state
 -- Columns in history.State order. $1 after $2 to
 SELECT seq, route, flow, lane, disposition, hold, generation, attempt, max_attempts, deadline_at, available_at, fence,
-       leased_by, leased_until, started_at, deferrals, own_faults, ambiguous, cancel_requested, last_category, share
+       leased_by, leased_until, started_at, deferrals, own_faults, ambiguous, cancel_requested, last_category, share,
+       priority, (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = delivery_state.seq)
 FROM {schema}.delivery_state WHERE seq > $1::bigint AND seq <= $2::bigint
 
 -- name: verify_generation

@@ -76,7 +76,7 @@ WITH held (worker, leases) AS MATERIALIZED (
 )
 SELECT w.name, w.host, w.pid, w.version, w.routes, w.started_at, w.seen_at,
        coalesce((SELECT h.leases FROM held h WHERE h.worker = w.worker), 0), w.app_version, w.slots,
-       w.webhook_slots
+       w.webhook_slots, w.pools
 FROM {schema}.worker w
 WHERE w.stopped_at IS NULL AND w.seen_at >= $1::bigint
 ORDER BY w.worker DESC LIMIT $2::bigint
@@ -89,7 +89,7 @@ WITH held (worker, leases) AS MATERIALIZED (
 )
 SELECT w.name, w.host, w.pid, w.version, w.routes, w.started_at, w.seen_at,
        coalesce((SELECT h.leases FROM held h WHERE h.worker = w.worker), 0), w.app_version, w.slots,
-       w.webhook_slots
+       w.webhook_slots, w.pools
 FROM worker w
 WHERE w.stopped_at IS NULL AND w.seen_at >= ?1
 ORDER BY w.worker DESC LIMIT ?2

@@ -13,7 +13,7 @@ from redrive.errors import TooMuchWaiting
 from redrive.ledger.limits import admission
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import Tx
-from redrive.ledger.tables import destinations
+from redrive.ledger.tables import destinations, pools
 
 
 class _Queue(NamedTuple):
@@ -85,11 +85,13 @@ def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
     kind = queue.gate.kind
     versions = admission.versions_of(item.envelope_version)
     share = identity.compute_share_id(item.tenant)
+    pool_routes = () if kind is GateKind.TENANT else pools.pool_route_ids(tx, item.handler)
     queries: Iterable[tuple[str, tuple[int, ...]]]
     if kind is GateKind.TENANT:
         queries = (("waiting_share", (route, share)) for (route,) in tx.rows(sql("waiting_routes")))
     elif kind is GateKind.HANDLER:
-        queries = (("waiting_route", (identity.compute_route_id(item.handler, version),)) for version in versions)
+        routes = (*(identity.compute_route_id(item.handler, version) for version in versions), *pool_routes)
+        queries = (("waiting_route", (route,)) for route in routes)
     else:
         # Deliveries enqueued before 0.3.0 have share 0.
         queries = chain.from_iterable(
@@ -101,7 +103,7 @@ def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
                 for share_id in (share, 0)
             )
             for version in versions
-            for route in (identity.compute_route_id(item.handler, version),)
+            for route in (identity.compute_route_id(item.handler, version), *pool_routes)
         )
     total = 0
     for name, params in queries:

@@ -25,18 +25,20 @@ from redrive.domain.delivery import (
 )
 from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.policy import Policy
+from redrive.domain.pools import route_name
 from redrive.errors import Conflict
 from redrive.ledger.base import FanOutOf
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.admit import admit, count_refused
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import Params, Tx
+from redrive.ledger.tables.pools import options_row
 
 
 @lru_cache(maxsize=4096)
-def _route(handler: str, envelope_version: int) -> int:
+def _route(handler: str, envelope_version: int, pool: str | None, priority: int) -> int:
     """Return the cached ID of a handler and payload version, by which workers select the deliveries they can run."""
-    return identity.compute_route_id(handler, envelope_version)
+    return identity.compute_route_id(route_name(handler, pool, priority), envelope_version)
 
 
 @lru_cache(maxsize=16384)
@@ -84,6 +86,7 @@ def accept(
     results: list[EnqueueResult] = []
     delivery_rows: list[Params] = []
     state_rows: list[Params] = []
+    option_rows: list[Params] = []
     policies: dict[int, str] = {}
     for index, (item, seq) in enumerate(zip(items, seqs, strict=True)):
         if seq is None:
@@ -121,7 +124,7 @@ def accept(
         state_rows.append(
             (
                 seq,
-                _route(item.handler, item.envelope_version),
+                _route(item.handler, item.envelope_version, item.pool, item.priority),
                 _flow(item.handler, item.envelope_version, item.destination, item.tenant),
                 item.priority,
                 int(item.hold),
@@ -132,12 +135,16 @@ def accept(
                 int(QueueStage.ASLEEP if due_at > now else QueueStage.IN_LINE),
             )
         )
+        if item.options is not None:
+            option_rows.append((seq, *(options_row(item) or ())))
         results.append(EnqueueResult(seq, item.delivery_id, AcceptResult.CREATED))
     for version, spec in policies.items():
         tx.run(sql("policy_insert"), (version, spec))
     if delivery_rows:
         tx.many(sql("delivery_insert"), delivery_rows)
         tx.many(sql("state_insert"), state_rows)
+    if option_rows:
+        tx.many(sql("job_options_insert"), option_rows)
     return results
 
 

@@ -248,9 +248,10 @@ class SqliteLedger:
         slots: int = 0,
         app_version: str | None = None,
         webhook_slots: int = 0,
+        pools: Sequence[str] | None = None,
     ) -> int:
         def operation(tx: RawTx, now: int) -> int:
-            return workers.register(tx, now, name, routes, grants, slots, app_version, webhook_slots)
+            return workers.register(tx, now, name, routes, grants, slots, app_version, webhook_slots, pools)
 
         return await self.writer.run(operation, "worker")
 

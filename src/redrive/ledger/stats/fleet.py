@@ -12,7 +12,7 @@ from redrive.domain.ports import LIVE_US
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import startable, throttled
-from redrive.ledger.tables import schedules
+from redrive.ledger.tables import pools, schedules
 from redrive.ledger.tx import Tx
 
 DUE_CAP: Final = 100_000
@@ -76,6 +76,8 @@ class ListedWorker(Record):
     """The number of regular slots, or 0 if the worker did not report it."""
     webhook_slots: int = 0
     """The number of additional slots for webhooks, or 0 if webhooks use the regular slots."""
+    pools: tuple[str, ...] = ()
+    """The pools whose jobs the worker runs. Empty if it runs all of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,10 +181,11 @@ def list_workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
             stale=seen_at < now - LIVE_US,
             silent=seen_at < now - SILENT_US,
             app_version=app_version,
-            slots=slots,
-            webhook_slots=webhook_slots,
+            slots=slots[0],
+            webhook_slots=slots[1],
+            pools=pools.parse_worker_pools(selected),
         )
-        for name, host, pid, version, routes_json, started_at, seen_at, leases, app_version, slots, webhook_slots in (
+        for name, host, pid, version, routes_json, started_at, seen_at, leases, app_version, *slots, selected in (
             tx.rows(sql("workers_list"), (now - LOST_WORKER_LISTED_US, _MAX_WORKERS))
         )
     )

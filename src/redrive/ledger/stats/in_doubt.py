@@ -17,6 +17,7 @@ from redrive.ledger.records import Count
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats import load
 from redrive.ledger.tables import destinations
+from redrive.ledger.tables.pools import pool_route_ids
 from redrive.ledger.tx import Tx
 
 MAX_EXAMINED: Final = 3_000
@@ -54,7 +55,8 @@ def find_flow_ranges(
             return []
         return list(_destination_flows(registered.tenant, destination))
     if handler is not None:
-        routes = sorted(identity.compute_route_id(handler, version) for version in versions_of(CURRENT_VERSION))
+        default_routes = {identity.compute_route_id(handler, version) for version in versions_of(CURRENT_VERSION)}
+        routes = sorted(default_routes | pool_route_ids(tx, handler))
     else:
         routes = load.waiting_routes(tx)
     return [FlowRange(route, share_range[0], 0, share_range[1], _MAX_INT64) for route in routes]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import time
+from collections import Counter
 from typing import Final
 
 from redrive.domain.delivery import Disposition, HoldReason
@@ -15,7 +16,7 @@ from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, DisabledDestination, StatusView, UnclaimedWork, WorkerView
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.load import overloads
-from redrive.ledger.tables import stuck
+from redrive.ledger.tables import pools, stuck
 from redrive.ledger.tx import Tx
 
 COUNT_CAP: Final = 100_000
@@ -122,7 +123,8 @@ def _summarize_waiting(
     """
     served_routes = {route for worker in workers for route in worker.routes}
     total, oldest = 0, None
-    unclaimed = []
+    unserved_pools = pools.unserved_pools(tx, now)
+    waiting = Counter[tuple[str, int, str]]()
     for (route,) in tx.rows(sql("routes_waiting"), (_MAX_ROWS,)):
         for priority in range(4):
             cap = COUNT_CAP + 1 - min(total, COUNT_CAP)
@@ -131,10 +133,13 @@ def _summarize_waiting(
             if since is not None:
                 oldest = since if oldest is None else min(oldest, since)
         handler, version = tx.rows(sql("route_name"), (route,))[0]
-        if (handler, version) not in served_routes:
-            waiting = tx.rows(sql("route_waiting"), (route, COUNT_CAP + 1))[0][0]
-            unclaimed.append(UnclaimedWork(handler, version, _capped(waiting)))
-    unclaimed.sort(key=lambda entry: (entry.handler, entry.envelope_version))
+        if (handler, version) not in served_routes or route in unserved_pools:
+            count = tx.rows(sql("route_waiting"), (route, COUNT_CAP + 1))[0][0]
+            waiting[handler, version, unserved_pools.get(route, "")] += count
+    unclaimed = (
+        UnclaimedWork(handler, version, _capped(count), pool or None)
+        for (handler, version, pool), count in sorted(waiting.items())
+    )
     return _capped(total), oldest, tuple(unclaimed)
 
 

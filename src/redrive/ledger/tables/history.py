@@ -64,6 +64,9 @@ class DeliveryStateRecord(NamedTuple):
     cancel_requested: int
     last_category: str | None
     share: int
+    priority: int = 2
+    pool: str | None = None
+    """The job's named pool, from its options."""
 
 
 class StoredAttempt(NamedTuple):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import socket
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from redrive.domain.ports import HandlerDefaults, Unregistered, WorkerId
 from redrive.ledger.statements import sql
@@ -22,6 +22,7 @@ def register(
     slots: int,
     app_version: str | None,
     webhook_slots: int = 0,
+    pools: Sequence[str] | None = None,
 ) -> WorkerId:
     """Register a worker of this process. See :meth:`redrive.domain.ports.WorkLedger.register_worker`."""
     from redrive import __version__
@@ -30,6 +31,8 @@ def register(
     worker_number: int = tx.rows(sql("worker_insert"), row)[0][0]
     if webhook_slots:
         tx.run(sql("worker_webhook_slots"), (worker_number, webhook_slots))
+    if pools is not None:
+        tx.run(sql("worker_set_pools"), (worker_number, json.dumps(pools)))
     idempotent_handlers.declare(tx, worker_number, grants)
     return WorkerId.of(worker_number, name)
 

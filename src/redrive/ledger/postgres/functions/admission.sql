@@ -47,6 +47,7 @@ BEGIN
     )
     SELECT g.kind::int AS kind, g.name, g.max_waiting, g.when_full, count(*) AS own, max(a.envelope_version) AS version,
            min(a.handler) AS handler, min(a.destination) AS destination, min(a.tenant) AS tenant, min(a.share) AS share,
+           array_agg(DISTINCT a.route) AS routes,
            array_agg(a.seq ORDER BY a.o) AS seqs, array_agg(a.call ORDER BY a.o) AS calls
     FROM at a JOIN {schema}.gate g ON g.kind = a.at_kind AND g.name = a.at_name AND g.max_waiting IS NOT NULL
     GROUP BY g.kind, g.name, g.max_waiting, g.when_full,
@@ -55,7 +56,8 @@ BEGIN
   LOOP
     before := {schema}.waiting_1(
       CASE WHEN line.kind <> 3 THEN ARRAY(SELECT {schema}.route_of(line.handler, v)
-                                          FROM generate_series(greatest(1, line.version - 7), line.version) v) END,
+                                          FROM generate_series(greatest(1, line.version - 7), line.version) v
+                                          UNION SELECT unnest(line.routes || {schema}.pool_routes_1(line.handler))) END,
       CASE WHEN line.kind = 2 THEN ARRAY[line.share, 0] WHEN line.kind = 3 THEN ARRAY[line.share] END,
       CASE WHEN line.kind = 2 THEN ARRAY(SELECT {schema}.flow_of(line.handler, v, line.destination, line.tenant)
                                          FROM generate_series(greatest(1, line.version - 7), line.version) v) END,
