@@ -16,6 +16,7 @@ from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
+from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import OnUnknown, Policy
@@ -44,7 +45,7 @@ class JobSpec:
         destination: Service that the job calls, used for rate limits and the circuit breaker.
         delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
         at: Timezone-aware due time, up to ten years ahead. Cannot be combined with ``delay``.
-        priority: 0 (highest) to 3, among jobs of the same handler. Handlers are served round robin.
+        priority: 0 (highest) to 3, among the jobs of a handler or of a named pool. Defaults to the handler's, or 2.
         policy: Retry policy. Defaults to the handler's; required if the handler is not registered here.
         if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
             unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
@@ -55,6 +56,12 @@ class JobSpec:
             in the order accepted.
         on_dead: ``continue`` lets the sequence continue if this job becomes a dead letter. ``block`` stops it
             until the dead letter is replayed or discarded.
+        pool: Pool whose workers run the job. Defaults to the handler's pool, or else ``default``.
+        timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. Defaults to the
+            handler's.
+        retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
+            handler's.
+        metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
     """
 
     handler: str
@@ -65,7 +72,7 @@ class JobSpec:
     destination: str = ""
     delay: float | timedelta | str | None = None
     at: datetime | None = None
-    priority: int = 2
+    priority: int = DEFAULT_PRIORITY
     policy: Policy | None = None
     if_pending: IfPending | None = None
     debounce: float | timedelta | str | None = None
@@ -73,6 +80,10 @@ class JobSpec:
     lock: OrderKey | None = field(default=None, kw_only=True)
     sequence: OrderKey | None = field(default=None, kw_only=True)
     on_dead: OnDead = field(default="continue", kw_only=True)
+    pool: str | None = field(default=None, kw_only=True)
+    timeout: float | timedelta | str | None = field(default=None, kw_only=True)
+    retry_on: RetryOn | None = field(default=None, kw_only=True)
+    metadata: Mapping[str, Any] | None = field(default=None, kw_only=True)
 
 
 def prepare_job(
@@ -119,12 +130,15 @@ def prepare_job(
         _JSON,
         scope,
         CURRENT_VERSION if known is None else known.write_version,
-        int(spec.priority),
+        known.priority if known is not None and type(spec.priority) is UnsetPriority else int(spec.priority),
         0 if spec.delay is None else duration_us(spec.delay, "delay"),
         None if spec.at is None else _parse_due_time(spec.at, clock),
         _NOT_HELD,
         identity.key_text(key),
     )
+    pool = known.pool if spec.pool is None and known is not None else spec.pool
+    if pool is not None or spec.timeout is not None or spec.retry_on is not None or spec.metadata is not None:
+        delivery = delivery.with_options(check_options(pool, spec.timeout, spec.retry_on, spec.metadata))
     if spec.if_pending is not None or spec.debounce is not None or spec.max_wait is not None:
         delivery = _apply_merge_options(spec, delivery)
     if spec.lock is not None or spec.sequence is not None or spec.on_dead != "continue":

@@ -18,7 +18,8 @@ SELECT s.seq, d.delivery_id, i.payload_hash, d.envelope_version, d.scope, d.dest
        s.deadline_at - CASE WHEN s.blocked_at IS NULL THEN 0 ELSE 30000000000000000 END,
        s.fence > 0 OR EXISTS (SELECT 1 FROM {schema}.transition t
                               WHERE t.seq = $1::bigint AND t.kind = 'replaces' AND t.category = 'attempted'),
-       s.blocked_at IS NOT NULL
+       s.blocked_at IS NOT NULL,
+       (SELECT o.options FROM {schema}.job_options o WHERE o.seq = $1::bigint)
 FROM {schema}.delivery_state s
 JOIN {schema}.delivery d ON d.seq = s.seq
 JOIN {schema}.identity i ON i.delivery_id = d.delivery_id

@@ -67,6 +67,9 @@ class DeliveryStateRecord(NamedTuple):
     blocked_us: int | None = None
     """Total time for which a lock or sequence has blocked the delivery. None if it has neither."""
     blocked_at: int | None = None
+    priority: int = 2
+    pool: str | None = None
+    """The job's named pool, from its options."""
 
 
 class StoredAttempt(NamedTuple):
