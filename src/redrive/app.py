@@ -18,6 +18,7 @@ from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
 from redrive.queues.url import DATABASE, check_mechanism
+from redrive.runtime.batch_registry import BatchRegistry
 from redrive.runtime.queue_registry import QueueRegistry
 from redrive.runtime.task_registry import TaskRegistry
 from redrive.runtime.webhook_registry import WebhookRegistry
@@ -57,7 +58,7 @@ if TYPE_CHECKING:
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 
 
-class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry):
+class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup``,

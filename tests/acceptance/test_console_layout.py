@@ -30,6 +30,7 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.results import EncodedResult
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
+from redrive.runtime.batch_watcher import settle_batches
 from redrive.webhooks.settings import SigningSecret
 
 SCREENS: Final[dict[tuple[int, int], Any]] = {(1280, 800): "light", (390, 844): "dark"}
@@ -67,6 +68,9 @@ VIEWS: Final = {
     "result": View("/deliveries/{report}", "pre", "Show result"),
     "correction": View("/deliveries/{dead}/correct", NO_DATA),
     "errors": View("/errors?since=3h"),
+    "batches": View("/batches"),
+    "batch-failed": View("/batches/{batch}", ".figs > div"),
+    "batch-members": View("/batches/{running-batch}?state=waiting", ".figs > div"),
     "bulk-empty": View("/bulk", NO_DATA),
     "bulk-retry": View("/bulk/retry?destination={crm}", f"{FACT}, {ROW}"),
     "bulk-cancel": View("/bulk/cancel?destination={crm}", f"{FACT}, {ROW}"),
@@ -117,6 +121,22 @@ def seed(rig: ConsoleRig) -> None:
         specs = [JobSpec(handler, {}, key=f"order-{n}", tenant="acme", policy=once) for n in range(count)]
         rig.ids[handler] = rig.app.enqueue_many(specs, allow_unknown=True)[0].delivery_id
         rig.work(outcome, handlers=(handler,))
+
+    def new_batch(key: str, count: int) -> str:
+        members = [JobSpec("parse", {}, key=(key, n), policy=once) for n in range(count)]
+        callback = JobSpec("summarize", {}, key=key, policy=once)
+        return rig.app.batch(members, on_success=callback, key=key, tenant="acme", allow_unknown=True).id
+
+    new_batch("import-2040", 3)
+    rig.work(returned, handlers=("parse",))
+    rig.ids["batch"] = new_batch("import-2041", 5)
+    rig.work(RAISED, handlers=("parse",))
+    rig.app.get_batch(rig.ids["batch"]).add(
+        [JobSpec("parse", {}, key=n, policy=once) for n in range(8)], allow_unknown=True
+    )
+    rig.work(returned, handlers=("parse",))
+    settle_batches(rig.app.ledger)
+    rig.ids["running-batch"] = new_batch("import-2042", 60)
 
     plans = rig.app.plans
     rig.ids["replayed"] = plans.create(Selection(deliveries=tuple(to_bank[:2])), reason="fixed", actor="ann").id

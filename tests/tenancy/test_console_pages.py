@@ -18,6 +18,7 @@ def paths(template, world):
         "deliveries": [other_tenant.dead, other_tenant.waiting, other_tenant.held],
         "destinations": [other_tenant.destination, other_tenant.destination_name],
         "redrives": [other_tenant.planned, other_tenant.running],
+        "batches": [other_tenant.batch],
         "sweeps": [world.sweep],
         "handlers": ["webhook"],
     }

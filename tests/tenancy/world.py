@@ -14,7 +14,7 @@ from tests.acceptance.cleanup_rig import DUE, POLICY, Shop
 from tests.acceptance.cli_rig import receiver
 from tests.acceptance.console_rig import BUSY, OK, console_rig
 
-from redrive import AddressPolicy, Policy
+from redrive import AddressPolicy, JobSpec, Policy
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -45,6 +45,8 @@ class Tenant:
     running: str
     schedule: str
     failure: str
+    batch: str
+    member: str
 
     @property
     def identifiers(self):
@@ -62,6 +64,8 @@ NOBODY = Tenant(
     *(f"rdr_{_UNKNOWN}{digit}" for digit in range(2)),
     "zenyth-report",
     f"flr_{_UNKNOWN[:16]}",
+    f"bch_{_UNKNOWN}0",
+    f"dlv_{_UNKNOWN}4",
 )
 """A tenant that does not exist. Its names get the same spelling suggestions as those of zenith."""
 
@@ -100,7 +104,10 @@ class World:
         app.operations.pausing.hold(held, reason=f"{tenant} asked")
         names = (tenant, destination, f"{tenant}-hooks", event.event_id, f"{tenant}-event")
         failure = app.failures.list(tenant=tenant).groups[0].id
-        return Tenant(*names, event.deliveries[0], waiting, held, dead, *plans, f"{tenant}-report", failure)
+        job = JobSpec("parse", key=f"{tenant}-file", delay="1d", policy=Policy())
+        batch = app.batch([job], key=f"{tenant}-import", tenant=tenant, allow_unknown=True)
+        others = (f"{tenant}-report", failure, batch.id, next(batch.members()).delivery)
+        return Tenant(*names, event.deliveries[0], waiting, held, dead, *plans, *others)
 
     def _add_sweep(self, folder):
         self.shop = Shop(f"sqlite:///{folder}/shop.db", folder)
@@ -141,6 +148,7 @@ class World:
                 [(app.plans.show(plan), app.history.redrive(plan)) for plan in (tenant.planned, tenant.running)],
                 [view for view in app.schedules.list() if view.name == tenant.schedule],
                 app.schedules.history(tenant.schedule),
+                app.batches.list(tenant=tenant.name),
             ]
         )
 

@@ -7,6 +7,7 @@ import json
 import secrets
 import time
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, Self
 
@@ -22,6 +23,7 @@ from redrive.producer.results import Job, Publication
 
 if TYPE_CHECKING:
     from redrive.client.audit import RemoteAudit
+    from redrive.client.batches import RemoteBatch, RemoteBatches
     from redrive.client.bulk import RemoteBulk
     from redrive.client.destinations import RemoteDestinations
     from redrive.client.endpoints import RemoteEndpoints
@@ -175,6 +177,49 @@ class Client:
             Job(item["delivery"], item["created"], item.get("state"), item.get("replaced"))
             for item in response["items"]
         ]
+
+    # Batches
+
+    def batch(
+        self,
+        specs: Iterable[JobSpec],
+        *,
+        on_success: JobSpec | None = None,
+        on_complete: JobSpec | None = None,
+        key: Key | Unique = UNIQUE,
+        tenant: str | None = None,
+        allow_unknown: bool = False,
+    ) -> RemoteBatch:
+        """Create a batch of up to 500 jobs atomically. See :meth:`redrive.Redrive.batch` for the arguments."""
+        from redrive.client.batches import RemoteBatch
+
+        members, callbacks = list(specs), {"on_success": on_success, "on_complete": on_complete}
+        tenant = tenant or next((spec.tenant for spec in (*members, *callbacks.values()) if spec), "default")
+        body = {
+            "jobs": [_encode_member(spec, tenant) for spec in members],
+            **{name: _encode_member(spec, tenant) for name, spec in callbacks.items() if spec is not None},
+            **({} if tenant == "default" else {"tenant": tenant}),
+            "key": _encode_key(key),
+            "allow_unknown": allow_unknown,
+        }
+        response = self._http.post("/batches", body, repeat=True)
+        return RemoteBatch(
+            self._http, _encode_member, response["batch"], response["tenant"], created=response["created"]
+        )
+
+    def get_batch(self, batch_id: str) -> RemoteBatch:
+        """Return the batch with this ``bch_`` ID. Raises :class:`NotFound` if there is none."""
+        from redrive.client.batches import RemoteBatch
+
+        view = self.batches.show(batch_id)
+        return RemoteBatch(self._http, _encode_member, view.id, view.tenant)
+
+    @property
+    def batches(self) -> RemoteBatches:
+        """The interface for listing, inspecting and cancelling batches."""
+        from redrive.client.batches import RemoteBatches
+
+        return RemoteBatches(self._http)
 
     # Operator interfaces
 
@@ -333,6 +378,10 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
         "priority": spec.priority,
     }
     return _without_none({**fields, **_ownership_fields(spec), **timing, "policy": policy}) | {"payload": spec.payload}
+
+
+def _encode_member(spec: JobSpec, tenant: str) -> dict[str, Any]:
+    return _encode_job(replace(spec, tenant=tenant) if spec.tenant == "default" else spec)
 
 
 def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:

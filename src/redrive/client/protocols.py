@@ -48,9 +48,11 @@ if TYPE_CHECKING:
     )
     from redrive.ledger.stats.fairness import FleetStatistics
     from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
+    from redrive.ledger.tables.batches import BatchView
     from redrive.ledger.tables.redrives import RedriveView
     from redrive.ledger.tables.retention import RetentionView
     from redrive.operations.audit_descriptions import AuditChange
+    from redrive.operations.batches import BatchMemberPage
     from redrive.operations.naming import ResolvedScopes
     from redrive.operations.results import JobResult
     from redrive.producer.job_spec import JobSpec
@@ -379,6 +381,16 @@ class FailuresProtocol(Protocol):
     def get(self, failure_id: str, *, tenant: str | None = ...) -> FailureGroup: ...
 
 
+class BatchesProtocol(Protocol):
+    """Batches of jobs."""
+
+    def show(self, batch_id: str) -> BatchView: ...
+    def members(
+        self, batch_id: str, *, state: str | None = ..., after: str | None = ..., limit: int = ...
+    ) -> BatchMemberPage: ...
+    def cancel(self, batch_id: str, *, reason: str, actor: str = ...) -> BatchView: ...
+
+
 class HistoryProtocol(Protocol):
     """Timelines of events, destinations and replays."""
 
@@ -436,6 +448,8 @@ class Backend(Protocol):
     def plans(self) -> PlansProtocol: ...
     @property
     def releases(self) -> ReleasesProtocol: ...
+    @property
+    def batches(self) -> BatchesProtocol: ...
     @property
     def bulk(self) -> BulkProtocol: ...
     @property

@@ -21,6 +21,7 @@ from redrive.console.background_queries import BackgroundQueries
 from redrive.console.metrics import MetricsEndpoint
 from redrive.console.pages import (
     audit,
+    batches,
     bulk,
     correction,
     deliveries,
@@ -65,6 +66,8 @@ PAGES: Final[Mapping[str, Page]] = {
     "/": home.show,
     "/audit": audit.list_entries,
     "/audit.csv": audit.download,
+    "/batches": batches.list_batches,
+    "/batches/{id}": batches.show,
     "/bulk": bulk.choose,
     "/bulk/retry": bulk.preview_retry,
     "/bulk/cancel": bulk.preview_cancel,
@@ -96,6 +99,7 @@ PAGES: Final[Mapping[str, Page]] = {
     "/workers": workers.list_workers,
 }
 ACTIONS: Final[Mapping[str, Action]] = {
+    "/batches/{id}/cancel": Action(batches.cancel, batches.show, "cancel a batch"),
     "/bulk/retry": Action(bulk.retry, bulk.preview_retry, "retry deliveries"),
     "/bulk/cancel": Action(bulk.cancel, bulk.preview_cancel, "cancel deliveries"),
     "/bulk/discard": Action(bulk.discard, bulk.preview_discard, "discard dead letters"),

@@ -19,6 +19,7 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.units import DAY
 from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.batches import purge_batches
 from redrive.ledger.maintenance.deletion import delete_deliveries, delete_events
 from redrive.ledger.maintenance.records import RecordPurge
 from redrive.ledger.maintenance.stacks import purge_stacks
@@ -154,6 +155,9 @@ class _PurgeRun:
             yield from self._purge_schedule_history()
         if self.rules.delivered is not None and not self.has_more:
             yield from self.records.steps()
+        if self.rules.delivered is not None and not (self.has_more or self.dry_run):
+            closed_by, purged_by = self.cutoffs[Disposition.DELIVERED], self._cutoff(self.rules.identity)
+            yield from purge_batches(self.ledger, closed_by, purged_by, self.chunk)
         if self.rules.shortest is not None and not (self.has_more or self.dry_run):
             yield from purge_stacks(self.ledger, self.now)
 

@@ -1,0 +1,100 @@
+"""Routes for creating and extending batches. Each request is atomic."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated, Final
+
+from redrive.api.authorization import Caller, Owner
+from redrive.api.errors import non_idempotent_write
+from redrive.api.requests import field_doc
+from redrive.api.route import ApiRoute
+from redrive.api.routes.work import MAX_BATCH_SIZE, JsonKey, NewJob, _convert_each, _idempotency_key, job_converter
+from redrive.domain.actor import Role
+from redrive.errors import InvalidInput
+from redrive.producer.job_spec import JobSpec
+
+AllowUnknown = Annotated[bool, field_doc("Accept handlers that the server does not define. Such jobs need a `policy`.")]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NewBatch:
+    """A batch of jobs, with callbacks."""
+
+    jobs: Annotated[tuple[NewJob, ...], field_doc("The members.", maxItems=MAX_BATCH_SIZE)]
+    on_success: Annotated[NewJob | None, field_doc("Job to enqueue once when every member has succeeded.")] = None
+    on_complete: Annotated[NewJob | None, field_doc("Job to enqueue once when every member has finished.")] = None
+    key: JsonKey = None
+    unique: Annotated[bool, field_doc("Skip deduplication and always create a new batch.")] = False
+    tenant: Owner
+    allow_unknown: AllowUnknown = False
+
+
+@dataclass(frozen=True, slots=True)
+class CreatedBatch:
+    """The result of creating a batch."""
+
+    batch: str
+    tenant: str
+    created: bool
+
+
+def create_batch(caller: Caller, given: NewBatch) -> CreatedBatch:
+    """Create a batch.
+
+    Repeating a key returns the original batch. If the members or callbacks differ, the API returns 409 and enqueues
+    nothing. The batch has the tenant of its jobs, unless `tenant` names one other than `default`.
+    """
+    to_spec = job_converter(caller.app)
+
+    def to_callback(job: NewJob | None, name: str) -> JobSpec | None:
+        try:
+            return None if job is None else to_spec(job)
+        except InvalidInput as exc:
+            exc.param = f"{name}.{exc.param}"
+            raise
+
+    with non_idempotent_write(repeatable=not given.unique):
+        batch = caller.app.batch(
+            _convert_each(given.jobs, "jobs", to_spec),
+            on_success=to_callback(given.on_success, "on_success"),
+            on_complete=to_callback(given.on_complete, "on_complete"),
+            key=_idempotency_key(given.key, given.unique, "key"),
+            tenant=None if given.tenant == "default" else given.tenant,
+            allow_unknown=given.allow_unknown,
+        )
+    return CreatedBatch(batch.id, batch.tenant, batch.created)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NewMembers:
+    """Jobs to add to a batch."""
+
+    batch: str
+    jobs: Annotated[tuple[NewJob, ...], field_doc("Jobs to add atomically.", maxItems=MAX_BATCH_SIZE)]
+    allow_unknown: AllowUnknown = False
+
+
+@dataclass(frozen=True, slots=True)
+class AddedMembers:
+    """The number of jobs that were not members of the batch already."""
+
+    added: int
+
+
+def add_batch_members(caller: Caller, given: NewMembers) -> AddedMembers:
+    """Add members to a batch.
+
+    If the batch has ended or was cancelled, the API returns 409 and enqueues nothing.
+    """
+    app = caller.app
+    app.batches.members(given.batch, limit=1, actor=caller.actor)  # raises unless the caller may see the batch
+    specs = _convert_each(given.jobs, "jobs", job_converter(app))
+    with non_idempotent_write(repeatable=not any(job.unique for job in given.jobs)):
+        return AddedMembers(app.get_batch(given.batch.strip()).add(specs, allow_unknown=given.allow_unknown))
+
+
+ROUTES: Final = (
+    ApiRoute("POST", "/batches", create_batch, Role.OPERATOR, by_tenants=True),
+    ApiRoute("POST", "/batches/{batch}/members", add_batch_members, Role.OPERATOR, by_tenants=True),
+)

@@ -1,0 +1,44 @@
+"""The output of ``redrive show`` for a batch."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from redrive.cli.output import format_time
+from redrive.cli.session import CliSession
+
+_MAX_DEAD_LETTERS: Final = 10
+
+
+def show_batch(session: CliSession, batch_id: str) -> int:
+    """Print a batch's state, its callbacks and its first dead members."""
+    batches = session.backend().batches
+    view, now = batches.show(batch_id), session.now()
+    if not session.out.is_table:
+        session.out.document(view.as_dict())
+        return 0
+    counts = {name: getattr(view, name) for name in ("succeeded", "waiting", "running", "dead", "cancelled")}
+    breakdown = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
+    can_recover = view.state == "failed" and view.closed_at is None
+    fields = [
+        ("batch", view.id),
+        ("state", view.state + (" (succeeds if its dead letters are replayed)" if can_recover else "")),
+        ("tenant", view.tenant),
+        ("handler", view.handler or "-"),
+        ("key", view.key or "-"),
+        ("members", f"{view.total:,}" + (f": {breakdown}" if breakdown else "")),
+        ("created", format_time(view.created_at, now)),
+        ("completed", "-" if view.completed_at is None else format_time(view.completed_at, now)),
+    ]
+    if view.cancelled_at is not None:
+        fields.append(
+            ("cancelled", f"{format_time(view.cancelled_at, now)} by {view.cancelled_by}: {view.cancel_reason}")
+        )
+    for callback in view.callbacks:
+        job = f"{callback.delivery} ({callback.state or 'deleted'})" if callback.delivery else "not enqueued"
+        fields.append((callback.name, f"{callback.handler}, {job}"))
+    if view.dead:
+        dead_members = batches.members(view.id, state="dead", limit=_MAX_DEAD_LETTERS).items
+        fields += [("dead member", f"{member.delivery} ({member.handler})") for member in dead_members]
+    session.out.print_fields(fields)
+    return 0

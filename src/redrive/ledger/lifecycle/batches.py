@@ -1,0 +1,155 @@
+"""State transitions of batches: settling a batch whose members have finished, and cancelling its members.
+
+Claims and outcomes know nothing of batches. Instead, each open batch watches one member that must change before the
+batch can, so a poll costs one lookup per open batch. A watch is only a hint. Callbacks are decided by :func:`settle`,
+which locks the batch, counts its members in one snapshot, and commits the callback together with the batch's state.
+"""
+
+from __future__ import annotations
+
+import enum
+import json
+import logging
+import secrets
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from redrive.domain import identity
+from redrive.domain.delivery import AcceptResult, Disposition, EnqueueResult
+from redrive.errors import Conflict
+from redrive.ledger.base import EnqueueRequest, Ledger
+from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables.batches import ON_COMPLETE, ON_SUCCESS, PREFIX, count_members, summarize
+from redrive.ledger.tables.stored_request import load_request
+from redrive.ledger.tx import Row, Tx, int_array
+
+_CANCEL_CHUNK: Final = 500
+_log = logging.getLogger("redrive.batches")
+
+
+class Awaits(enum.IntEnum):
+    """The event for which an open batch waits. Stored by number."""
+
+    MEMBER_END = 0
+    REPLAY = 1
+    CANCELLATION = 2
+
+
+def watch(tx: Tx, batch: int, awaits: Awaits, seq: int = 0) -> None:
+    """Set the member that a locked batch watches. Without ``seq``, the next poll examines the batch."""
+    tx.run(sql("batch_watch_set"), (batch, int(awaits), seq))
+
+
+def advance(ledger: Ledger, batch: int, awaits: Awaits) -> bool:
+    """Watch another member of a batch, or settle the batch. Return False if a lock prevented that. Blocks."""
+    if awaits is Awaits.CANCELLATION and not _cancel_members(ledger, batch):
+        return False
+    if unfinished := ledger.read_sync(partial(_read, "batch_last_unfinished", (batch,))):
+        ledger.transact_sync(lambda tx, now: tx.run(sql("batch_watch_move"), (batch, unfinished[0][0])), "batch")
+        return True
+
+    def operation(tx: Tx, now: int) -> bool:
+        prefer_index_scans(tx)
+        return settle(ledger, tx, now, batch)
+
+    return ledger.transact_sync(operation, "enqueue")
+
+
+def settle(ledger: Ledger, tx: Tx, now: int, batch: int) -> bool:
+    """Enqueue the callbacks that are due if all members have finished. Return False if the batch is locked."""
+    locked = tx.rows(sql("batch_try_lock"), (batch,))
+    if not locked:
+        return False
+    raw_id, completed_at, cancelled_at, closed_at = locked[0]
+    if closed_at is not None:
+        return True
+    # This statement starts after the lock was granted, so it sees every member that was added.
+    waiting, running, _, dead, cancelled = counts = summarize(count_members(tx, batch))
+    if waiting or running:
+        return True
+    if dead and tx.run(sql("batch_credit_late_successes"), (batch,)):
+        waiting, running, _, dead, cancelled = counts = summarize(count_members(tx, batch))
+        if waiting or running:  # a replay has started meanwhile
+            return True
+    batch_id = identity.to_text(PREFIX, bytes(raw_id))
+    can_succeed = cancelled_at is None and not cancelled
+    has_succeeded = can_succeed and not dead
+    if has_succeeded:
+        _enqueue_callback(ledger, tx, now, batch, batch_id, ON_SUCCESS)
+    if completed_at is None:
+        _enqueue_callback(ledger, tx, now, batch, batch_id, ON_COMPLETE)
+    if can_succeed and dead:
+        # There is no row if a replay has started since the count. The next poll then examines the batch again.
+        seq, is_final = next(iter(tx.rows(sql("batch_dead_member"), (batch,))), (0, False))
+        if not is_final:
+            watch(tx, batch, Awaits.REPLAY, seq)
+            tx.run(sql("batch_settle"), (batch, now, None, None, None))
+            return True
+    tx.run(sql("batch_settle"), (batch, now, now if has_succeeded else None, now, json.dumps(counts)))
+    tx.run(sql("batch_callbacks_drop"), (batch,))
+    tx.run(sql("batch_watch_delete"), (batch,))
+    return True
+
+
+def _enqueue_callback(ledger: Ledger, tx: Tx, now: int, batch: int, batch_id: str, name: str) -> None:
+    """Enqueue a callback if the batch has it, ignoring queue depth limits."""
+    for (text,) in tx.rows(sql("batch_callback_request"), (batch, name)):
+        request = replace(load_request(text), path=ENGINES_PATH)
+        result = _try_enqueue(ledger, tx, now, request)
+        if result is None:
+            _log.warning("%s: another job has the key of %s, so the callback gets a new key", batch_id, name)
+            (item,), key = request.items, (batch_id, name, secrets.token_hex(4))
+            delivery_id = identity.delivery_id(item.handler, item.tenant, key)
+            item = item._replace(delivery_id=delivery_id, key_text=identity.key_text(key), merge=None)
+            (result,) = ledger.submit_own(tx, now, replace(request, items=[item]))
+        tx.run(sql("batch_callback_enqueued"), (batch, name, now, result.seq, result.delivery_id))
+
+
+def _try_enqueue(ledger: Ledger, tx: Tx, now: int, request: EnqueueRequest) -> EnqueueResult | None:
+    """Enqueue one job, or return None if its key is in use with another payload."""
+    try:
+        (result,) = ledger.submit_own(tx, now, request)
+    except Conflict:
+        return None
+    return None if result.decided is AcceptResult.CONFLICT else result
+
+
+def _cancel_members(ledger: Ledger, batch: int) -> bool:
+    """Cancel the members of a cancelled batch in short transactions. Return False if some were locked."""
+    after: int | None = 0
+    while after is not None:
+        after = ledger.transact_sync(partial(_cancel_chunk, batch, after))
+
+    def finish(tx: Tx, now: int) -> bool:
+        if _read("batch_cancellable", (batch, 0, 1), tx):
+            return False
+        tx.run(sql("batch_watch_cancelled"), (batch,))
+        return True
+
+    return ledger.transact_sync(finish, "batch")
+
+
+def _cancel_chunk(batch: int, after: int, tx: Tx, now: int) -> int | None:
+    """Cancel the next members after a position. Return the last one's position, or None if there are no more."""
+    cancellation = tx.rows(sql("batch_cancellation"), (batch,))
+    members = _read("batch_cancellable", (batch, after, _CANCEL_CHUNK), tx) if cancellation else []
+    if not members:
+        return None
+    states = tx.rows(sql("batch_states_lock"), (int_array(tx, (seq for _, seq in members)),))
+    waiting = [row for row in states if row[1] == Disposition.WAITING]
+    running = [row for row in states if row[1] == Disposition.LEASED and not row[4]]
+    for rows, statement, kind in (
+        (waiting, "cancel_waiting", "cancelled"),
+        (running, "cancel_request", "cancel_requested"),
+    ):
+        tx.many(sql(statement), [row[:1] for row in rows])
+        entries = [(seq, now, kind, generation, fence, None, *cancellation[0]) for seq, _, generation, fence, _ in rows]
+        tx.many(sql("transition_insert"), entries)
+    return int(members[-1][0])
+
+
+def _read(statement: str, params: tuple[int, ...], tx: Tx) -> list[Row]:
+    prefer_index_scans(tx)
+    return tx.rows(sql(statement), params)

@@ -1,0 +1,320 @@
+"""The jobs of one call that creates or extends a batch, from their validation to their insertion.
+
+Jobs are validated in chunks and spooled to a temporary file before the transaction begins. Memory use is therefore
+flat, the caller's iterator never runs while redrive holds a lock, and a transaction can be repeated after a failover.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+import pickle
+import secrets
+import tempfile
+import time
+from collections import Counter
+from collections.abc import AsyncIterable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import islice
+from typing import Any, Final, Self
+from weakref import WeakKeyDictionary
+
+from redrive import tracing
+from redrive.domain import identity
+from redrive.domain.delivery import AcceptResult, EnqueueResult, MatchedJob
+from redrive.domain.identity import UNIQUE, Key, Unique
+from redrive.domain.payload import canonical_json
+from redrive.domain.policy import Policy
+from redrive.domain.values import check_label
+from redrive.errors import Conflict, InvalidInput
+from redrive.ledger import opening
+from redrive.ledger.base import EnqueueRequest
+from redrive.ledger.lifecycle.batches import Awaits, settle, watch
+from redrive.ledger.limits.admission import queue_full_error
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import batches
+from redrive.ledger.tables.stored_request import dump_request
+from redrive.ledger.tx import Operation, Tx, int_array
+from redrive.process.dry_run import current_dry_run
+from redrive.process.running_job import running_job
+from redrive.producer.job_spec import JobSpec
+from redrive.producer.producer import MIB, Producer
+from redrive.producer.results import created_jobs, to_jobs
+
+CHUNK_SIZE: Final = 1000
+_DEFAULT_TENANT: Final = "default"
+_ADDED_BY_ATTEMPT: Final[WeakKeyDictionary[Any, Counter[bytes]]] = WeakKeyDictionary()
+"""For each running attempt's context, how many times it has added each keyless job to a batch."""
+
+
+class BatchDraft:
+    """A context manager that collects jobs and then stores them atomically.
+
+    ``batch_id`` is the existing batch to extend, if any. If ``tenant`` is None, the first job determines it.
+    """
+
+    def __init__(
+        self, producer: Producer, tenant: str | None, allow_unknown: bool, connection: Any, batch_id: str = ""
+    ) -> None:
+        self.tenant = None if tenant is None else check_label(tenant, "tenant")
+        self.batch_id = batch_id
+        self._producer = producer
+        self._ledger = producer.ledger
+        self._allow_unknown = allow_unknown
+        self._connection = connection
+        self._spool = tempfile.SpooledTemporaryFile(MIB)  # noqa: SIM115 - closed by __exit__
+        self._chunk_count = 0
+        self._first_handler: str | None = None
+        self._callbacks: dict[str, EnqueueRequest] = {}
+        self._policies: dict[int, Policy] = {}
+        self._digest = hashlib.sha256()
+        self._adding_job = running_job() if batch_id else None
+        self._keyless_counts: Counter[bytes] = Counter()
+        self._traced: list[tuple[str, EnqueueResult]] = []
+        self._started_ns = time.time_ns()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        self._spool.close()
+
+    # Validation.
+
+    def collect(self, specs: Iterable[JobSpec]) -> None:
+        """Validate and spool members."""
+        remaining = _iterate(specs)
+        while chunk := list(islice(remaining, CHUNK_SIZE)):
+            self._spool_chunk(chunk)
+
+    async def collect_async(self, specs: Iterable[JobSpec] | AsyncIterable[JobSpec]) -> None:
+        """Validate and spool members, yielding to the event loop after each chunk."""
+        if not isinstance(specs, AsyncIterable):
+            remaining = _iterate(specs)
+            while chunk := list(islice(remaining, CHUNK_SIZE)):
+                self._spool_chunk(chunk)
+                await asyncio.sleep(0)
+            return
+        chunk = []
+        async for spec in specs:
+            chunk.append(spec)
+            if len(chunk) == CHUNK_SIZE:
+                self.collect(chunk)
+                chunk = []
+                await asyncio.sleep(0)
+        self.collect(chunk)
+
+    def set_callbacks(self, **callbacks: JobSpec | None) -> None:
+        """Validate the callbacks, which fixes their payloads, retry policies and other options."""
+        for name, spec in callbacks.items():
+            if spec is not None:
+                self._digest.update(f"\0{name}".encode())
+                self._callbacks[name] = self._prepare([spec], name)
+
+    def _spool_chunk(self, specs: list[JobSpec]) -> None:
+        request = self._prepare(specs, "specs")
+        self._first_handler = self._first_handler or request.items[0].handler
+        pickle.dump(request, self._spool, pickle.HIGHEST_PROTOCOL)
+        self._chunk_count += 1
+
+    def _prepare(self, specs: list[JobSpec], param: str) -> EnqueueRequest:
+        """Build a request as an ordinary enqueue does, including the enqueue middleware."""
+        for spec in specs:
+            if not isinstance(spec, JobSpec):
+                message = f"{param} takes JobSpec objects, not a {type(spec).__name__}"
+                raise InvalidInput(message, param=param, hint="describe a task's job with task.spec(...)")
+        specs = [self._inherit_tenant(spec) for spec in specs]
+        with self._producer._enqueue_middleware(specs) as chain:
+            self.tenant = self.tenant or specs[0].tenant
+            specs = [self._stabilize_key(self._inherit_tenant(spec)) for spec in specs]
+            if (other := next((spec.tenant for spec in specs if spec.tenant != self.tenant), None)) is not None:
+                raise InvalidInput(
+                    f"the batch belongs to tenant {self.tenant!r}, but a job in {param} belongs to {other!r}",
+                    param="tenant",
+                    hint="nothing was enqueued; create one batch for each tenant",
+                )
+            request = self._producer._job_request(specs, self._allow_unknown, self._connection)
+            chain.result = created_jobs(request.items) if self._producer.hooks.registered.enqueue else []
+        self._digest.update(b"".join([item.handler.encode() + item.payload_hash for item in request.items]))
+        policies = {id(item.policy): item.policy for item in request.items}  # hashing a policy is slow
+        self._policies.update((policy.version, policy) for policy in policies.values())
+        return request
+
+    def _inherit_tenant(self, spec: JobSpec) -> JobSpec:
+        inherits = spec.tenant == _DEFAULT_TENANT and self.tenant not in (None, _DEFAULT_TENANT)
+        return replace(spec, tenant=str(self.tenant)) if inherits else spec
+
+    def _stabilize_key(self, spec: JobSpec) -> JobSpec:
+        """Give a keyless job that a running job adds a key that is the same in each attempt, whatever the order."""
+        if self._adding_job is None or spec.key is not UNIQUE or spec.if_pending or spec.debounce is not None:
+            return spec
+        origin = (self.batch_id, self._adding_job.delivery_id, spec.handler, spec.destination, spec.scope)
+        content = identity.derive_id("member", *origin, canonical_json(spec.payload))
+        self._keyless_counts[content] += 1
+        earlier_count = _ADDED_BY_ATTEMPT.get(self._adding_job, Counter())[content]
+        return replace(spec, key=(content.hex(), earlier_count + self._keyless_counts[content]))
+
+    # Writing.
+
+    def create(self, key: Key | Unique) -> Operation[int]:
+        """Return the operation that stores a new batch. It returns 1, or 0 if the batch already exists."""
+        tenant = self.tenant = self.tenant or _DEFAULT_TENANT
+        is_keyless = key is UNIQUE
+        raw_id = (
+            secrets.token_bytes(16) if key is UNIQUE else identity.derive_id("batch", tenant, identity.encode_key(key))
+        )
+        key_text = None if is_keyless else identity.key_text(key)  # type: ignore[arg-type]
+        self.batch_id, digest = identity.to_text(batches.PREFIX, raw_id), self._digest.digest()
+
+        def operation(tx: Tx, now: int) -> int:
+            inserted = tx.rows(sql("batch_insert"), (raw_id, tenant, key_text, self._first_handler, digest, now))
+            if not inserted:
+                if bytes(batches.get_batch(tx, self.batch_id).digest) != digest:
+                    raise Conflict(
+                        f"batch key {key_text!r} was already used with different members or callbacks",
+                        param="key",
+                        hint="nothing was enqueued; use a new key for a changed batch",
+                    )
+                return 0
+            (batch,) = inserted[0]
+            for name, request in self._callbacks.items():
+                tx.run(sql("batch_callback_insert"), (batch, name, request.items[0].handler, dump_request(request)))
+            _, newest_seq = self._insert_members(tx, now, batch)
+            watch(tx, batch, Awaits.MEMBER_END, newest_seq)
+            if not newest_seq:  # the batch is empty, or all of its members existed and may have finished
+                settle(self._ledger, tx, now, batch)
+            return 1
+
+        return operation
+
+    def extend(self, tx: Tx, now: int) -> int:
+        """Add the jobs to the existing batch, and return the number that were not members yet."""
+        rows = tx.rows(sql("batch_share"), (identity.from_text(batches.PREFIX, self.batch_id),))
+        if not rows:
+            raise batches.not_found_error(self.batch_id)
+        batch, closed_at, cancelled_at = rows[0]
+        if closed_at is not None or cancelled_at is not None:
+            raise Conflict(
+                f"batch {self.batch_id} {'has ended' if cancelled_at is None else 'was cancelled'}",
+                param="batch",
+                hint="nothing was enqueued; add members from a running member, or create a new batch",
+            )
+        return self._insert_members(tx, now, batch)[0]
+
+    def commit(self, operation: Operation[int]) -> int:
+        """Run :meth:`create`'s operation or :meth:`extend`, in the caller's transaction if there is one."""
+        with self._producer.rejections:
+            self._store_policies()
+            if self._connection is None:
+                return self._finish(self._ledger.transact_sync(operation, "enqueue"))
+            return self._finish(self._ledger.run_in(self._connection, self._in_savepoint(operation)))
+
+    async def commit_async(self, operation: Operation[int]) -> int:
+        """Run :meth:`commit` without blocking the event loop."""
+        if self._connection is None:  # waiting for a lock must not occupy the ledger threads that a worker needs
+            return await asyncio.to_thread(self.commit, operation)
+        with self._producer.rejections:
+            await asyncio.to_thread(self._store_policies)
+            return self._finish(await self._ledger.run_in_async(self._connection, self._in_savepoint(operation)))
+
+    def _store_policies(self) -> None:
+        """Commit new retry policies first. On PostgreSQL, an uncommitted one would block other producers."""
+        if opening.is_postgres(self._producer.url) and current_dry_run() is None:
+            rows = [(version, policy.spec()) for version, policy in sorted(self._policies.items())]
+            self._ledger.transact_sync(lambda tx, now: tx.many(sql("policy_insert"), rows), "policy")
+
+    def _in_savepoint(self, operation: Operation[int]) -> Operation[int]:
+        """Wrap an operation for the caller's transaction, which stays usable after an error and wakes the workers."""
+
+        def run(tx: Tx, now: int) -> int:
+            with tx.savepoint():
+                result = operation(tx, now)
+            if tx.dialect == "postgres":
+                from redrive.ledger.postgres.connect import PostgresUrl
+
+                if PostgresUrl.parse(self._producer.url).notify:
+                    tx.rows(sql("batch_notify"))
+            return result
+
+        return run
+
+    def _finish(self, result: int) -> int:
+        if self._keyless_counts:
+            _ADDED_BY_ATTEMPT.setdefault(self._adding_job, Counter()).update(self._keyless_counts)
+        if tracing.active is not None and self._traced:
+            tracing.active.accepted(self._traced, self._started_ns)
+        return result
+
+    def _requests(self) -> Iterator[EnqueueRequest]:
+        self._spool.seek(0)
+        for _ in range(self._chunk_count):
+            yield pickle.load(self._spool)  # noqa: S301 - this object wrote the file, which has no name
+
+    def _insert_members(self, tx: Tx, now: int, batch: int) -> tuple[int, int]:
+        """Enqueue the jobs as members. Return the number of new members, and the last new job's seq or 0."""
+        added_count = newest_seq = 0
+        enqueued: Counter[tuple[str, str]] = Counter()
+        self._traced.clear()
+        for request in self._requests():
+            results = self._ledger.submit_own(tx, now, request)
+            pairs = list(zip(request.items, results, strict=True))
+            created = [(item, result) for item, result in pairs if result.decided is AcceptResult.CREATED]
+            if len(created) < len(pairs):
+                _check_total_depth(results, enqueued)
+                to_jobs(request.items, results)  # raises for a conflict or a full queue
+                pairs = [pair for pair, keep in zip(pairs, _check_existing(tx, batch, results), strict=True) if keep]
+            members = [(item.handler, result) for item, result in pairs]
+            added_count += _insert_rows(tx, batch, members)
+            replaced = [
+                (batch, result.replaced) for result in results if isinstance(result, MatchedJob) and result.replaced
+            ]
+            added_count -= tx.many(sql("batch_member_replaced"), replaced) if replaced else 0
+            newest_seq = max([newest_seq, *(result.seq for _, result in created)])
+            for kind in ("tenant", "handler", "destination"):
+                enqueued.update((kind, getattr(item, kind)) for item, _ in created)
+            if tracing.active is not None:
+                self._traced += members
+        return added_count, newest_seq
+
+
+def _iterate(specs: Iterable[JobSpec]) -> Iterator[JobSpec]:
+    if not isinstance(specs, Iterable):
+        raise InvalidInput(f"specs must be an iterable of JobSpec objects, not a {type(specs).__name__}", param="specs")
+    return iter(specs)
+
+
+def _check_total_depth(results: Sequence[EnqueueResult], enqueued: Counter[tuple[str, str]]) -> None:
+    """Raise an error without a retry time if this chunk and the earlier ones alone exceed a queue depth limit."""
+    if (refusal := results[0].refusal) is not None:
+        earlier_count = enqueued[refusal.gate.kind.label, refusal.gate.name]
+        if (needed := earlier_count + refusal.needed) > refusal.ceiling:
+            waiting = max(0, refusal.waiting - earlier_count)
+            raise queue_full_error(refusal._replace(waiting=waiting, needed=needed, room_us=None), "enqueued")
+
+
+def _check_existing(tx: Tx, batch: int, results: Sequence[EnqueueResult]) -> list[bool]:
+    """Lock the jobs against retention, and return whether each still exists.
+
+    Raises :class:`Conflict` if a job that is not yet a member has been deleted, because its outcome is unknown.
+    """
+    seqs = int_array(tx, (result.seq for result in results))
+    existing = {seq for (seq,) in tx.rows(sql("batch_deliveries_keep"), (seqs,))}
+    for result in results:
+        if result.seq not in existing and tx.rows(sql("batch_member_find"), (batch, result.delivery_id))[0][0] is None:
+            raise Conflict(
+                f"job {identity.to_text('dlv', result.delivery_id)} has the same key as a member, "
+                "but ledger retention has deleted its outcome",
+                param="key",
+                hint="nothing was enqueued; give the member a new key, or leave it out",
+            )
+    return [result.seq in existing for result in results]
+
+
+def _insert_rows(tx: Tx, batch: int, members: Sequence[tuple[str, EnqueueResult]]) -> int:
+    if tx.dialect == "sqlite":
+        rows = [(batch, result.seq, result.delivery_id, handler) for handler, result in members]
+        return tx.many(sql("batch_member_insert"), rows)
+    seqs, ids = int_array(tx, (result.seq for _, result in members)), [result.delivery_id for _, result in members]
+    handlers = json.dumps([handler for handler, _ in members])
+    return tx.run(sql("batch_members_insert"), (batch, seqs, b"".join(ids), handlers))
