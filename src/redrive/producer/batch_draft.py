@@ -120,9 +120,9 @@ class BatchDraft:
 
     def _prepare(self, specs: list[JobSpec], param: str) -> EnqueueRequest:
         """Build a request as an ordinary enqueue does, including the enqueue middleware."""
-        for spec in specs:
-            if not isinstance(spec, JobSpec):
-                message = f"{param} takes JobSpec objects, not a {type(spec).__name__}"
+        for kind in set(map(type, specs)):
+            if not issubclass(kind, JobSpec):
+                message = f"{param} takes JobSpec objects, not a {kind.__name__}"
                 raise InvalidInput(message, param=param, hint="describe a task's job with task.spec(...)")
         specs = [self._inherit_tenant(spec) for spec in specs]
         with self._producer._enqueue_middleware(specs) as chain:
