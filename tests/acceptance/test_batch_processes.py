@@ -177,7 +177,7 @@ def test_open_batch_continues_on_a_copied_ledger(tmp_path, database):
     with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
         app.init()
         create(app, "import", [1, "parent"])
-    ok("ledger", "copy", "--to", database, "--ledger", app.url, "--yes")
+    ok("ledger", "copy", "--to", database, "--ledger", app.url)
     drain(database, tmp_path)
     results = [1, "parent", "first", "second"]
     assert callback_runs(tmp_path) == [["import", handler, 0, results] for handler in ("complete", "success")]
