@@ -2,7 +2,8 @@
 
 Each measurement has a new ledger, a producer process and a worker process. The batch's drain ends when its callback
 has run, so it includes the polling delay. Rates are medians of alternating runs. Memory counts as flat if the peak of
-the producer and of the worker is at most 1.25 times their peak for a batch of a fifth of the size.
+the producer and of the worker is at most 1.25 times their peak for a batch of a fifth of the size, apart from the
+size of SQLite's page cache, which is bounded but not yet full in the smaller run.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from pathlib import Path
 from common import ledger_url, run_on_uvloop
 
 from redrive import Context, JobSpec, Redrive, WorkerSettings
+from redrive.ledger.sqlite.connect import CACHE_KIB
 
 COUNT = 100_000
 MIN_RATIO = 0.7
@@ -98,10 +100,13 @@ def compare(database: str, count: int, runs: int, folder: Path) -> bool:
     )
     ratio = batch["work_rate"] / plain["work_rate"]
     growth = max(batch[name] / small[name] for name in ("enqueue_mb", "work_mb"))
+    cache_mb = CACHE_KIB / 1024 if database == "sqlite" else 0
+    is_flat = all(batch[name] <= MAX_GROWTH * small[name] + cache_mb for name in ("enqueue_mb", "work_mb"))
     for name, figures in (("plain", plain), ("batch", batch), ("batch/5", small)):
         print(f"{database:9}{name:8}" + "".join(f"  {key} {value:9,.0f}" for key, value in figures.items()))
-    print(f"{database:9}drain {ratio:.2f}x (at least {MIN_RATIO}), memory {growth:.2f}x (at most {MAX_GROWTH})")
-    return ratio >= MIN_RATIO and growth <= MAX_GROWTH
+    print(f"{database:9}drain {ratio:.2f}x (at least {MIN_RATIO}), memory {growth:.2f}x", end=" ")
+    print(f"(at most {MAX_GROWTH}x plus {cache_mb:.0f} MB of page cache)")
+    return ratio >= MIN_RATIO and is_flat
 
 
 def main() -> int:

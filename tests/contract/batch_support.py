@@ -37,7 +37,7 @@ def replay(rig: ConsoleRig, *deliveries: str) -> None:
     """Make dead letters wait again."""
     selection = Selection(deliveries=deliveries, doubts_settled=True)
     plan = rig.app.plans.create(selection, reason="fixed", pacing=Pacing(canary=0))
-    rig.app.releases.start(plan.id)
+    rig.app.releases.start(plan.id, attended=True)
     for _ in deliveries:
         rig.desk.pass_time(SECOND)
         rig.app.releases.step(plan.id)
