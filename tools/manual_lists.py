@@ -33,6 +33,8 @@ EXTRAS = {
 
 AUDIT_DETAILS = {
     "access.refused": "The denied action | The reason",
+    "batch.cancelled": "Batch ID | Old and new state",
+    "batch.results_viewed": "Batch ID |",
     "clock.repaired": "`clock` | Ledger time in microseconds",
     "dead.confirmed dead.corrected dead.discarded": "Delivery ID or `dead letters` | The deliveries or replacement",
     "dead.discard_approved": "Digest of the dead letters | The selection and count",

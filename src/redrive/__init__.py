@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from redrive.producer.job_spec import JobSpec
     from redrive.producer.results import Job, Publication
     from redrive.runtime.backlog import BurstResult
+    from redrive.tasks.batch import Batch
     from redrive.tasks.job import TaskJob
     from redrive.tasks.task import Task
     from redrive.webhooks.destinations import Destination
@@ -83,6 +84,7 @@ _EXPORTS_BY_MODULE = {
     " QuotaExceeded RateLimited JobCancelled JobFailed ResultError ResultTimeout ResultUnavailable",
     "redrive.ledger.tables.retention": "RetentionRules",
     "redrive.producer.results": "Job Publication",
+    "redrive.tasks.batch": "Batch",
     "redrive.tasks.job": "TaskJob",
     "redrive.tasks.task": "Task",
     "redrive.webhooks.destinations": "Destination",
@@ -102,6 +104,7 @@ _MODULE_BY_EXPORT = {name: module for module, names in _EXPORTS_BY_MODULE.items(
 __all__ = [
     "UNIQUE",
     "AddressPolicy",
+    "Batch",
     "BreakerRules",
     "BurstResult",
     "ConfigError",

@@ -21,6 +21,7 @@ JOBS = {
     "cleaning up pauses and limits",
     "checking disabled destinations",
     "reconciling held deliveries",
+    "enqueuing batch callbacks",
     "running replays",
     "counting failures",
     "retention",

@@ -31,6 +31,7 @@ from redrive.domain.values import duration_us
 from redrive.insight.failures.service import Failures
 from redrive.insight.why import Insight
 from redrive.operations.audit import Audit
+from redrive.operations.batches import Batches
 from redrive.operations.history import History
 from redrive.operations.limits import Limits
 from redrive.operations.naming import Naming
@@ -46,6 +47,7 @@ from redrive.webhooks.destinations import Destinations
 
 SERVICES: Final[Mapping[str, type]] = {
     "audit": Audit,
+    "batches": Batches,
     "bulk": Bulk,
     "destinations": Destinations,
     "failures": Failures,

@@ -9,6 +9,7 @@ from redrive.api.derived import derived_routes
 from redrive.api.endpoints import endpoint_routes
 from redrive.api.route import ApiRoute as ApiRoute
 from redrive.api.routes import (
+    batches,
     bulk,
     dead_letters,
     deliveries,
@@ -31,6 +32,7 @@ def routes() -> tuple[ApiRoute, ...]:
     """Return the hand-written routes, followed by those derived from service methods."""
     modules = (
         work,
+        batches,
         deliveries,
         bulk,
         dead_letters,

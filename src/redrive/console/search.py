@@ -21,7 +21,7 @@ from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL, PARAMETERS, De
 
 TEXT_PARAM: Final = "q"
 """The query parameter for the words of a search that are not filters."""
-ID_PAGES: Final = {"dlv": "deliveries", "rdr": "redrives", "dst": "destinations"}
+ID_PAGES: Final = {"dlv": "deliveries", "rdr": "redrives", "dst": "destinations", "bch": "batches"}
 """The page for each kind of ID. An event has no page of its own, so its deliveries are listed."""
 _WORD_PATTERNS: Final = {
     "error": re.compile(r"[A-Z]\w*(Error|Exception)"),

@@ -248,9 +248,9 @@ def from_text(prefix: str, text: str) -> bytes:
 
 
 def is_id(text: str) -> bool:
-    """Return whether text has the form of a delivery, destination, event or replay ID."""
+    """Return whether text has the form of a batch, delivery, destination, event or replay ID."""
     prefix, _, tail = text.partition("_")
-    return prefix in ("dlv", "dst", "evt", "rdr") and len(tail) == 26 and all(char in _DECODE for char in tail)
+    return prefix in ("bch", "dlv", "dst", "evt", "rdr") and len(tail) == 26 and all(char in _DECODE for char in tail)
 
 
 @lru_cache(maxsize=4096, typed=True)

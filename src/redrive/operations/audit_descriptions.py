@@ -15,6 +15,8 @@ REFUSED: Final = "access.refused"
 """Audit action for a denied request. The entry's target is the attempted action."""
 _TEMPLATES: Final = {
     REFUSED: "was refused: {}",
+    "batch.cancelled": "cancelled batch {}",
+    "batch.results_viewed": "viewed the results of batch {}",
     "destination.add": "added {}",
     "destination.change": "changed {}",
     "destination.enable": "enabled {}",

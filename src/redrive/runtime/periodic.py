@@ -13,6 +13,7 @@ from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.statements import sql
+from redrive.runtime.batch_watcher import watching_batches
 from redrive.webhooks.disabling import AutoDisabler
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import MaintenanceTask, in_thread
@@ -64,6 +65,7 @@ def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTa
             in_thread(partial(_check_destinations, app, disabling)),
         ),
         MaintenanceTask("reconciling held deliveries", RECONCILE_INTERVAL_S, in_thread(app.destinations.reconcile)),
+        watching_batches(app),
         MaintenanceTask("running replays", REPLAY_INTERVAL_S, in_thread(partial(_advance_replays, app))),
         MaintenanceTask("counting failures", FAILURES_INTERVAL_S, in_thread(partial(_count_failures, app))),
     ]

@@ -35,6 +35,7 @@ from redrive.queues.url import DATABASE
 from redrive.runtime import isolation, open_files
 from redrive.runtime.backlog import BurstResult as BurstResult  # re-exported for compatibility with 0.3.0
 from redrive.runtime.backlog import build_burst_result, count_throttled
+from redrive.runtime.batch_watcher import finishing_batches
 from redrive.runtime.consuming import Consumers
 from redrive.runtime.gc_tuning import reduce_gc_frequency
 from redrive.runtime.hook_runner import HookRunner
@@ -289,6 +290,7 @@ async def _work(
         )
         has_more_work = finishing_sweeps(app, has_more_work) if parent_fd is None else has_more_work
         if parent_fd is None:
+            has_more_work = finishing_batches(app, has_more_work)
             has_more_work = finishing_endpoints(app, auto_disabler, lambda: worker.report(), has_more_work)
         has_more_work = partial(hooks.has_more, has_more_work)
         consumers = Consumers(

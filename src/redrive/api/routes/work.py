@@ -16,6 +16,7 @@ from redrive.api.errors import non_idempotent_write
 from redrive.api.requests import FieldFormat, field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import ApiRoute
+from redrive.app import Redrive
 from redrive.domain.actor import Role
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import UNIQUE, Key, Unique
@@ -245,13 +246,8 @@ class EnqueuedJob:
     replaced: str | None = None
 
 
-async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJob]:
-    """Enqueue jobs.
-
-    Enqueuing is idempotent: repeating a key returns the original delivery. If the payload differs, the API returns 409
-    and enqueues nothing.
-    """
-    app = caller.app
+def job_converter(app: Redrive) -> Callable[[NewJob], JobSpec]:
+    """Return the function that converts a job in a request to a :class:`JobSpec`."""
 
     def to_spec(job: NewJob) -> JobSpec:
         if job.handler in SWEEPS:
@@ -271,7 +267,17 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
             job.max_wait,
         )
 
-    jobs = _convert_each(given.jobs, "jobs", to_spec)
+    return to_spec
+
+
+async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJob]:
+    """Enqueue jobs.
+
+    Enqueuing is idempotent: repeating a key returns the original delivery. If the payload differs, the API returns 409
+    and enqueues nothing.
+    """
+    app = caller.app
+    jobs = _convert_each(given.jobs, "jobs", job_converter(app))
     try:
         with non_idempotent_write(repeatable=not any(job.unique for job in given.jobs)):
             results = await app.enqueue_many_async(jobs, allow_unknown=given.allow_unknown)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from redrive.cli.batch_output import show_batch
 from redrive.cli.command import command
 from redrive.cli.commands import delivery, destination, failures, plan, sweep, token
 from redrive.cli.commands.timeline import timeline
@@ -26,7 +27,7 @@ _MAX_SEARCHED: Final = 10_000
 Subject = Annotated[
     str,
     typer.Argument(
-        help="ID (dlv_, evt_, rdr_, dst_, flr_, att_, gen_ or tok_...), sweep ID or destination name",
+        help="ID (dlv_, evt_, bch_, rdr_, dst_, flr_, att_, gen_ or tok_...), sweep ID or destination name",
         metavar="ID",
         autocompletion=complete_destination,
     ),
@@ -48,7 +49,7 @@ def show(
     payload: Payload = False,
     result: Result = False,
 ) -> int | None:
-    """Show a delivery, event, replay, destination or sweep, with its history.
+    """Show a delivery, event, batch, replay, destination or sweep, with its history.
 
     The ID of an attempt (att_) or a generation (gen_) shows its delivery, if that is among the newest 10,000. JSON
     output has the current state, or the history with --timeline. An event has only a history.
@@ -58,7 +59,8 @@ def show(
     subject = subject.strip()
     if only_timeline and (payload or result):
         raise InvalidInput("--timeline cannot be combined with --payload or --result", param="timeline")
-    prefix = subject[:3] if is_id(subject) or subject.startswith(("dlv_", "evt_", "rdr_", "tok_", "flr_")) else None
+    prefixes = ("dlv_", "evt_", "bch_", "rdr_", "tok_", "flr_")
+    prefix = subject[:3] if is_id(subject) or subject.startswith(prefixes) else None
     if subject.startswith(("att_", "gen_")) and len(subject) == len("att_") + 26:
         subject, prefix = _find_delivery(session, subject), "dlv"
     if payload or result:
@@ -66,10 +68,12 @@ def show(
             flag = "payload" if payload else "result"
             raise InvalidInput(f"--{flag} requires a delivery ID (dlv_...)", param=flag)
         return delivery.show(session, subject, payload, result)
-    if prefix in ("tok", "flr") or ":" in subject:
+    if prefix in ("tok", "flr", "bch") or ":" in subject:
         if only_timeline:
             hint = "for its changes, run: redrive ledger audit list --text ID"
             raise InvalidInput("this ID has no timeline", param="timeline", hint=hint)
+        if prefix == "bch":
+            return show_batch(session, subject)
         if prefix == "flr":
             return failures.failures(session, subject)
         return _show_token(session, subject) if prefix == "tok" else sweep.show(session, subject)

@@ -106,6 +106,7 @@ def show(visit: UserContext) -> Response:
         erasure=next((entry for entry in entries if entry.kind == "payload_erased"), None),
         has_result=operations.has_result(view.id),
         progress=operations.progress(view.id),
+        batches=() if view.event_type else visit.app.batches.of_delivery(view.id),
         attempts=attempts,
         badges=badges,
         attempt_series=_attempt_series(attempts, badges),

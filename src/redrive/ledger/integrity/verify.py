@@ -41,6 +41,7 @@ The other rules are:
 - *dead_letter*: each failed generation has one matching dead letter. A withdrawn generation has none.
 - *clock*: no timestamp is in the future, unless an audited :func:`~redrive.ledger.integrity.clock_repair.repair_clock`
   explains it.
+- *batch*: each batch's state and callbacks agree with its members, and workers will examine every open batch.
 - *receiver_duplicate*: each destination's counter equals the number of its flagged attempts.
 - *lease*, *repeat*, *event*, *policy*: these rows are complete and consistent.
 - *payload*, *audit*: payloads match their hashes, and the audit hash chain is intact.
@@ -60,6 +61,7 @@ from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.integrity import audit_chain
+from redrive.ledger.integrity.batches import batch_problems
 from redrive.ledger.integrity.clock_repair import ClockRepair as ClockRepair
 from redrive.ledger.integrity.clock_repair import repair_clock as repair_clock
 from redrive.ledger.integrity.fold import ConsistencyRules
@@ -197,6 +199,8 @@ def verify(
     _check_duplicate_counters(
         {} if tombstones else duplicates_before, flagged_duplicates, ledger.read_sync(_duplicate_counts), problems
     )
+    for message in batch_problems(ledger):
+        problems.add(None, "batch", message)
     after = 0
     while after < max_event:
         after = ledger.read_sync(lambda tx, after=after: _check_events(tx, after, chunk, problems)) or max_event  # type: ignore[misc]

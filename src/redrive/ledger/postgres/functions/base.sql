@@ -30,6 +30,21 @@ BEGIN
 END
 $$;
 
+-- Copy the states or results that ledger retention deletes to the batches that contain those jobs.
+CREATE OR REPLACE FUNCTION {schema}.keep_batch_outcomes() RETURNS trigger LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+BEGIN
+  IF TG_TABLE_NAME = 'job_result' THEN
+    UPDATE {schema}.batch_member m SET value = d.value, omitted = d.omitted FROM deleted d
+    WHERE m.seq = d.seq AND m.seq = ANY (ARRAY(SELECT seq FROM deleted));
+  ELSE
+    UPDATE {schema}.batch_member m SET disposition = coalesce(m.disposition, d.disposition) FROM deleted d
+    WHERE m.seq = d.seq AND m.seq = ANY (ARRAY(SELECT seq FROM deleted));
+  END IF;
+  RETURN NULL;
+END
+$$;
+
 -- Allow items to be added to a replay only while its plan is being created.
 CREATE OR REPLACE FUNCTION {schema}.redrive_is_frozen() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
