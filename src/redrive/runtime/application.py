@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from threading import Event
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from redrive.producer.hooks import Hooks
     from redrive.producer.results import Job, Publication
     from redrive.recovery.releases import Releases
+    from redrive.scheduling.runs import InsertRuns, ScheduledRun
     from redrive.webhooks.destinations import Destinations
     from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.guard import AddressPolicy
@@ -94,4 +96,5 @@ class Application(Protocol):
         self, event_type: str, payload: Any, event_id: Any, tenant: str, destination: str | None = None
     ) -> Publication: ...
     def handler(self, name: str, *, policy: Policy) -> Callable[[Any], Any]: ...
+    def _prepare_runs(self, runs: Sequence[ScheduledRun]) -> AbstractContextManager[InsertRuns]: ...
     def hurry(self) -> None: ...

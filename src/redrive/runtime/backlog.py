@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.stats import fleet
-from redrive.ledger.tables import schedules
+from redrive.ledger.tables import schedules, tenant_schedules
 from redrive.webhooks.handler import WebhookHandler
 
 if TYPE_CHECKING:
@@ -39,6 +39,9 @@ def build_burst_result(app: Application, next_due_at: int | None, kept: Count) -
     runs = app.worker_settings.runs
     if served_schedules := {name: schedule for name, schedule in app.known_schedules.items() if runs(schedule.handler)}:
         next_schedule_at = app.ledger.read_sync(lambda tx: schedules.next_wakeup_at(tx, now, served_schedules))
+        next_due_at = min((at for at in (next_due_at, next_schedule_at) if at is not None), default=None)
+    if not app.is_sandboxed and (handlers := set(filter(runs, app.job_handlers))):
+        next_schedule_at = app.ledger.read_sync(lambda tx: tenant_schedules.next_wakeup_at(tx, handlers))
         next_due_at = min((at for at in (next_due_at, next_schedule_at) if at is not None), default=None)
     next_due_us = None if next_due_at is None else max(0, next_due_at - now)
     return BurstResult(next_due_at, next_due_us, due_elsewhere(app), kept)

@@ -1,4 +1,7 @@
-"""Runs ``isolate=True`` handlers in child processes, which are reused until they time out, crash or become idle."""
+"""Runs ``isolate=True`` handlers in child processes.
+
+A child is reused until it times out, crashes, becomes idle, reaches a recycling limit or has its job cancelled.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +21,11 @@ from redrive.process.threads import to_daemon_thread
 from redrive.runtime import main_guard
 from redrive.runtime.isolation import IDLE_TIMEOUT_S, IMPORTABLE_APP_HINT, START_TIMEOUT_S, build_launch, locate_app
 from redrive.runtime.job_process import JobProcess
-from redrive.worker.context import Context
+from redrive.worker.context import CANCEL_CHECK_S, Context
 from redrive.worker.jobs import JobHandler
 from redrive.worker.outcomes import TIMED_OUT
+from redrive.worker.recycling import recycle_reason
+from redrive.worker.settings import WorkerSettings
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
@@ -28,6 +33,10 @@ if TYPE_CHECKING:
 _EXIT_S: Final = 5.0
 """Seconds that an idle child gets to run its shutdown code."""
 _CRASHED: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR, error="ProcessExited")
+CANCEL_GRACE_S: Final = 1.0
+"""Seconds that a cancelled job gets to stop by itself before its process is killed."""
+_CANCELLED: Final = replace(_CRASHED, error="Cancelled", message="the job was cancelled, and its process was killed")
+"""The job may have had an effect. The ledger ends it as cancelled because of the cancellation request."""
 _log = logging.getLogger("redrive.jobs")
 
 
@@ -49,7 +58,7 @@ async def isolated_handlers(
             param="isolate",
             hint=f"{unsafe_reason}. {main_guard.MAIN_GUARD_HINT}" if unsafe_reason else IMPORTABLE_APP_HINT,
         )
-    pool = _Pool(partial(JobProcess, app, jobs, launch))
+    pool = _Pool(partial(JobProcess, app, jobs, launch), app.worker_settings)
     try:
         yield {name: _IsolatedHandler(job, pool) for name, job in jobs.items()}
     finally:
@@ -59,8 +68,9 @@ async def isolated_handlers(
 class _Pool:
     """The child processes of one worker. The worker's slots limit their number."""
 
-    def __init__(self, start: Callable[[], JobProcess]) -> None:
+    def __init__(self, start: Callable[[], JobProcess], settings: WorkerSettings) -> None:
         self._start = start
+        self._settings = settings
         self._idle: dict[JobProcess, asyncio.TimerHandle] = {}
         """Each idle process, with the timer that stops it if it stays unused."""
         self._stopping: set[asyncio.Task[str]] = set()
@@ -92,7 +102,11 @@ class _Pool:
         return process
 
     def release(self, process: JobProcess) -> None:
-        """Keep a process for the next job."""
+        """Keep a process for the next job, or stop it if it has reached a recycling limit."""
+        if reason := recycle_reason(self._settings, process.job_count, process.channel.memory_bytes):
+            _log.debug("recycling an isolated process: %s", reason)
+            self.stop(process, _EXIT_S)
+            return
         self._idle[process] = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self._retire, process)
 
     def stop(self, process: JobProcess, grace_s: float = 0.0) -> asyncio.Future[str]:
@@ -152,13 +166,21 @@ class _IsolatedHandler:
         return await self._run(process, context)
 
     async def _run(self, process: JobProcess, context: Context) -> Outcome:
-        """Run an attempt. After a timeout or crash, return only once the process is dead, so no retry overlaps it."""
+        """Run an attempt. If its process must be killed, return only once it is dead, so no retry overlaps it."""
+        cancellation = asyncio.timeout(None)
         try:
-            async with asyncio.timeout(self._job.timeout_s):
+            async with (
+                cancellation,
+                _expire_when_cancelled(cancellation, context),
+                asyncio.timeout(self._job.timeout_s),
+            ):
                 await process.channel.send_lease(context._lease)
                 outcome = await process.channel.receive_outcome()
         except TimeoutError:
             await self._pool.stop(process)
+            if cancellation.expired():
+                _log.info("%s: handler %s was cancelled, and its process was killed", context.delivery_id, self.name)
+                return _CANCELLED
             _log.warning("%s: handler %s timed out, and its process was killed", context.delivery_id, self.name)
             return TIMED_OUT
         except ConnectionError:
@@ -168,5 +190,24 @@ class _IsolatedHandler:
         except BaseException:
             self._pool.stop(process)
             raise
+        process.job_count += 1
         self._pool.release(process)
         return outcome
+
+
+@contextlib.asynccontextmanager
+async def _expire_when_cancelled(timeout: asyncio.Timeout, context: Context) -> AsyncIterator[None]:
+    """Poll the ledger during the block, and make ``timeout`` expire shortly after the job is cancelled."""
+
+    async def watch() -> None:
+        while True:
+            await asyncio.sleep(CANCEL_CHECK_S)
+            if await context.cancel_requested_async():
+                timeout.reschedule(asyncio.get_running_loop().time() + CANCEL_GRACE_S)
+                return
+
+    watcher = asyncio.create_task(watch())
+    try:
+        yield
+    finally:
+        watcher.cancel()

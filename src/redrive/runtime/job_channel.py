@@ -25,6 +25,8 @@ class JobChannel:
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock
+        self.memory_bytes = 0
+        """The child's resident memory after its last attempt, or 0 if it has no memory limit."""
         sock.setblocking(False)
         sock.set_inheritable(False)
         fork.register_after_fork(sock, fork.detach)  # a forked copy would hide this process's exit from the other
@@ -54,13 +56,15 @@ class JobChannel:
             base64.b64decode(value["base64"]) if isinstance(value, dict) else value for value in await self.receive()
         )
 
-    async def send_outcome(self, outcome: Outcome) -> None:
-        """Report an attempt's outcome to the worker."""
-        await self.send(asdict(outcome))
+    async def send_outcome(self, outcome: Outcome, memory_bytes: int = 0) -> None:
+        """Report an attempt's outcome to the worker, with the child's resident memory if it has a limit."""
+        # During an upgrade in place, the worker may be an older release, which rejects unknown fields.
+        await self.send(asdict(outcome) | ({"memory_bytes": memory_bytes} if memory_bytes else {}))
 
     async def receive_outcome(self) -> Outcome:
         """Wait for the running attempt's outcome."""
         fields = await self.receive()
+        self.memory_bytes = fields.pop("memory_bytes", 0)
         fields.update(
             kind=OutcomeKind(fields["kind"]),
             category=Category(fields["category"]),

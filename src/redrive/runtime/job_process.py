@@ -25,6 +25,7 @@ from redrive.errors import LedgerError
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tx import Tx
 from redrive.process import fork, group_killer
+from redrive.process.memory import resident_bytes
 from redrive.runtime.isolation import ChildLaunch
 from redrive.runtime.job_channel import JobChannel
 from redrive.worker import children
@@ -47,6 +48,8 @@ class JobProcess:
 
     def __init__(self, app: Application, jobs: Mapping[str, JobHandler], launch: ChildLaunch | None) -> None:
         """Start the child in the process group of a watchdog, which kills the group if this process dies."""
+        self.job_count = 0
+        """The number of attempts that the child has finished."""
         with contextlib.ExitStack() as parent_resources, contextlib.ExitStack() as child_resources:
 
             def connect() -> tuple[socket.socket, socket.socket]:
@@ -159,7 +162,7 @@ async def _run_attempt(app: Application, job: JobHandler, lease: Lease, channel:
     outcome = await job.execute(lease, _ChildLeaseGuard(app, lease))
     with contextlib.suppress(OSError, ValueError):
         sys.stdout.flush()  # this process may be killed during its next job
-    await channel.send_outcome(outcome or OWN_FAULT)
+    await channel.send_outcome(outcome or OWN_FAULT, 0 if app.worker_settings.max_memory is None else resident_bytes())
 
 
 class _ChildLeaseGuard(LeaseGuard):

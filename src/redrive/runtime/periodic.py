@@ -13,6 +13,7 @@ from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.statements import sql
+from redrive.scheduling.tenant_scheduler import TenantScheduler
 from redrive.webhooks.disabling import AutoDisabler
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import MaintenanceTask, in_thread
@@ -30,6 +31,7 @@ FAILURES_INTERVAL_S: Final = 5.0
 REPLAY_INTERVAL_S: Final = 3.0
 RETENTION_INTERVAL_S: Final = 300.0
 RETENTION_TURN_S: Final = 3600.0
+TENANT_SCHEDULES_INTERVAL_S: Final = 1.5
 
 
 def background_jobs(app: Application, worker: Worker, disabling: AutoDisabler, *, child: bool) -> list[MaintenanceTask]:
@@ -67,6 +69,14 @@ def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTa
         MaintenanceTask("running replays", REPLAY_INTERVAL_S, in_thread(partial(_advance_replays, app))),
         MaintenanceTask("counting failures", FAILURES_INTERVAL_S, in_thread(partial(_count_failures, app))),
     ]
+    if app.job_handlers:
+        jobs.append(
+            MaintenanceTask(
+                "running tenants' schedules",
+                TENANT_SCHEDULES_INTERVAL_S,
+                in_thread(partial(_run_tenant_schedules, app)),
+            )
+        )
     if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):
         retain = in_thread(partial(_run_retention, app))
         jobs.append(MaintenanceTask("retention", RETENTION_INTERVAL_S, retain, turn_s=RETENTION_TURN_S))
@@ -135,6 +145,22 @@ def finishing_endpoints(
             if await in_thread(partial(_maintain_endpoints, app))():
                 return True
         return more is not None and await more()
+
+    return check
+
+
+def _run_tenant_schedules(app: Application, stop: threading.Event) -> bool:
+    """Enqueue the due runs of tenants' schedules, and return whether any were due. No schedule runs in a sandbox."""
+    return not app.is_sandboxed and TenantScheduler(app.ledger, app.job_handlers, app._prepare_runs).tick(stop)
+
+
+def finishing_tenant_schedules(
+    app: Application, more: Callable[[], Awaitable[bool]] | None
+) -> Callable[[], Awaitable[bool]]:
+    """Extend an idle worker's final check for work, so that a short run also starts tenants' schedules."""
+
+    async def check() -> bool:
+        return await in_thread(partial(_run_tenant_schedules, app))() or (more is not None and await more())
 
     return check
 

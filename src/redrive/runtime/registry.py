@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import random as random_module
 import secrets
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from types import MappingProxyType
@@ -16,12 +17,16 @@ from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
+from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.producer.job_spec import scheduled_spec
 from redrive.producer.producer import Producer
+from redrive.producer.results import to_jobs
 from redrive.runtime.job_control import LedgerJobControl
 from redrive.runtime.job_ledger import JobLedger
 from redrive.tasks.schedules import check_scheduled
 from redrive.tasks.task import Task
 from redrive.worker.context import current_context
+from redrive.worker.django import fresh_connections
 from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, check_function, is_async, with_unknown
 from redrive.worker.outcomes import check_outcomes
 from redrive.worker.settings import WorkerSettings
@@ -29,7 +34,9 @@ from redrive.worker.threads import Threads
 
 if TYPE_CHECKING:
     from redrive.domain.schedule import Schedule
+    from redrive.ledger.tx import Tx
     from redrive.operations.results import Results
+    from redrive.scheduling.runs import InsertRuns, ScheduledRun
     from redrive.webhooks.handler import Confirm
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -57,6 +64,7 @@ class HandlerRegistry(Producer):
         random: Callable[[], float] | None,
     ) -> None:
         self._handlers: dict[str, JobHandler] = {}
+        self._tasks: dict[str, Task[..., Any]] = {}
         self._schedules: dict[str, Schedule] = {}
         self._confirms: dict[str, Confirm] = {}
         """Functions that check whether a webhook with an unknown outcome was received, by name."""
@@ -223,7 +231,8 @@ class HandlerRegistry(Producer):
         Durations are seconds, a timedelta or a string such as ``"15m"``.
 
         Args:
-            name: The name of both the schedule and its handler. A task keeps its own name.
+            name: The name of both the schedule and its handler, in whose name spaces become underscores. A task keeps
+                its own name.
             cron: A cron expression. Pass either this or ``every``.
             every: A fixed interval between runs.
             timezone: The IANA time zone for ``cron``. Defaults to UTC.
@@ -253,7 +262,7 @@ class HandlerRegistry(Producer):
             payload=payload,
             tenant=tenant,
         )
-        register_handler = self.handler(name, **options)
+        register_handler = self.handler(definition.handler, **options)
 
         def register(function: F) -> F:
             if name in self._schedules:
@@ -267,6 +276,28 @@ class HandlerRegistry(Producer):
             return function
 
         return register
+
+    @contextlib.contextmanager
+    def _prepare_runs(self, runs: Sequence[ScheduledRun]) -> Iterator[InsertRuns]:
+        """Run the enqueue middleware around a block that commits scheduled runs. Queue depth limits do not apply."""
+        if not runs:
+            yield lambda tx, now: []
+            return
+        specs = [scheduled_spec(run.schedule, run.due_at) for run in runs]
+        with fresh_connections(thread_ends=True), self._enqueue_middleware(specs) as chain:
+            request = self._job_request(specs, False, None)
+            items = [
+                item if item.delay_us or item.available_at is not None else item._replace(available_at=run.starts_at)
+                for item, run in zip(request.items, runs, strict=True)
+            ]
+            request = replace(request, path=ENGINES_PATH, producer=ENGINES_PATH, items=items)
+
+            def insert(tx: Tx, now: int) -> list[int]:
+                results = self.ledger.submit_own(tx, now, request)
+                chain.result = to_jobs(items, results)
+                return [result.seq for result in results]
+
+            yield insert
 
     def confirm(self, name: str) -> Callable[[Confirm], Confirm]:
         """Register an async function that checks whether a webhook with an unknown outcome was received.

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.bridge.outbox import open_outboxes
 from redrive.domain.handlers import has_registered_destinations
-from redrive.domain.ports import ClaimResult, Mechanism
+from redrive.domain.ports import Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.maintenance.election import try_acquire_turn
@@ -40,13 +40,16 @@ from redrive.runtime.gc_tuning import reduce_gc_frequency
 from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.isolated_jobs import isolated_handlers
 from redrive.runtime.job_process import inherited_channel, serve
+from redrive.runtime.parent_reports import ReportingMechanism, notify_parent
 from redrive.runtime.periodic import (
     background_jobs,
     check_schedules,
     finishing_endpoints,
     finishing_replays,
     finishing_sweeps,
+    finishing_tenant_schedules,
 )
+from redrive.runtime.recycling import create_recycler, without_start_delay
 from redrive.runtime.selection import select_handlers
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
@@ -104,8 +107,8 @@ def run(
     A child process can receive the same SIGTERM from both its parent and the service manager. Repeated SIGTERMs are
     therefore ignored if the process is ``supervised``, forked or started by ``multiprocessing``.
 
-    Set ``owned`` if the process runs only this worker. After a signal it then exits soon after draining, even if
-    handlers have left threads running.
+    Set ``owned`` if the process runs only this worker. After a signal or recycling, it then exits soon after draining,
+    even if handlers have left threads running.
     """
     signals_are_forwarded = supervised or is_forked_child() or parent_process() is not None
     drain_s = app.worker_settings.drain_s
@@ -147,7 +150,7 @@ def run(
         finally:
             # Outcomes have been recorded where possible. Leftover handler threads get the remaining drain time.
             threads.patience_s = max(0.0, min(drain_s, drain_deadline - time.monotonic()))
-            if owned and stop.is_set():
+            if owned and (stop.is_set() or app.worker_settings.recycles):
                 force_exit_after(threads.patience_s + EXIT_TIMEOUT_S)
 
     if solo is None:
@@ -254,7 +257,7 @@ async def _work(
     )
     mechanism: Mechanism = DatabaseMechanism(ledger, app.random) if ticket_worker is None else ticket_worker.mechanism
     if parent_fd is not None:
-        mechanism = _ReportingMechanism(mechanism, parent_fd)
+        mechanism = ReportingMechanism(mechanism, parent_fd)
 
     def wake_worker() -> None:
         with contextlib.suppress(RuntimeError):
@@ -287,13 +290,15 @@ async def _work(
         has_more_work = (
             finishing_replays(app, check_schedules_due) if until_idle and parent_fd is None else check_schedules_due
         )
-        has_more_work = finishing_sweeps(app, has_more_work) if parent_fd is None else has_more_work
         if parent_fd is None:
+            has_more_work = finishing_tenant_schedules(app, finishing_sweeps(app, has_more_work))
             has_more_work = finishing_endpoints(app, auto_disabler, lambda: worker.report(), has_more_work)
         has_more_work = partial(hooks.has_more, has_more_work)
         consumers = Consumers(
             app, app.queues.values() if parent_fd is None else (), has_more_work, bounded=burst or until_idle
         )
+        siblings = Siblings.inherited()
+        recycler = create_recycler(settings, app.job_handlers, siblings, wake_worker, solo=parent_fd is not None)
         worker = Worker(
             ledger,
             mechanism,
@@ -311,7 +316,8 @@ async def _work(
             more=consumers.has_more,
             prepare=prepare,
             webhook_slots=webhook_slots,
-            siblings=Siblings.inherited(),
+            siblings=siblings,
+            recycler=recycler,
             uses_tickets=ticket_worker is not None and not ticket_worker.temporary,
             account=lambda lease: (
                 destination_cache.account(lease.destination)
@@ -322,6 +328,7 @@ async def _work(
         jobs = background_jobs(app, worker, auto_disabler, child=parent_fd is not None)
         if scheduler is not None:
             jobs.append(MaintenanceTask("scheduling", SCHEDULE_INTERVAL_S, in_thread(scheduler.tick)))
+        jobs = jobs if recycler is None else without_start_delay(jobs)
         jobs = jobs if ticket_worker is None else ticket_worker.jobs(jobs, scheduler)
         maintenance = Maintenance(jobs, app.random, partial(try_acquire_turn, ledger))
         side_tasks = []
@@ -332,12 +339,12 @@ async def _work(
         )
         try:
             if parent_fd is not None:
-                _notify_parent(parent_fd, isolation.READY)
+                notify_parent(parent_fd, isolation.READY)
             idle_limit_s = linger_s if burst or parent_fd is not None else None
             async with consumers.running(stop):
                 await worker.run(maintenance, until_idle=until_idle, linger_s=idle_limit_s)
-            if worker.burst.is_finished and isolation_pool is not None:
-                # The children's attempts are part of the burst run, so wait for them without a timeout.
+            if (worker.burst.is_finished or worker.is_recycling) and isolation_pool is not None:
+                # Neither the end of a burst run nor recycling may interrupt the children, so there is no timeout.
                 joined = asyncio.ensure_future(to_daemon_thread(isolation_pool.join))
                 await asyncio.wait({joined, *side_tasks}, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -407,7 +414,8 @@ def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
     """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
     check_schedules(app)
     enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
-    return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number)
+    prepare = app._prepare_runs if app.hooks.registered.enqueue else None
+    return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare)
 
 
 async def _drain_on_stop(
@@ -417,28 +425,3 @@ async def _drain_on_stop(
     worker.stop()
     if children is not None:
         children.drain(within_s)
-
-
-class _ReportingMechanism:
-    """Wraps the queue backend in an isolated child process, to notify the parent when it first claims a delivery."""
-
-    def __init__(self, inner: Mechanism, solo: int) -> None:
-        """Wrap an isolated child's source of deliveries. ``solo`` is the file descriptor of the parent's socket."""
-        self._inner = inner
-        self.hint, self.wait = inner.hint, inner.wait
-        self._parent_fd = solo
-        self._reported = False
-
-    async def receive(self, *arguments: Any, **options: Any) -> ClaimResult:
-        """Claim deliveries, and notify the parent process the first time that a claim returns any."""
-        claimed = await self._inner.receive(*arguments, **options)
-        if claimed.leases and not self._reported:
-            self._reported = True
-            _notify_parent(self._parent_fd, isolation.WORKED)
-        return claimed
-
-
-def _notify_parent(parent_fd: int, status_byte: bytes) -> None:
-    """Send a status byte to the parent worker, ignoring errors if it has exited."""
-    with contextlib.suppress(OSError):
-        os.write(parent_fd, status_byte)

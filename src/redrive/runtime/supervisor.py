@@ -1,7 +1,8 @@
 """A supervisor that starts, restarts and stops several worker processes.
 
 The supervisor runs no handlers, so a handler cannot crash it. Each child is an independent worker with its own slots
-and leases, and exits if the supervisor dies.
+and leases, and exits if the supervisor dies. A child that reaches a recycling limit writes its process ID to a pipe.
+The supervisor then starts a replacement, while the child finishes its running attempts.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import subprocess
 import sys
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -37,10 +39,14 @@ EXIT_TIMEOUT_S: Final = 3.0
 FATAL_EXIT_CODES: Final = frozenset({2, 4})
 """Exit codes that a restart cannot fix: invalid settings or an environment mismatch."""
 EXIT_INTERRUPTED: Final = 130
+MAX_RETIRING: Final = 3
+"""Maximum number of recycled processes that may still be finishing their attempts beside each worker."""
+_NOTICE_VARIABLE: Final = "_REDRIVE_RECYCLING"
+"""The environment variable that gives a child ``supervisor's PID:file descriptor`` for its recycling notice."""
 _log = logging.getLogger("redrive.worker")
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _SupervisedWorker:
     number: int
     process: subprocess.Popen[bytes] | None = None
@@ -51,6 +57,10 @@ class _SupervisedWorker:
     refused_starts: int = 0
     """Number of consecutive spawn failures."""
     status: int = 0
+    is_retiring: bool = False
+    """Whether the process has reached a recycling limit. Another entry with the same number replaces it."""
+    must_run_again: bool = False
+    """Whether a recycled predecessor has exited since this process started, and may have left new work."""
 
 
 class Supervisor:
@@ -99,22 +109,27 @@ class Supervisor:
         or SIGINT drains all children. The second kills them and returns 130.
         """
         read_fd, write_fd = os.pipe()
+        notice_reader, notice_writer = os.pipe()
+        os.set_blocking(notice_reader, False)
         with contextlib.suppress(OSError):  # without a temporary directory, jobs are not spread
             self._loads = LoadTable(len(self._children))
         try:
             with self._signal_selector() as selector:
+                selector.register(notice_reader, selectors.EVENT_READ)
                 while True:
                     self._forward_signals()
-                    self._start_due_children(read_fd)
+                    self._start_due_children(read_fd, notice_writer)
                     self._cancel_hopeless_restarts()
                     if not any(child.process or child.restart_at is not None for child in self._children):
                         break
                     selector.select(self._seconds_until_wakeup())
-                    self._collect_exited_children()
+                    exited = [child for child in self._children if child.process and child.process.poll() is not None]
+                    self._read_notices(notice_reader)  # after polling, so that a notice is seen before its exit
+                    self._collect_exited_children(exited)
         finally:
             # Closing the pipe stops the children even if the supervisor raised.
-            os.close(write_fd)
-            os.close(read_fd)
+            for fd in (write_fd, read_fd, notice_writer, notice_reader):
+                os.close(fd)
             if self._loads is not None:
                 self._loads.close()
         if self._signal_count > 1:
@@ -155,7 +170,10 @@ class Supervisor:
         if self._forwarded_count >= signal_count and not self._is_drain_overdue():
             return
         if self._forwarded_count == 0 and signal_count == 1:
-            self._report(f"{self._first_signal}: draining {len(self._children)} workers; a second signal kills them")
+            count = sum(not child.is_retiring for child in self._children)
+            self._report(
+                f"{self._first_signal}: draining {count} worker{'s' * (count != 1)}; a second signal kills them"
+            )
             self._stop()
         elif self._forwarded_count < signal_count:
             self._report("second signal: killing the workers; their leases will expire")
@@ -192,19 +210,21 @@ class Supervisor:
     def _stopping(self) -> bool:
         return self._signal_count > 0 or self._startup_refused
 
-    def _start_due_children(self, parent_fd: int) -> None:
+    def _start_due_children(self, parent_fd: int, notice_fd: int) -> None:
         now = time.monotonic()
-        for child in self._children:
+        for child in self._startable_children():
             if child.restart_at is None or child.restart_at > now or self._stopping:
                 continue
             child.restart_at = None
             child.started = now
+            child.must_run_again = False
+            environment = os.environ if self._loads is None else self._loads.environment(child.number - 1)
             try:
                 # Use a new session, so that Ctrl-C reaches only the supervisor and is forwarded once.
                 child.process = subprocess.Popen(  # noqa: S603 - the command is our own
                     list(self._command(parent_fd)),
-                    pass_fds=(parent_fd,) if self._loads is None else (parent_fd, self._loads.fd),
-                    env=None if self._loads is None else self._loads.environment(child.number - 1),
+                    pass_fds=(parent_fd, notice_fd, *(() if self._loads is None else (self._loads.fd,))),
+                    env={**environment, _NOTICE_VARIABLE: f"{os.getpid()}:{notice_fd}"},
                     start_new_session=True,
                 )
             except OSError as exc:  # out of processes, or a deploy is replacing the executable
@@ -212,6 +232,37 @@ class Supervisor:
                 self._schedule_restart(child, f"could not be started ({exc})")
             else:
                 child.refused_starts = 0
+
+    def _startable_children(self) -> list[_SupervisedWorker]:
+        """Return the children, except those that must wait for a recycled predecessor to exit."""
+        retiring = Counter(child.number for child in self._children if child.is_retiring)
+        return [child for child in self._children if retiring[child.number] <= MAX_RETIRING]
+
+    def _read_notices(self, notice_fd: int) -> None:
+        """Add a replacement for each child that has announced its recycling."""
+        try:
+            pids = os.read(notice_fd, 65536).split()
+        except BlockingIOError:
+            return
+        for child in list(self._children):
+            if child.process is not None and b"%d" % child.process.pid in pids and not self._stopping:
+                child.is_retiring = True
+                replacement = _SupervisedWorker(child.number)
+                self._children.append(replacement)
+                if replacement not in self._startable_children():
+                    self._report(
+                        f"worker {child.number} is replaced when one of its {MAX_RETIRING + 1} recycled processes "
+                        "finishes its jobs; to avoid this wait, raise --max-jobs or --max-memory"
+                    )
+
+    def _remove_retired(self, retired: _SupervisedWorker) -> None:
+        """Forget a recycled child. Its last jobs may have enqueued work after its replacement found none."""
+        self._children.remove(retired)
+        for child in self._children:
+            if self._until_idle and child.number == retired.number and not child.is_retiring:
+                child.must_run_again = True
+                if child.process is None and child.restart_at is None:
+                    child.restart_at = 0.0
 
     def _cancel_hopeless_restarts(self) -> None:
         """Cancel restarts if no child is running and all have repeatedly failed to spawn."""
@@ -225,15 +276,14 @@ class Supervisor:
                 child.status = max(child.status, 1)
 
     def _seconds_until_wakeup(self) -> float | None:
-        wake_times = [child.restart_at for child in self._children if child.restart_at is not None]
+        wake_times = [child.restart_at for child in self._startable_children() if child.restart_at is not None]
         if self._kill_at is not None:
             wake_times.append(self._kill_at)
         return max(0.0, min(wake_times) - time.monotonic()) if wake_times else None
 
-    def _collect_exited_children(self) -> None:
-        for child in self._children:
-            if child.process is None or child.process.poll() is None:
-                continue
+    def _collect_exited_children(self, exited: Sequence[_SupervisedWorker]) -> None:
+        for child in exited:
+            assert child.process is not None
             returncode = child.process.returncode
             pid, child.process = child.process.pid, None
             child.status = 128 - returncode if returncode < 0 else returncode
@@ -242,12 +292,16 @@ class Supervisor:
                     child.status = 0  # terminated before it started working
                 continue
             exit_text = _describe_exit(returncode)
-            if child.status in FATAL_EXIT_CODES:
+            if child.is_retiring:
+                if returncode != 0:
+                    self._report(f"recycled worker {child.number} (pid {pid}) {exit_text}")
+                self._remove_retired(child)
+            elif child.status in FATAL_EXIT_CODES:
                 self._report(f"worker {child.number} (pid {pid}) could not start; stopping all")
                 self._startup_refused = True
                 self._stop()
             elif self._until_idle and returncode == 0:
-                continue
+                child.restart_at = 0.0 if child.must_run_again else None
             else:
                 self._schedule_restart(child, f"(pid {pid}) {exit_text}")
 
@@ -281,6 +335,18 @@ def _describe_exit(code: int) -> str:
     with contextlib.suppress(ValueError):
         return f"was ended by {signal.Signals(-code).name}"
     return f"was ended by signal {-code}"
+
+
+def inherited_notice_pipe() -> int | None:
+    """Return the descriptor on which this process announces its recycling, or None if it has no supervisor."""
+    try:
+        supervisor_pid, fd = map(int, os.environ.pop(_NOTICE_VARIABLE, "").split(":"))
+        if supervisor_pid != os.getppid():
+            return None
+        os.set_inheritable(fd, False)
+    except (OSError, ValueError):
+        return None
+    return fd
 
 
 def force_exit_after(seconds: float) -> None:

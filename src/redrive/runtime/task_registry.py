@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
 
-from redrive.errors import ConfigError
+from redrive.errors import ConfigError, UnknownHandler
+from redrive.producer.job_spec import prepare_job, scheduled_spec
 from redrive.runtime.registry import HandlerRegistry
 from redrive.tasks.names import default_name
 from redrive.tasks.options import check_options
 from redrive.tasks.task import Task, build_handler
 from redrive.worker.context import Context
 from redrive.worker.jobs import HandlerOptions
+
+if TYPE_CHECKING:
+    from redrive.domain.schedule import Schedule
+    from redrive.scheduling.tenant_schedules import TenantSchedules
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -80,9 +85,30 @@ class TaskRegistry(HandlerRegistry):
             if existing is None or not _is_imported_twice(existing.function, function):
                 self.handler(task.name, **options)(build_handler(task))
                 self.job_handlers[task.name].dump_result = task._returns.dump
+                self._tasks[task.name] = task
             return task
 
         return cast("TaskDecorator", register) if function is None else register(function)
+
+    @property
+    def tenant_schedules(self) -> TenantSchedules:
+        """API to create, change, list and delete each tenant's schedules at run time."""
+        from redrive.scheduling.tenant_schedules import TenantSchedules
+
+        return TenantSchedules(self.ledger, self._check_scheduled_job)
+
+    def _check_scheduled_job(self, schedule: Schedule, allow_unknown: bool) -> None:
+        """Raise :class:`InvalidInput` if the schedule's handler is unknown or cannot accept its payload."""
+        handler = self.job_handlers.get(schedule.handler)
+        if handler is None:
+            if allow_unknown:
+                return
+            hint = "register it, or pass allow_unknown=True if another application runs it"
+            raise UnknownHandler(f"this application has no handler {schedule.handler!r}", param="handler", hint=hint)
+        spec = scheduled_spec(schedule, 0)
+        prepare_job(spec, handler, False, self.max_payload_bytes, lambda: 0)
+        if (task := self._tasks.get(schedule.handler)) is not None:
+            task._arguments.load(spec.payload)
 
 
 def _check_function(function: object) -> None:

@@ -71,6 +71,24 @@ def build(name: str, **options: Any) -> Schedule:
     return _read_schedule(name, options)
 
 
+def check_name(name: object) -> str:
+    """Validate a schedule's name, which follows the rules for handler names but may also contain spaces."""
+    text = check_label(name, "name")
+    try:
+        check_slug(default_handler(text), "name")
+    except InvalidInput:
+        raise InvalidInput(
+            "name may contain only ASCII letters, digits, spaces and _ . : - and must start with a letter, digit or _",
+            param="name",
+        ) from None
+    return text
+
+
+def default_handler(name: str) -> str:
+    """Return the handler name for a schedule that sets none: its own name, with underscores in place of spaces."""
+    return name.replace(" ", "_")
+
+
 def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
     values = read_table({**{key: option.default for key, option in OPTIONS.items()}, **table}, OPTIONS)
     cron, every, timezone = values["cron"], values["every"], values["timezone"]
@@ -87,8 +105,8 @@ def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
         for warning in timing.warnings():
             _log.warning('schedule %s: %s; for a fixed interval use every, as in every="90m"', name, warning)
     return Schedule(
-        check_slug(name, "name"),
+        check_name(name),
         timing,
-        values["handler"] or name,
+        values["handler"] or default_handler(name),
         *(values[key] for key in ("payload", "tenant", "catch_up", "window", "overlap", "jitter")),
     )

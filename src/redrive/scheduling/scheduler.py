@@ -11,30 +11,42 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final
 
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.schedule import DueDecision, Overlap, Schedule, decide_due_times, elapsed_due_times, starts_at
-from redrive.errors import InvalidInput
+from redrive.errors import Conflict, InvalidInput, LedgerError
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tables.schedules import ScheduleState
 from redrive.ledger.tx import Tx
+from redrive.scheduling.runs import InsertRuns, PrepareRuns, ScheduledRun
 
 _log = logging.getLogger("redrive.worker")
 POLL_INTERVAL_US: Final = 2_000_000
 """Interval between polls for requested runs and for the end of a previous run."""
 CHUNK_SIZE: Final = 1000
 """Maximum number of due times processed in one transaction."""
+REJECTED_RETRY_US: Final = 10_000_000
+"""Interval between attempts to enqueue a run that middleware has rejected."""
+
+
+class _UnpreparedRuns(Conflict):
+    """Rolls back a transaction whose runs have not passed through the enqueue middleware."""
+
+    def __init__(self, runs: list[ScheduledRun]) -> None:
+        super().__init__("the schedule changed, or another worker enqueued this run first")
+        self.runs = runs
 
 
 class Scheduler:
     """Runs or skips the due times of an application's schedules.
 
-    ``deliver`` builds the delivery for a due time. ``worker`` returns this worker's number.
+    ``deliver`` builds the delivery for a due time. ``worker`` returns this worker's number. If the application has
+    enqueue middleware, ``prepare`` is used instead of ``deliver``.
     """
 
     def __init__(
@@ -43,7 +55,11 @@ class Scheduler:
         known: Iterable[Schedule],
         deliver: Callable[[Schedule, int], NewDelivery],
         worker: Callable[[], int],
+        *,
+        prepare: PrepareRuns | None = None,
     ) -> None:
+        self._prepare = prepare
+        self._rejected_until: dict[str, int] = {}
         self._ledger = ledger
         self._schedules = tuple(known)
         self._build_delivery = deliver
@@ -81,13 +97,12 @@ class Scheduler:
         states = {state.name: state for state in self._ledger.peek_sync(lambda tx: schedules.list_schedules(tx, now))}
         had_work, failures = False, list[Exception]()
         for schedule in self._schedules:
+            if now < self._rejected_until.get(schedule.name, 0):
+                continue
             if self._has_work(schedule, states.get(schedule.name), now):
                 had_work = True
                 try:
-                    while (
-                        self._ledger.transact_sync(partial(self._process_chunk, schedule), "enqueue")
-                        and not stop.is_set()
-                    ):
+                    while self._advance(schedule) and not stop.is_set():
                         pass
                 except Exception as exc:
                     failures.append(exc)
@@ -99,6 +114,53 @@ class Scheduler:
         self._next_poll_at = 0 if had_work else min([now + POLL_INTERVAL_US, *next_due_times])
         if failures:
             raise failures[0]
+
+    def _advance(self, schedule: Schedule) -> bool:
+        """Process one chunk of due times, and return whether more may remain.
+
+        With middleware, a first transaction only finds the runs. A second one enqueues them if they are still the same.
+        """
+        try:
+            return self._ledger.transact_sync(partial(self._process_chunk, schedule), "enqueue")
+        except _UnpreparedRuns as unprepared:
+            runs = unprepared.runs
+        assert self._prepare is not None
+        try:
+            with self._prepare(runs) as insert:
+                return self._ledger.transact_sync(partial(self._process_prepared, schedule, runs, insert), "enqueue")
+        except _UnpreparedRuns:
+            return True
+        except LedgerError:
+            raise
+        except Exception as exc:  # raising it would make the worker back off from all schedules
+            _log.error("schedule %s cannot enqueue its run, and will try again", schedule.name, exc_info=exc)
+            self._rejected_until[schedule.name] = self._ledger.estimate() + REJECTED_RETRY_US
+            return False
+
+    def _process_prepared(
+        self, schedule: Schedule, runs: list[ScheduledRun], insert: InsertRuns, tx: Tx, now: int
+    ) -> bool:
+        """Process a chunk whose runs must be ``runs``. Otherwise raise, so that middleware sees them fail."""
+        is_inserted = False
+
+        def enqueue(due_runs: list[ScheduledRun]) -> Sequence[int]:
+            nonlocal is_inserted
+            is_inserted = due_runs == runs
+            if not is_inserted:
+                raise _UnpreparedRuns(due_runs)
+            return insert(tx, now)
+
+        has_more = self._process_chunk(schedule, tx, now, enqueue)
+        if not is_inserted:
+            raise _UnpreparedRuns([])
+        return has_more
+
+    def _enqueue(self, tx: Tx, now: int, runs: list[ScheduledRun]) -> Sequence[int]:
+        """Enqueue runs that need no middleware, and return their seqs."""
+        if runs and self._prepare is not None:
+            raise _UnpreparedRuns(runs)
+        items = [self._build_delivery(run.schedule, run.due_at)._replace(available_at=run.starts_at) for run in runs]
+        return [delivery.seq for delivery in self._ledger.accept_own(tx, now, items)]
 
     def _has_work(self, schedule: Schedule, state: ScheduleState | None, now: int) -> bool:
         """Return whether the schedule is new or changed, has a run to start or skip, or needs a new owner.
@@ -121,7 +183,9 @@ class Scheduler:
         """Return whether the stored timing wins because a newer, recently seen (``counts``) worker defines it."""
         return state.counts and state.worker > self._worker_number()
 
-    def _process_chunk(self, schedule: Schedule, tx: Tx, now: int) -> bool:
+    def _process_chunk(
+        self, schedule: Schedule, tx: Tx, now: int, enqueue: Callable[[list[ScheduledRun]], Sequence[int]] | None = None
+    ) -> bool:
         """Enqueue or skip one chunk of the schedule's elapsed due times, and return whether more may remain.
 
         In the stored ``state``, due times up to ``decided_at`` are already processed, ``live`` means that the worker
@@ -152,10 +216,10 @@ class Scheduler:
             if decision is DueDecision.RUN and at not in existing_runs
         }
         runs |= {at: at for at in self._startable_requests(schedule, tx, busy=state.busy or bool(runs))}
-        new_deliveries = [self._build_delivery(schedule, at)._replace(available_at=start) for at, start in runs.items()]
-        enqueued = self._ledger.accept_own(tx, now, new_deliveries)
+        enqueue = enqueue or partial(self._enqueue, tx, now)
+        seqs = enqueue([ScheduledRun(schedule, at, start) for at, start in runs.items()])
         skipped = [(at, decision, None) for at, decision in decisions if decision is not DueDecision.RUN]
-        started = [(at, DueDecision.RUN, delivery.seq) for at, delivery in zip(runs, enqueued, strict=True)]
+        started = [(at, DueDecision.RUN, seq) for at, seq in zip(runs, seqs, strict=True)]
         schedules.record(tx, now, schedule.name, [*skipped, *started])
         last_decided_at = decisions[-1][0] if decisions else state.decided_at
         state = state._replace(
@@ -163,7 +227,7 @@ class Scheduler:
             worker=self._worker_number() if self._should_take_over(state) else state.worker,
             decided_at=last_decided_at,
             next_at=next(schedule.timing.after(last_decided_at)),
-            run_seq=enqueued[-1].seq if enqueued else state.run_seq,
+            run_seq=seqs[-1] if seqs else state.run_seq,
         )
         schedules.save_progress(tx, state)
         return has_more and bool(decisions)

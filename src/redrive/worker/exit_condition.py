@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 
 from redrive.domain.ports import ClaimResult, WorkLedger
@@ -58,6 +60,14 @@ class ExitCondition:
         if self._slots.busy:
             return self._poll_s
         return self._burst.idle_timeout(self._poll_s, closing=self._outcome_writer.backlog > 0)
+
+    async def wait_until_finished(self) -> None:
+        """Wait without a deadline until the running attempts have finished and their outcomes are recorded."""
+        while self._is_busy():
+            self._slots.freed.clear()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(EXIT_POLL_INTERVAL_S):
+                    await self._slots.freed.wait()
 
     def _is_busy(self) -> bool:
         """Return whether the worker has running attempts or unrecorded outcomes to wait for.

@@ -22,6 +22,8 @@ SYNC_HANDLER_SLOTS: Final = _DefaultValue(16)
 """Default slots with sync handlers. Each thread may open a connection, and PostgreSQL allows 100 by default."""
 WEBHOOK_SLOTS: Final = 2000
 """Default slots for webhooks. A request that is waiting for its response costs only memory and a socket."""
+MIN_MEMORY_LIMIT: Final = 16 * 1024 * 1024
+"""Smallest ``max_memory``. A smaller number was probably meant as kilobytes or megabytes."""
 
 
 @dataclass(frozen=True, slots=True, init=False)
@@ -54,6 +56,10 @@ class WorkerSettings:
         webhook_slots: Maximum concurrent webhooks in addition to ``slots``, of which one destination can use ``slots``.
             With 0, webhooks share ``slots`` with jobs. Defaults to 2,000, or to 0 if ``slots`` or ``spare_slots`` is
             set. The open-file limit can lower it.
+        max_jobs: Number of finished jobs after which a worker process or isolated child is replaced. No limit by
+            default. Only ``redrive worker`` replaces the worker process itself.
+        max_memory: Resident memory in bytes above which a worker process or isolated child is replaced, once its
+            running jobs have finished. No limit by default.
 
     Raises:
         ConfigError: A value is out of range.
@@ -74,6 +80,8 @@ class WorkerSettings:
     handlers: tuple[str, ...]
     exclude_handlers: tuple[str, ...]
     webhook_slots: int | None
+    max_jobs: int | None
+    max_memory: int | None
 
     def __init__(
         self,
@@ -92,6 +100,9 @@ class WorkerSettings:
         handlers: Sequence[str] = (),
         exclude_handlers: Sequence[str] = (),
         webhook_slots: int | None = None,
+        *,
+        max_jobs: int | None = None,
+        max_memory: int | None = None,
     ) -> None:
         set_field = object.__setattr__  # the dataclass is frozen
         set_field(self, "slots", slots)
@@ -106,6 +117,8 @@ class WorkerSettings:
         set_field(self, "breaker", breaker)
         set_field(self, "spare_slots", spare_slots)
         set_field(self, "webhook_slots", webhook_slots)
+        set_field(self, "max_jobs", max_jobs)
+        set_field(self, "max_memory", max_memory)
         set_field(self, "app_version", None if app_version is None else check_label(app_version, "app_version"))
         for name, patterns in (("handlers", handlers), ("exclude_handlers", exclude_handlers)):
             pattern_list = (patterns,) if isinstance(patterns, str) else patterns
@@ -135,6 +148,19 @@ class WorkerSettings:
             raise ConfigError("worker threads must be 1 to 10000, or unset for one per slot", param="threads")
         if not 0 <= self.retry_share <= 1:
             raise ConfigError("worker retry share must be 0 to 1", param="retry_share")
+        if self.max_jobs is not None and (type(self.max_jobs) is not int or self.max_jobs < 1):
+            raise ConfigError("worker max jobs must be 1 or more, or unset for no limit", param="max_jobs")
+        if self.max_memory is not None and (type(self.max_memory) is not int or self.max_memory < MIN_MEMORY_LIMIT):
+            raise ConfigError(
+                "worker max memory must be a number of bytes of at least 16 MiB, or unset for no limit",
+                param="max_memory",
+                hint="for example --max-memory 512MiB, or max_memory=512 * 2**20 in Python",
+            )
+
+    @property
+    def recycles(self) -> bool:
+        """Whether processes are replaced after ``max_jobs`` jobs or above ``max_memory`` bytes."""
+        return self.max_jobs is not None or self.max_memory is not None
 
     def runs(self, handler: str) -> bool:
         """Return whether ``handlers`` and ``exclude_handlers`` select the handler with this name."""

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -11,10 +14,15 @@ from redrive.cli.output import Cell, format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.timing import Cron
+from redrive.errors import Forbidden, NotFound
+from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.scheduling.schedules import OccurrenceView, ScheduleView
+from redrive.scheduling.tenant_schedules import TenantScheduleView
 
 if TYPE_CHECKING:
     from redrive.client.protocols import SchedulesProtocol
+    from redrive.client.tenant_schedules import RemoteTenantSchedules
+    from redrive.scheduling.tenant_schedules import TenantSchedules
 
 group = typer.Typer(help="Inspect, trigger or pause scheduled jobs.", no_args_is_help=True)
 Name = Annotated[str, typer.Argument(help="Schedule name", metavar="NAME")]
@@ -29,17 +37,77 @@ def _schedules(session: CliSession) -> SchedulesProtocol:
     return session.backend(handlers=True).schedules
 
 
-def list_(session: CliSession, fail: Fail = False) -> int | None:
-    """List schedules with their next due time and last result."""
-    schedules = _schedules(session).list()
+def _tenant_schedules(session: CliSession) -> Iterator[TenantScheduleView]:
+    """Yield the schedules that were created at run time."""
+    schedules, after = session.backend(handlers=True).tenant_schedules, None
+    with contextlib.suppress(NotFound):  # an older API server has no such route
+        while True:
+            page = schedules.list(after=after, limit=250)
+            yield from page.items
+            if (after := page.next) is None:
+                return
+
+
+def _find_tenant_schedule(session: CliSession, name: str) -> TenantScheduleView | None:
+    """Return the selected tenant's schedule with this name, which takes precedence over a declared schedule."""
+    if session.selected_tenant is not None:
+        with contextlib.suppress(NotFound):
+            return session.backend(handlers=True).tenant_schedules.get(name)
+    return None
+
+
+def _service_for(session: CliSession, name: str) -> SchedulesProtocol | TenantSchedules | RemoteTenantSchedules:
+    """Return the service that has the named schedule."""
+    return _schedules(session) if _find_tenant_schedule(session, name) is None else session.backend().tenant_schedules
+
+
+def list_(
+    session: CliSession,
+    fail: Fail = False,
+    limit: Annotated[
+        int, typer.Option("--limit", "-n", help="Maximum number of tenants' schedules to show", min=1, metavar="N")
+    ] = 100,
+) -> int | None:
+    """List the declared schedules and then tenants' schedules, with their next due time and last result."""
+    remaining = _tenant_schedules(session)
+    tenant_views = list(islice(remaining, limit + 1))
+    try:
+        schedules = _schedules(session).list()
+    except Forbidden:  # a token for some tenants can list only their own schedules
+        if not tenant_views:
+            raise
+        schedules = []
     now = session.now()
-    status = 5 if fail and any(view.trouble(now) for view in schedules) else 0
+    has_trouble = any(view.trouble(now) for view in schedules) or any(view.trouble(now) for view in tenant_views)
+    status = 5 if fail and (has_trouble or any(view.trouble(now) for view in remaining)) else 0
     if not session.out.is_table:
-        session.out.records({**view.as_dict(), "trouble": view.trouble(now)} for view in schedules)
+        views: list[ScheduleView | TenantScheduleView] = [*schedules, *tenant_views[:limit]]
+        records = ({**view.as_dict(), "trouble": view.trouble(now)} for view in views)
+        session.out.records(records, {"more": True} if len(tenant_views) > limit else None)
         return status
-    if not schedules:
+    if not schedules and not tenant_views:
         session.out.note('no schedules; define one with @app.schedule("report", cron="0 2 * * *")')
-        return status
+    if schedules:
+        _print_declared(session, schedules, now)
+    if tenant_views:
+        _print_tenants(session, tenant_views[:limit], now)
+    if len(tenant_views) > limit:
+        session.out.note("tenants have more schedules; pass --tenant or a higher --limit to see them")
+    return status
+
+
+def _print_tenants(session: CliSession, schedules: Sequence[TenantScheduleView], now: int) -> None:
+    rows: list[list[Cell]] = [
+        [
+            *(view.tenant, view.name, view.handler, view.timing),
+            *(format_time(view.next_at, now), _last_run_cell(session, view), _state_text(view, now)),
+        ]
+        for view in schedules
+    ]
+    session.out.table(["TENANT", "SCHEDULE", "HANDLER", "DUE", "NEXT", "LAST RUN", "STATE"], rows)
+
+
+def _print_declared(session: CliSession, schedules: Sequence[ScheduleView], now: int) -> None:
     rows: list[list[Cell]] = [
         [view.name, view.timing, format_time(view.next_at, now), _last_run_cell(session, view), _state_text(view, now)]
         for view in schedules
@@ -47,13 +115,17 @@ def list_(session: CliSession, fail: Fail = False) -> int | None:
     session.out.table(["SCHEDULE", "DUE", "NEXT", "LAST RUN", "STATE"], rows)
     if any(not view.live and view.next_at < now and view.trouble(now) for view in schedules):
         session.out.note("if a late schedule was deleted on purpose, run: redrive schedule remove NAME --reason TEXT")
-    return status
 
 
 def next_(session: CliSession, name: Name, limit: Limit = 10) -> int | None:
     """Show a schedule's upcoming run times, in UTC and in its own time zone."""
-    schedules = _schedules(session)
-    timing, due_times = schedules.timing(name), schedules.next(name, limit)
+    due_times: Sequence[int]
+    if (view := _find_tenant_schedule(session, name)) is not None:
+        timing = read_timing(view.timing)
+        due_times = list(islice(timing.after(session.now()), limit))
+    else:
+        schedules = _schedules(session)
+        timing, due_times = schedules.timing(name), schedules.next(name, limit)
     zone = timing.zone if isinstance(timing, Cron) else None
     rows = [(format_utc(at), timing.local(at).isoformat() if isinstance(timing, Cron) else "") for at in due_times]
     if not session.out.is_table:
@@ -124,20 +196,25 @@ def backfill(
 def pause(session: CliSession, name: Name, reason: Reason) -> int | None:
     """Pause a schedule. A run in progress is allowed to finish."""
     check_reason(reason)
-    _print_state(session, _schedules(session).pause(name, reason=reason, actor=session.actor))
+    _print_state(session, _service_for(session, name).pause(name, reason=reason, actor=session.actor))
     return 0
 
 
 def resume(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
     """Resume a paused schedule. To run the times skipped during the pause, use schedule backfill."""
-    _print_state(session, _schedules(session).resume(name, reason=reason, actor=session.actor))
+    _print_state(session, _service_for(session, name).resume(name, reason=reason, actor=session.actor))
     return 0
 
 
 def remove(session: CliSession, name: Name, reason: Reason) -> int | None:
-    """Remove a schedule that the application no longer defines. Its history and deliveries are kept."""
+    """Remove a schedule that the application no longer defines. Its history and deliveries are kept.
+
+    With --tenant, this deletes that tenant's schedule.
+    """
     check_reason(reason)
-    removed = _schedules(session).remove(name, reason=reason, actor=session.actor)
+    is_declared = _find_tenant_schedule(session, name) is None
+    delete = _schedules(session).remove if is_declared else session.backend().tenant_schedules.delete
+    removed = delete(name, reason=reason, actor=session.actor)
     if session.out.is_table:
         session.out.line(f"removed schedule {name}")
     else:
@@ -157,7 +234,7 @@ def history(
     limit: Limit = 20,
 ) -> int | None:
     """Show a schedule's past due times, newest first, with each run's result or the reason for skipping it."""
-    occurrences = _schedules(session).history(name, decision=decision, limit=limit)
+    occurrences = _service_for(session, name).history(name, decision=decision, limit=limit)
     if not session.out.is_table:
         session.out.records(view.as_dict() for view in occurrences)
         return 0
@@ -169,7 +246,7 @@ def history(
     return 0
 
 
-def _print_state(session: CliSession, view: ScheduleView) -> None:
+def _print_state(session: CliSession, view: ScheduleView | TenantScheduleView) -> None:
     if session.out.is_table:
         session.out.line(f"{view.name}: {_state_text(view, session.now())}; next {format_utc(view.next_at)}")
     else:
@@ -180,7 +257,7 @@ def _outcome_cell(session: CliSession, view: OccurrenceView) -> Cell:
     return "-" if view.disposition is None else session.out.format_state(view.disposition)
 
 
-def _last_run_cell(session: CliSession, view: ScheduleView) -> Cell:
+def _last_run_cell(session: CliSession, view: ScheduleView | TenantScheduleView) -> Cell:
     if view.last is None:
         return "-"
     return session.out.format_state(
@@ -188,14 +265,14 @@ def _last_run_cell(session: CliSession, view: ScheduleView) -> Cell:
     )
 
 
-def _state_text(view: ScheduleView, now: int) -> str:
+def _state_text(view: ScheduleView | TenantScheduleView, now: int) -> str:
     if view.paused_at is not None:
         return f"paused by {view.paused_by}: {view.paused_why}"
     if trouble := view.trouble(now):
         return trouble
     if view.running:
         return "running" if view.next_at > now else "running; the next run waits for it to finish"
-    return "on time" if view.live else "no worker has this schedule"
+    return "on time" if isinstance(view, TenantScheduleView) or view.live else "no worker has this schedule"
 
 
 command(group, "list")(list_)

@@ -1,0 +1,52 @@
+"""Tenants' schedules over the REST API."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any
+
+from redrive.client.http import format_path
+from redrive.client.records import decode_record
+from redrive.client.remote import RemoteService, remote
+from redrive.ledger.queries.search import Page
+from redrive.scheduling.schedules import OccurrenceView
+from redrive.scheduling.tenant_schedules import TenantSchedules, TenantScheduleView
+
+
+class RemoteTenantSchedules(RemoteService):
+    """Blocking client for :class:`~redrive.scheduling.tenant_schedules.TenantSchedules`, which has the details."""
+
+    set = remote(TenantSchedules.set)
+    get = remote(TenantSchedules.get)
+    pause = remote(TenantSchedules.pause)
+    resume = remote(TenantSchedules.resume)
+    delete = remote(TenantSchedules.delete)
+
+    def payload(self, name: str, *, tenant: str | None = None, actor: str = "") -> dict[str, Any]:
+        """Return the payload of a tenant's schedule."""
+        path = format_path("/tenant-schedules/{schedule}/payload", schedule=name)
+        return dict(self._http.acting_as(actor).get(path, tenant=tenant)["payload"])
+
+    def list(
+        self, *, tenant: str | None = None, after: str | None = None, limit: int = 100, actor: str = ""
+    ) -> Page[TenantScheduleView]:
+        """Return a page of schedules, sorted by tenant and name."""
+        page = self._http.acting_as(actor).get("/tenant-schedules", tenant=tenant, after=after, limit=limit)
+        return Page([decode_record(TenantScheduleView, item) for item in page["items"]], page["next"])
+
+    def history(
+        self,
+        name: str,
+        *,
+        tenant: str | None = None,
+        decision: str | None = None,
+        limit: int = 100,
+        before: datetime | None = None,
+        actor: str = "",
+    ) -> Sequence[OccurrenceView]:
+        """Return the past due times of a tenant's schedule and their outcomes, newest first."""
+        path = format_path("/tenant-schedules/{schedule}/runs", schedule=name)
+        after = None if before is None else before.isoformat()
+        page = self._http.acting_as(actor).get(path, tenant=tenant, decision=decision, limit=limit, after=after)
+        return [decode_record(OccurrenceView, item) for item in page["items"]]

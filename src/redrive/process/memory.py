@@ -1,0 +1,17 @@
+"""Measurement of this process's memory."""
+
+from __future__ import annotations
+
+import mmap
+import resource
+import sys
+from pathlib import Path
+
+
+def resident_bytes() -> int:
+    """Return this process's resident set size. On a system without ``/proc``, return its peak instead."""
+    try:
+        return int(Path("/proc/self/statm").read_bytes().split()[1]) * mmap.PAGESIZE  # see proc_pid_statm(5)
+    except OSError:
+        peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+        return peak if sys.platform == "darwin" else peak * 1024

@@ -1,0 +1,28 @@
+"""The interface through which the schedulers enqueue runs with the application's middleware."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
+from typing import NamedTuple
+
+from redrive.domain.schedule import Schedule
+from redrive.ledger.tx import Tx
+
+
+class ScheduledRun(NamedTuple):
+    """A due time that is about to be enqueued."""
+
+    schedule: Schedule
+    due_at: int
+    starts_at: int
+    """The due time plus jitter."""
+
+
+InsertRuns = Callable[[Tx, int], Sequence[int]]
+"""Inserts the prepared jobs in a transaction, and returns the seq of each."""
+PrepareRuns = Callable[[Sequence[ScheduledRun]], AbstractContextManager[InsertRuns]]
+"""Runs the enqueue middleware around a block that commits the jobs.
+
+Middleware is application code, which may be slow or use the ledger, so it must run outside the transaction.
+"""

@@ -1,0 +1,404 @@
+"""The API for schedules that are created at run time. Each belongs to a tenant and is stored in the ledger."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from redrive.access import lookup
+from redrive.access.declaration import BY_TENANT, get, operation, post
+from redrive.domain.actor import DEFAULT_TENANT, Role
+from redrive.domain.handlers import SWEEPS, WEBHOOK
+from redrive.domain.payload import canonical_json
+from redrive.domain.schedule import MAX_START_DELAY, MAX_WAIT, DueDecision, Schedule, elapsed_due_times
+from redrive.domain.values import check_label, check_reason, check_slug, utc_us
+from redrive.errors import Conflict, InvalidInput, NotFound, PayloadTooLarge
+from redrive.ledger.base import Ledger
+from redrive.ledger.queries.search import Page
+from redrive.ledger.records import Record
+from redrive.ledger.tables import tenant_schedules
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.schedule_timing import read_timing
+from redrive.ledger.tables.schedules import Occurrence
+from redrive.ledger.tables.tenant_schedules import TenantScheduleRow
+from redrive.ledger.tx import Tx
+from redrive.scheduling.definition import build
+from redrive.scheduling.schedules import MAX_DUE_TIMES, OccurrenceView, _occurrence_view
+
+MAX_PAYLOAD_BYTES: Final = 64 * 1024
+"""Maximum size of a schedule's payload. Workers load hundreds of schedules at once."""
+_MAX_PAGE_SIZE: Final = 1000
+_MAX_TIMESTAMP: Final = 2**62
+_PATH: Final = "/tenant-schedules/{schedule}"
+_AUDITED_FIELDS: Final = ("handler", "timing", "catch_up", "window_us", "overlap", "jitter_us")
+
+
+@dataclass(frozen=True, slots=True)
+class TenantScheduleView(Record):
+    """A tenant's schedule and its current state. Times are microseconds since the Unix epoch."""
+
+    tenant: str
+    name: str
+    timing: str
+    handler: str
+    catch_up: str
+    window_us: int
+    overlap: str
+    jitter_us: int
+    next_at: int
+    """The next unprocessed due time. It is in the past while the schedule waits for its previous run."""
+    running: bool
+    last: OccurrenceView | None
+    """The most recent due time that ran."""
+    error: str | None
+    """The reason why the next run could not be enqueued. Workers keep retrying."""
+    paused_at: int | None
+    paused_by: str | None
+    paused_why: str | None
+
+    def trouble(self, now: int) -> str | None:
+        """Describe the schedule's problem at time ``now``, or return None if it is healthy or paused."""
+        if self.paused_at is not None:
+            return None
+        if self.error is not None:
+            return f"cannot enqueue: {self.error}"
+        if self.running:
+            return "late: the previous run is unfinished" if self.next_at < now - MAX_WAIT else None
+        if self.next_at < now - MAX_START_DELAY:
+            return "late"
+        return "the last run is a dead letter" if self.last is not None and self.last.disposition == "dead" else None
+
+
+class TenantSchedules:
+    """The schedules that are created at run time, available as ``app.tenant_schedules``.
+
+    ``check_job(schedule, allow_unknown)`` raises if the application could not run the schedule's jobs.
+
+    All methods block. They raise :class:`~redrive.errors.NotFound` for an unknown schedule, and
+    :class:`~redrive.errors.Forbidden` if the actor lacks permission or access to the tenant.
+    """
+
+    def __init__(self, ledger: Ledger, check_job: Callable[[Schedule, bool], None]) -> None:
+        self._ledger = ledger
+        self._check_job = check_job
+
+    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(_PATH, "set_tenant_schedule", None, "handler"))
+    def set(
+        self,
+        name: str,
+        handler: str,
+        *,
+        tenant: str | None = None,
+        cron: str | None = None,
+        every: timedelta | str | None = None,
+        timezone: str = "UTC",
+        payload: dict[str, Any] | None = None,
+        catch_up: str = "latest",
+        window: timedelta | str = "1d",
+        overlap: str = "buffer_one",
+        jitter: timedelta | str = "0s",
+        allow_unknown: bool = False,
+        reason: str | None = None,
+        actor: str = "library",
+    ) -> TenantScheduleView:
+        """Create a tenant's schedule, or replace its definition.
+
+        The call is idempotent. Omitted options get their defaults, and a paused schedule stays paused. If the timing
+        changes, unprocessed due times of the old timing are skipped.
+
+        Args:
+            name: The schedule's name, unique within the tenant.
+            handler: Name of the handler or task that runs the jobs.
+            tenant: Tenant that owns the schedule and its jobs. Defaults to the caller's only tenant, or ``default``.
+            cron: A cron expression. Pass either this or ``every``.
+            every: A fixed interval between runs, such as ``15m``.
+            timezone: The IANA time zone for ``cron``.
+            payload: Each job's payload, or a task's arguments as JSON values, up to 64 KiB. redrive adds ``due``.
+            catch_up: Which missed runs to make up: ``latest``, ``all`` or ``skip`` (none).
+            window: The maximum age of a missed run that is made up.
+            overlap: The action if the previous run is unfinished: ``buffer_one`` (wait for it), ``skip`` or ``allow``.
+            jitter: The maximum delay added to a run, to spread load.
+            allow_unknown: Allow a handler that this application does not have.
+            reason: Explanation for the audit log.
+            actor: Name recorded in the audit log.
+
+        Raises:
+            InvalidInput: An option is invalid, the handler is unknown, or the payload does not match the task.
+        """
+        if check_slug(handler, "handler") in (*SWEEPS, WEBHOOK):
+            raise InvalidInput(f"a tenant's schedule cannot run the built-in handler {handler!r}", param="handler")
+        schedule = build(
+            name,
+            handler=handler,
+            tenant=_owner(actor, tenant),
+            cron=cron,
+            every=every,
+            timezone=timezone,
+            payload=payload,
+            catch_up=catch_up,
+            window=window,
+            overlap=overlap,
+            jitter=jitter,
+        )
+        if len(body := canonical_json(schedule.payload)) > MAX_PAYLOAD_BYTES:
+            raise PayloadTooLarge(
+                f"the payload is {len(body)} bytes, and the limit for a schedule is {MAX_PAYLOAD_BYTES}",
+                param="payload",
+                hint="pass a reference to the data",
+            )
+        self._check_job(schedule, allow_unknown)
+        timing = str(schedule.timing)
+        rules = (schedule.catch_up.value, schedule.window_us, schedule.overlap.value, schedule.jitter_us)
+        definition = (schedule.tenant, name, handler, timing, body.decode(), *rules)
+
+        def write(tx: Tx, now: int) -> TenantScheduleView:
+            first_due_at = next(schedule.timing.after(now))
+            new = TenantScheduleRow(
+                *definition, revision=0, decided_at=now, next_at=first_due_at, check_at=first_due_at
+            )
+            while (old := tenant_schedules.find(tx, new.tenant, name, lock=True)) is None:
+                if tenant_schedules.insert(tx, new):  # fails if a concurrent call has just created the schedule
+                    _audit(tx, now, actor, "schedule.created", new, reason, after=_audited(new))
+                    return _view(tx, new)
+            if old[: len(definition)] == definition:
+                return _view(tx, old)
+            # Keep the progress, so that a change just after a due time does not skip its run.
+            row = TenantScheduleRow._make((*definition, *old[len(definition) :]))._replace(error=None)
+            if timing != old.timing:
+                row = _skip_elapsed(tx, now, old, row, DueDecision.EDITED)
+            tenant_schedules.update(tx, row._replace(check_at=row.next_at if row.paused_at is None else None))
+            after = _audited(row) | {"payload_changed": row.payload != old.payload}
+            _audit(tx, now, actor, "schedule.changed", row, reason, _audited(old), after)
+            return _view(tx, row)
+
+        return self._ledger.transact_sync(write)
+
+    @operation(Role.VIEWER, "view schedules", BY_TENANT, get(_PATH, "get_tenant_schedule"))
+    def get(self, name: str, *, tenant: str | None = None, actor: str = "library") -> TenantScheduleView:
+        """Return a tenant's schedule.
+
+        Args:
+            name: The schedule's name.
+            tenant: Tenant that owns the schedule. Defaults to the caller's only tenant, or ``default``.
+        """
+        return self._ledger.read_sync(lambda tx: _view(tx, _resolve(tx, actor, tenant, name)))
+
+    @operation(Role.OPERATOR, "view payloads", BY_TENANT)
+    def payload(self, name: str, *, tenant: str | None = None, actor: str = "library") -> dict[str, Any]:
+        """Return the payload of a tenant's schedule.
+
+        Args:
+            name: The schedule's name.
+            tenant: Tenant that owns the schedule. Defaults to the caller's only tenant, or ``default``.
+        """
+        return dict(json.loads(self._ledger.read_sync(lambda tx: _resolve(tx, actor, tenant, name)).payload))
+
+    @operation(Role.VIEWER, "view schedules", BY_TENANT)
+    def list(
+        self, *, tenant: str | None = None, after: str | None = None, limit: int = 100, actor: str = "library"
+    ) -> Page[TenantScheduleView]:
+        """Return a page of schedules, sorted by tenant and name.
+
+        Args:
+            tenant: Include only this tenant's schedules. Defaults to all of the caller's tenants.
+            after: ``Page.next`` of the previous page.
+            limit: Maximum number of schedules, from 1 to 1,000. Defaults to 100.
+        """
+        tenants = lookup.resolve_tenants(actor, None if tenant is None else check_label(tenant, "tenant"))
+        _check_limit(limit)
+        last_tenant, _, last_name = ("" if after is None else check_label(after, "after", max_length=500)).rpartition(
+            "/"
+        )
+        start = (last_tenant, f"{last_name} ")  # sorts after last_name, and before every later name
+
+        def query(tx: Tx) -> Page[TenantScheduleView]:
+            rows = tenant_schedules.page(tx, *start, limit + 1) if tenants is None else []
+            for owner in sorted(tenants or ()):
+                if len(rows) <= limit and owner >= last_tenant:
+                    found = tenant_schedules.page(tx, *max(start, (owner, "")), limit + 1 - len(rows))
+                    rows += [row for row in found if row.tenant == owner]
+            cursor = f"{rows[limit - 1].tenant}/{rows[limit - 1].name}" if len(rows) > limit else None
+            return Page([_view(tx, row) for row in rows[:limit]], cursor)
+
+        return self._ledger.read_sync(query)
+
+    @operation(Role.VIEWER, "view schedules", BY_TENANT)
+    def history(
+        self,
+        name: str,
+        *,
+        tenant: str | None = None,
+        decision: str | None = None,
+        limit: int = 100,
+        before: datetime | None = None,
+        actor: str = "library",
+    ) -> Sequence[OccurrenceView]:
+        """Return the past due times of a tenant's schedule and their outcomes, newest first.
+
+        Args:
+            name: The schedule's name. A deleted schedule keeps its history.
+            tenant: Tenant that owns the schedule. Defaults to the caller's only tenant, or ``default``.
+            decision: Include only due times with this decision, such as ``run`` or ``superseded``.
+            limit: Maximum number of results, from 1 to 1,000. Defaults to 100.
+            before: Include only due times before this timezone-aware time.
+        """
+        owner, end = _owner(actor, tenant), _MAX_TIMESTAMP if before is None else utc_us(before, "before")
+        check_label(name, "name")
+        _check_limit(limit)
+        if decision is not None and decision not in tuple(DueDecision):
+            raise InvalidInput(f"decision must be one of: {', '.join(DueDecision)}", param="decision")
+
+        def query(tx: Tx) -> Sequence[OccurrenceView]:
+            if not tenant_schedules.history(tx, owner, name, _MAX_TIMESTAMP, None, 1):
+                _resolve(tx, actor, tenant, name)
+            rows = tenant_schedules.history(tx, owner, name, end, decision and str(decision), limit)
+            return [_occurrence_view(name, Occurrence(*row)) for row in rows]
+
+        return self._ledger.read_sync(query)
+
+    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/pause", "pause_tenant_schedule"))
+    def pause(self, name: str, *, tenant: str | None = None, reason: str, actor: str = "library") -> TenantScheduleView:
+        """Pause a tenant's schedule. Jobs that it has already enqueued still run.
+
+        Args:
+            name: The schedule's name.
+            tenant: Tenant that owns the schedule. Defaults to the caller's only tenant, or ``default``.
+            reason: Explanation for the audit log.
+            actor: Name recorded in the audit log.
+
+        Raises:
+            Conflict: The schedule is already paused.
+        """
+        check_reason(reason)
+
+        def write(tx: Tx, now: int) -> TenantScheduleView:
+            row = _resolve(tx, actor, tenant, name, lock=True)
+            if row.paused_at is not None:
+                raise Conflict(f"{name} is already paused by {row.paused_by}: {row.paused_why}", param="name")
+            row = row._replace(check_at=None, paused_at=now, paused_by=check_label(actor, "actor"), paused_why=reason)
+            tenant_schedules.update(tx, row)
+            _audit(tx, now, actor, "schedule.paused", row, reason)
+            return _view(tx, row)
+
+        return self._ledger.transact_sync(write)
+
+    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/resume", "resume_tenant_schedule"))
+    def resume(
+        self, name: str, *, tenant: str | None = None, reason: str | None = None, actor: str = "library"
+    ) -> TenantScheduleView:
+        """Resume a tenant's schedule at its next due time. Earlier due times are skipped.
+
+        Args:
+            name: The schedule's name.
+            tenant: Tenant that owns the schedule. Defaults to the caller's only tenant, or ``default``.
+            reason: Explanation for the audit log.
+            actor: Name recorded in the audit log.
+
+        Raises:
+            NotFound: The schedule does not exist or is not paused.
+        """
+
+        def write(tx: Tx, now: int) -> TenantScheduleView:
+            row = _resolve(tx, actor, tenant, name, lock=True)
+            if row.paused_at is None:
+                raise NotFound(f"{name} is not paused", param="name")
+            row = _skip_elapsed(tx, now, row, row, DueDecision.PAUSED)
+            row = row._replace(check_at=row.next_at, error=None, paused_at=None, paused_by=None, paused_why=None)
+            tenant_schedules.update(tx, row)
+            _audit(tx, now, actor, "schedule.resumed", row, reason)
+            return _view(tx, row)
+
+        return self._ledger.transact_sync(write)
+
+    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/delete", "delete_tenant_schedule"))
+    def delete(
+        self, name: str, *, tenant: str | None = None, reason: str | None = None, actor: str = "library"
+    ) -> TenantScheduleView:
+        """Delete a tenant's schedule, and return its last state. Its history and enqueued jobs are kept.
+
+        Args:
+            name: The schedule's name.
+            tenant: Tenant that owns the schedule. Defaults to the caller's only tenant, or ``default``.
+            reason: Explanation for the audit log.
+            actor: Name recorded in the audit log.
+        """
+
+        def write(tx: Tx, now: int) -> TenantScheduleView:
+            row = _resolve(tx, actor, tenant, name, lock=True)
+            tenant_schedules.delete(tx, row)
+            _audit(tx, now, actor, "schedule.removed", row, reason, _audited(row))
+            return _view(tx, row)
+
+        return self._ledger.transact_sync(write)
+
+
+def _owner(actor: str, tenant: str | None) -> str:
+    return lookup.resolve_owner(actor, DEFAULT_TENANT if tenant is None else check_label(tenant, "tenant"))
+
+
+def _check_limit(limit: int) -> None:
+    if type(limit) is not int or not 1 <= limit <= _MAX_PAGE_SIZE:
+        raise InvalidInput(f"limit must be 1 to {_MAX_PAGE_SIZE:,}", param="limit")
+
+
+def _resolve(tx: Tx, actor: str, tenant: str | None, name: str, *, lock: bool = False) -> TenantScheduleRow:
+    """Return a schedule in the actor's scope, or raise :class:`NotFound`."""
+    owner = _owner(actor, tenant)
+    row = tenant_schedules.find(tx, owner, check_label(name, "name"), lock=lock)
+    if row is None:
+        hint = "check the tenant and the name with: redrive schedule list"
+        raise NotFound(f"tenant {owner!r} has no schedule {name!r}", param="name", hint=hint)
+    return row
+
+
+def _skip_elapsed(
+    tx: Tx, now: int, old: TenantScheduleRow, new: TenantScheduleRow, decision: DueDecision
+) -> TenantScheduleRow:
+    """Record the first 1,000 unprocessed due times of ``old`` as skipped, and move ``new`` to its next due time."""
+    try:
+        due_times, _ = elapsed_due_times(read_timing(old.timing), old.decided_at, now, MAX_DUE_TIMES)
+    except InvalidInput:  # this host lacks the old time zone, which must not prevent a change to another one
+        due_times = []
+    tenant_schedules.record(tx, now, [(old, at, decision, None) for at in due_times])
+    since = max(now, old.decided_at)  # a worker may have advanced the schedule during the lock wait
+    return new._replace(decided_at=since, next_at=next(read_timing(new.timing).after(since)))
+
+
+def _audited(row: TenantScheduleRow) -> dict[str, Any]:
+    """Return the definition without its payload, which the audit log must not contain."""
+    return {field: getattr(row, field) for field in _AUDITED_FIELDS}
+
+
+def _audit(
+    tx: Tx,
+    now: int,
+    actor: str,
+    action: str,
+    row: TenantScheduleRow,
+    reason: str | None,
+    before: dict[str, Any] | None = None,
+    after: dict[str, Any] | None = None,
+) -> None:
+    before_json, after_json = (None if values is None else json.dumps(values) for values in (before, after))
+    append_audit(
+        tx, now, actor, action, f"schedule {row.tenant}/{row.name}"[:400].rstrip(), reason, before_json, after_json
+    )
+
+
+def _view(tx: Tx, row: TenantScheduleRow) -> TenantScheduleView:
+    last_runs = tenant_schedules.history(tx, row.tenant, row.name, _MAX_TIMESTAMP, "run", 1) if row.run_seq else []
+    return TenantScheduleView(
+        tenant=row.tenant,
+        name=row.name,
+        **_audited(row),
+        next_at=row.next_at,
+        running=bool(row.busy),
+        last=_occurrence_view(row.name, Occurrence(*last_runs[0])) if last_runs else None,
+        error=row.error,
+        paused_at=row.paused_at,
+        paused_by=row.paused_by,
+        paused_why=row.paused_why,
+    )
