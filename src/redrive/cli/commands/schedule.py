@@ -275,11 +275,11 @@ def _state_text(view: ScheduleView | TenantScheduleView, now: int) -> str:
     return "on time" if isinstance(view, TenantScheduleView) or view.live else "no worker has this schedule"
 
 
-command(group, "list")(list_)
-command(group, "next")(next_)
+command(group, "list", settings=("tenant",))(list_)
+command(group, "next", settings=("tenant",))(next_)
 command(group, "run", settings=("actor",), changes=True)(run)
 command(group, "backfill", settings=("actor",), changes=True)(backfill)
-command(group, "pause", settings=("actor",), changes=True)(pause)
-command(group, "resume", settings=("actor",), changes=True)(resume)
-command(group, "remove", settings=("actor",), changes=True)(remove)
-command(group, "history")(history)
+command(group, "pause", settings=("actor", "tenant"), changes=True)(pause)
+command(group, "resume", settings=("actor", "tenant"), changes=True)(resume)
+command(group, "remove", settings=("actor", "tenant"), changes=True)(remove)
+command(group, "history", settings=("tenant",))(history)
