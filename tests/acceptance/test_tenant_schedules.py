@@ -284,16 +284,16 @@ def test_client_and_cli_manage_one_tenants_schedules(tmp_path: Path) -> None:
                 assert schedules.payload("daily digest") == {"to": None}
                 with pytest.raises(Forbidden):
                     schedules.delete("daily digest", tenant="zenith")
-            remote = ok("schedule", "list", "--json", "--ledger", server.address, env={"REDRIVE_TOKEN": token})
+            remote = ok("schedule", "list", "-o", "json", "--ledger", server.address, env={"REDRIVE_TOKEN": token})
             assert [item["tenant"] for item in remote.json["items"]] == ["acme"]
         finally:
             server.close()
     ledger = ("--ledger", url, "--environment", "test")
     assert "zenith" in ok("schedule", "list", *ledger).out
-    assert ok("schedule", "list", "--json", "-n", "1", *ledger).json["more"]
+    assert ok("schedule", "list", "-o", "json", "-n", "1", *ledger).json["more"]
     for words in (("next",), ("history",), ("pause", "--reason", "x"), ("resume",), ("remove", "--reason", "x")):
         ok("schedule", *words, "daily digest", "--tenant", "acme", *ledger)
-    assert [item["tenant"] for item in ok("schedule", "list", "--json", *ledger).json["items"]] == ["zenith"]
+    assert [item["tenant"] for item in ok("schedule", "list", "-o", "json", *ledger).json["items"]] == ["zenith"]
 
 
 def test_check_reports_jobs_and_schedules_of_a_renamed_task(
@@ -308,7 +308,7 @@ def test_check_reports_jobs_and_schedules_of_a_renamed_task(
     ledger = ("--ledger", url, "--environment", "test")
 
     def warnings() -> dict[str, dict]:
-        checks = json.loads(run("check", "--json", "--app", f"{module}:app", *ledger).out)["checks"]
+        checks = json.loads(run("check", "-o", "json", "--app", f"{module}:app", *ledger).out)["checks"]
         return {check["check"]: check for check in checks if check["check"] in ("handlers", "schedules")}
 
     with Redrive(url, environment="test") as app:

@@ -44,7 +44,8 @@ def check_handlers(ledger: Ledger, load_handlers: Callable[[], Collection[str] |
     foreign = {name for handlers in workers if handlers.isdisjoint(known) for name in handlers}
     for name in sorted(needed - foreign - set(known)):
         backlog = backlogs.of(name)
-        suggestion = did_you_mean(name, sorted(known), "")
+        moved = [other for other in known if other.rpartition(".")[2] == name.rpartition(".")[2]]
+        suggestion = f"did you mean {min(moved)}?" if moved else did_you_mean(name, sorted(known), "")
         restore = f'{suggestion} if it was renamed, register the old name too, with @app.task(name="{name}")'.strip()
         if name in pending:
             counts = f"{backlog.waiting} waiting" + (f" and {backlog.held} held" if backlog.held.count else "")

@@ -161,7 +161,9 @@ class TenantSchedules:
             )
             while (old := tenant_schedules.find(tx, new.tenant, name, lock=True)) is None:
                 if tenant_schedules.insert(tx, new):  # fails if a concurrent call has just created the schedule
-                    _audit(tx, now, actor, "schedule.created", new, reason, after=_audited(new))
+                    append_audit(
+                        tx, now, actor, "schedule.created", _target(new), reason, after=json.dumps(_audited(new))
+                    )
                     return _view(tx, new)
             if old[: len(definition)] == definition:
                 return _view(tx, old)
@@ -171,7 +173,9 @@ class TenantSchedules:
                 row = _skip_elapsed(tx, now, old, row, DueDecision.EDITED)
             tenant_schedules.update(tx, row._replace(check_at=row.next_at if row.paused_at is None else None))
             after = _audited(row) | {"payload_changed": row.payload != old.payload}
-            _audit(tx, now, actor, "schedule.changed", row, reason, _audited(old), after)
+            append_audit(
+                tx, now, actor, "schedule.changed", _target(row), reason, json.dumps(_audited(old)), json.dumps(after)
+            )
             return _view(tx, row)
 
         return self._ledger.transact_sync(write)
@@ -280,7 +284,7 @@ class TenantSchedules:
                 raise Conflict(f"{name} is already paused by {row.paused_by}: {row.paused_why}", param="name")
             row = row._replace(check_at=None, paused_at=now, paused_by=check_label(actor, "actor"), paused_why=reason)
             tenant_schedules.update(tx, row)
-            _audit(tx, now, actor, "schedule.paused", row, reason)
+            append_audit(tx, now, actor, "schedule.paused", _target(row), reason)
             return _view(tx, row)
 
         return self._ledger.transact_sync(write)
@@ -308,7 +312,7 @@ class TenantSchedules:
             row = _skip_elapsed(tx, now, row, row, DueDecision.PAUSED)
             row = row._replace(check_at=row.next_at, error=None, paused_at=None, paused_by=None, paused_why=None)
             tenant_schedules.update(tx, row)
-            _audit(tx, now, actor, "schedule.resumed", row, reason)
+            append_audit(tx, now, actor, "schedule.resumed", _target(row), reason)
             return _view(tx, row)
 
         return self._ledger.transact_sync(write)
@@ -329,7 +333,7 @@ class TenantSchedules:
         def write(tx: Tx, now: int) -> TenantScheduleView:
             row = _resolve(tx, actor, tenant, name, lock=True)
             tenant_schedules.delete(tx, row)
-            _audit(tx, now, actor, "schedule.removed", row, reason, _audited(row))
+            append_audit(tx, now, actor, "schedule.removed", _target(row), reason, json.dumps(_audited(row)))
             return _view(tx, row)
 
         return self._ledger.transact_sync(write)
@@ -372,20 +376,9 @@ def _audited(row: TenantScheduleRow) -> dict[str, Any]:
     return {field: getattr(row, field) for field in _AUDITED_FIELDS}
 
 
-def _audit(
-    tx: Tx,
-    now: int,
-    actor: str,
-    action: str,
-    row: TenantScheduleRow,
-    reason: str | None,
-    before: dict[str, Any] | None = None,
-    after: dict[str, Any] | None = None,
-) -> None:
-    before_json, after_json = (None if values is None else json.dumps(values) for values in (before, after))
-    append_audit(
-        tx, now, actor, action, f"schedule {row.tenant}/{row.name}"[:400].rstrip(), reason, before_json, after_json
-    )
+def _target(row: TenantScheduleRow) -> str:
+    """Return the audit target, cut to the maximum length of one."""
+    return f"schedule {row.tenant}/{row.name}"[:400].rstrip()
 
 
 def _view(tx: Tx, row: TenantScheduleRow) -> TenantScheduleView:

@@ -104,7 +104,7 @@ def next_wakeup_at(tx: Tx, handlers: Container[str] | None = None) -> int | None
 
 def claim(tx: Tx, now: int, handler: str, limit: int, until: int) -> list[TenantScheduleRow]:
     """Return up to ``limit`` of a handler's due schedules, and hide them from other workers ``until`` a time."""
-    prefer_index_scans(tx)
+    prefer_index_scans(tx, sort=False)
     rows = [TenantScheduleRow(*row) for row in tx.rows(sql("tenant_schedule_due"), (handler, now, limit))]
     postpone(tx, rows, until)
     return rows
