@@ -62,6 +62,8 @@ AUDIT_DETAILS = {
     "retention.uninstalled": "`cleanup` | The policies, and whether it was forced",
     "schedule.paused schedule.removed schedule.resumed schedule.triggered": "`schedule NAME` | The requested runs, "
     "and a removed schedule's handler and timing",
+    "schedule.changed schedule.created": "`schedule TENANT/NAME` | The definition of a tenant's schedule, without "
+    "its payload. Its pauses and removal have the same target",
     "secrets.rekeyed": "`ledger` | The key's ID and the number of secrets, per batch",
     "sweep.cancelled sweep.confirmed sweep.resumed sweep.run": "`sweep POLICY:TIME` | The confirmed rows, by table",
     "sweep.exported sweep.restore sweep.restored": "`sweep POLICY:TIME` | The tenants, and the restored counts",

@@ -74,7 +74,7 @@ INTERNAL = {
     "Schedules": "rules timing",
     "SignatureFormat": "key",
     "Tokens": "create_portal_link",
-    "WorkerSettings": "for_threads runs",
+    "WorkerSettings": "for_threads recycles runs",
 }
 """Members meant only for redrive's own packages, by class. The Python API reference omits them."""
 TABLES = {

@@ -65,6 +65,9 @@ def cases(world, tenant):
     def schedule(**extra):
         return calls_with("name", tenant.schedule, **extra)
 
+    def tenant_schedule(**extra):
+        return [{"name": "daily digest", **owner, **extra} for owner in ({}, {"tenant": tenant.name})]
+
     dead_filters = [*filters(DeadLetterFilter), DeadLetterFilter(deliveries=[tenant.dead])]
     selections = [
         *map(Selection, filters(DeadLetterFilter)),
@@ -203,6 +206,14 @@ def cases(world, tenant):
         "schedules.pause": schedule(**REASON),
         "schedules.resume": schedule(),
         "schedules.remove": schedule(**REASON),
+        "tenant_schedules.set": tenant_schedule(handler=world.own.schedule, every="5m", payload={"format": "csv"}),
+        "tenant_schedules.get": tenant_schedule(),
+        "tenant_schedules.payload": tenant_schedule(),
+        "tenant_schedules.list": [{}, {"tenant": tenant.name}, {"after": f"{tenant.name}/a"}],
+        "tenant_schedules.history": tenant_schedule(),
+        "tenant_schedules.pause": tenant_schedule(**REASON),
+        "tenant_schedules.resume": tenant_schedule(),
+        "tenant_schedules.delete": tenant_schedule(),
         "sweeps.install": whole_ledger,
         "sweeps.install_sql": whole_ledger,
         "sweeps.uninstall": whole_ledger,

@@ -82,6 +82,9 @@ class World:
     def _populate(self, tenant):
         app, ledger = self.app, self.night
         app.schedule(f"{tenant}-report", cron="0 * * * *", tenant=tenant)(lambda context, payload: None)
+        app.tenant_schedules.set(
+            "daily digest", f"{tenant}-report", cron="@daily", payload={"to": tenant}, tenant=tenant
+        )
         destination = app.destinations.add(f"{tenant}-hooks", self.settings, tenant=tenant).destination_id
         event = app.publish("order.paid", {"customer": tenant}, event_id=f"{tenant}-event", tenant=tenant)
         ledger.work(OK)
@@ -141,6 +144,7 @@ class World:
                 [(app.plans.show(plan), app.history.redrive(plan)) for plan in (tenant.planned, tenant.running)],
                 [view for view in app.schedules.list() if view.name == tenant.schedule],
                 app.schedules.history(tenant.schedule),
+                app.tenant_schedules.list(tenant=tenant.name),
             ]
         )
 

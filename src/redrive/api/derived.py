@@ -10,6 +10,7 @@ import inspect
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import MISSING, field, make_dataclass
+from datetime import timedelta
 from operator import attrgetter
 from typing import Annotated, Any, Final, get_args, get_origin, get_type_hints
 
@@ -42,6 +43,7 @@ from redrive.recovery.plans import Plans
 from redrive.recovery.recoveries import Recoveries
 from redrive.recovery.releases import Releases
 from redrive.scheduling.schedules import Schedules
+from redrive.scheduling.tenant_schedules import TenantSchedules
 from redrive.webhooks.destinations import Destinations
 
 SERVICES: Final[Mapping[str, type]] = {
@@ -61,10 +63,16 @@ SERVICES: Final[Mapping[str, type]] = {
     "releases": Releases,
     "schedules": Schedules,
     "sweeps": Sweeps,
+    "tenant_schedules": TenantSchedules,
 }
 """The services that the API exposes, by their attribute path on ``Redrive`` and on ``Client``."""
 _PLACEHOLDERS: Final[Mapping[str, Any]] = {"delivery": DeliveryId, "destination": DestinationName, "redrive": RedriveId}
-_HINT_OVERRIDES: Final[Mapping[Any, Any]] = {Rate: Pace, Rate | None: Pace | None}
+_HINT_OVERRIDES: Final[Mapping[Any, Any]] = {
+    Rate: Pace,
+    Rate | None: Pace | None,
+    timedelta | str: str,
+    timedelta | str | None: Time,
+}
 
 
 def derived_routes() -> Iterator[ApiRoute]:

@@ -19,6 +19,7 @@ from redrive.api.routes import (
     redrives,
     resends,
     schedules,
+    tenant_schedules,
     work,
 )
 
@@ -40,6 +41,7 @@ def routes() -> tuple[ApiRoute, ...]:
         destinations,
         gates,
         schedules,
+        tenant_schedules,
         fleet,
     )
     return (*(route for module in modules for route in module.ROUTES), *derived_routes(), *endpoint_routes())

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from redrive.client.recoveries import RemoteRecoveries
     from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
     from redrive.client.sweeps import RemoteSweeps
+    from redrive.client.tenant_schedules import RemoteTenantSchedules
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.webhooks.publish import Event
 
@@ -246,6 +247,13 @@ class Client:
         from redrive.client.gates import RemoteSchedules
 
         return RemoteSchedules(self._http)
+
+    @property
+    def tenant_schedules(self) -> RemoteTenantSchedules:
+        """The interface for creating, changing, listing and deleting each tenant's schedules."""
+        from redrive.client.tenant_schedules import RemoteTenantSchedules
+
+        return RemoteTenantSchedules(self._http)
 
     @property
     def sweeps(self) -> RemoteSweeps:

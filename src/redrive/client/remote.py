@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import Callable, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Concatenate, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
 
 from redrive.access.declaration import declaration_of, request_fields
@@ -72,6 +72,8 @@ def remote(
 def _encode(name: str, value: Any) -> Any:
     if isinstance(value, datetime):
         return value.isoformat()
+    if isinstance(value, timedelta):
+        return f"{value // timedelta(microseconds=1)}us"
     if isinstance(value, Rate):
         return str(value)
     return f"{value}us" if name.endswith("_us") and value is not None else value

@@ -169,6 +169,14 @@ def _parse_size(raw: Any, name: str) -> int:
     return raw
 
 
+def _parse_memory(raw: Any, name: str) -> int:
+    units = {**_UNITS, "GIB": 1024 * MIB, "GB": 1_000_000_000}
+    match = re.fullmatch(r"(\d{1,15}(?:\.\d{1,3})?) ?([a-z]*)", str(raw), re.ASCII | re.IGNORECASE)
+    if match is None or match[2].upper() not in units:
+        raise InvalidSetting("a size with a unit, for example 512MiB or 2GiB")
+    return int(float(match[1]) * units[match[2].upper()])
+
+
 def _parse_seconds(raw: Any, name: str) -> float:
     if isinstance(raw, bool) or not isinstance(raw, int | float | str):
         raise InvalidSetting("a duration, for example 30, 2.5 or '500ms'")
@@ -267,6 +275,7 @@ SECRET_REFERENCES: Final = ValueType(_parse_references, "REF", _list_from_text, 
 SHARE: Final = ValueType(_parse_fraction, "N")
 SIZE: Final = ValueType(_parse_size, "SIZE")
 SLUG: Final = ValueType(check_slug, "NAME")
+MEMORY: Final = ValueType(_parse_memory, "SIZE")
 THREADS: Final = COUNT._replace(read=optional(integer, AS_SLOTS), display=lambda count: count or AS_SLOTS)
 TIME: Final = ValueType(_parse_time, "TIME")
 VERSION: Final = ValueType(check_label, "VERSION")

@@ -257,6 +257,20 @@ class Settings:
     exclude_handler: tuple[str, ...] = setting(
         (), types.HANDLERS, "Do not run these handlers: names or patterns.", worker="exclude_handlers"
     )
+    max_jobs: int | None = setting(
+        None,
+        types.COUNT,
+        "Replace a worker process or isolated child after it has finished this many jobs.",
+        default_text="no limit",
+        worker="max_jobs",
+    )
+    max_memory: int | None = setting(
+        None,
+        types.MEMORY,
+        "Replace a worker process or isolated child whose resident memory exceeds this size, such as ``512MiB``.",
+        default_text="no limit",
+        worker="max_memory",
+    )
     webhook_slots: int | None = setting(
         None,
         types.COUNT,

@@ -147,7 +147,13 @@ def _apply_merge_options(spec: JobSpec, delivery: NewDelivery) -> NewDelivery:
 def prepare_scheduled_job(
     handlers: Mapping[str, JobHandler], max_payload_bytes: int, schedule: Schedule, due: int
 ) -> NewDelivery:
-    """Build the delivery for a scheduled run, keyed by the schedule's name and nominal due time.
+    """Build the delivery for a scheduled run."""
+    spec = scheduled_spec(schedule, due)
+    return prepare_job(spec, handlers.get(schedule.handler), False, max_payload_bytes, lambda: due)
+
+
+def scheduled_spec(schedule: Schedule, due: int) -> JobSpec:
+    """Describe the job for a scheduled run, keyed by the schedule's name and nominal due time.
 
     A job that starts a sweep uses the same destination as the sweep's partitions. The policy's limits and pauses then
     cover the whole sweep, and the ledger can tell whether it is still running.
@@ -155,10 +161,9 @@ def prepare_scheduled_job(
     at = format_due_time(due)
     payload, key = {**schedule.payload, "due": at}, f"{schedule.name}:{at}"
     policy = payload.get("policy") if schedule.handler == SWEEP else None
-    spec = JobSpec(
+    return JobSpec(
         schedule.handler, payload, key, schedule.tenant, destination=policy if isinstance(policy, str) else ""
     )
-    return prepare_job(spec, handlers.get(schedule.handler), False, max_payload_bytes, lambda: due)
 
 
 def _check_names(handler: object, tenant: object, scope: object, destination: object) -> None:

@@ -37,6 +37,7 @@ from redrive.worker.lanes import Lanes
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S, LoopWatchdog
 from redrive.worker.maintenance import Maintenance
 from redrive.worker.reaper import reap
+from redrive.worker.recycling import Recycler
 from redrive.worker.registration import Registration, SyncExtend, run_unless_stopped
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.siblings import PUBLISH_S, Siblings
@@ -78,6 +79,7 @@ class Worker:
         webhook_slots: The number of slots that only webhooks use. With 0, webhooks share the regular slots.
         siblings: The other processes of this worker's supervisor, over which long jobs are spread.
         uses_tickets: Whether waiting on the mechanism takes a ticket that another worker could have used.
+        recycler: Decides when the worker stops claiming, to return once its attempts have finished.
     """
 
     def __init__(
@@ -102,7 +104,9 @@ class Worker:
         webhook_slots: int = 0,
         siblings: Siblings | None = None,
         uses_tickets: bool = False,
+        recycler: Recycler | None = None,
     ) -> None:
+        self._recycler = recycler
         self._ledger = ledger
         self._mechanism = mechanism
         """Claims deliveries, and wakes the worker when more may be due."""
@@ -170,6 +174,11 @@ class Worker:
     def number(self) -> int:
         """The worker's ID in the ledger, or 0 before registration. Newer workers have higher IDs."""
         return self._registration.number
+
+    @property
+    def is_recycling(self) -> bool:
+        """Whether the worker has reached a limit on jobs or memory, and claims no more deliveries."""
+        return self._recycler is not None and self._recycler.is_due
 
     def wake(self) -> None:
         """Claim as soon as possible, because there may be new work. Call this in the event loop's thread."""
@@ -288,6 +297,9 @@ class Worker:
         """Claim deliveries, start them and wait for more, until stopped or out of work."""
         failures = FailureStreak("claiming", self._random)
         while not self._stopping.is_set():
+            if self.is_recycling and self._pending_claim is None:
+                await exit_condition.wait_until_finished()
+                return
             request = self._pending_claim or await self._request_claim()
             if request is None:
                 continue
@@ -427,6 +439,8 @@ class Worker:
         if self._siblings is not None and lease.handler != WEBHOOK:
             self._siblings.job_ended(duration_s)
         self._planner.released(lease)
+        if self._recycler is not None:
+            self._recycler.attempt_ended(lease.handler)
         if lease.handler == CLEANUP:
             self._mechanism.hint()  # partitions may have been excluded from the last claim
 
@@ -445,6 +459,8 @@ class Worker:
 
         Return None if the worker has no room, or while unrecorded outcomes are backing up.
         """
+        if self.is_recycling:
+            return None
         if not self._heartbeat.healthy:
             return None  # extend leases first, or the claim could revoke their concurrency permits
         outcome_writer, slots = self._outcome_writer, self._settings.slots

@@ -58,6 +58,7 @@ class Siblings:
         self._index = index
         self._short_jobs: deque[float] = deque()
         """When each recent short job ended."""
+        self._has_left = False
 
     @classmethod
     def inherited(cls) -> Siblings | None:
@@ -73,9 +74,16 @@ class Siblings:
 
     def publish(self, jobs: int | None) -> None:
         """Publish the number of running jobs, or None if this process cannot claim any."""
+        if self._has_left:
+            return
         entry = _ENTRY.pack(0, 0.0) if jobs is None else _ENTRY.pack(jobs, time.monotonic() + _VALID_S)
         offset = self._index * _ENTRY.size
         self._table[offset : offset + _ENTRY.size] = entry
+
+    def leave(self) -> None:
+        """Stop publishing, so that the process that replaces this one can use its entry."""
+        self.publish(None)
+        self._has_left = True
 
     def job_ended(self, duration_s: float) -> None:
         """Record a job's duration."""

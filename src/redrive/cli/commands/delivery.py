@@ -289,7 +289,7 @@ def cancel_selection(
 ) -> int | None:
     """Cancel deliveries permanently, after a preview.
 
-    A running attempt is allowed to finish. If it succeeds, the delivery is not cancelled.
+    A running attempt is allowed to finish, unless it is isolated. If it succeeds, the delivery is not cancelled.
 
     Example: redrive delivery cancel --destination staging --reason 'test data'
     """

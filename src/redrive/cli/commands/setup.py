@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import platform
 import sqlite3
 from collections.abc import Sequence
@@ -187,6 +188,7 @@ def check(session: CliSession) -> int | None:
 
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
+    from redrive.insight.missing_handlers import check_handlers
     from redrive.insight.storage import check_storage
     from redrive.ledger import opening
     from redrive.webhooks.secret_checks import check_expiry
@@ -208,6 +210,10 @@ def check(session: CliSession) -> int | None:
         findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
     else:
         session.out.note("size and secrets were not checked; fix the failures and run redrive check again")
+    has_schema = any(finding.check == "schema" and finding.state != "failed" for finding in findings)
+    if has_schema and session.selected_tenant is None:
+        with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
+            findings += check_handlers(app.ledger, lambda: _handler_names(session))
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))
     if app.queues:
@@ -229,6 +235,15 @@ def check(session: CliSession) -> int | None:
     ]
     session.out.table(("CHECK", "STATE", "VALUE", "WHAT TO DO"), rows)
     return 0 if is_healthy else 1
+
+
+def _handler_names(session: CliSession) -> tuple[str, ...] | None:
+    """Return the handlers of the configured application, or None if there is none or it cannot be imported."""
+    try:
+        return None if session.settings.app is None else session.load_app(session.settings.app).handlers
+    except RedriveError as exc:
+        session.out.note(f"waiting jobs were compared with the running workers only: {exc.message}")
+        return None
 
 
 def _check_ca_certificates() -> CheckResult:

@@ -37,6 +37,8 @@ _WORKER_SETTINGS: Final = (
     "drain",
     "threads",
     "solo_children",
+    "max_jobs",
+    "max_memory",
     "retry_share",
     "max_payload",
     "allowed_private",
@@ -135,7 +137,7 @@ def worker(
         return _run_worker(
             session, "worker", until_idle, linger_s, announce=False, isolation_pipe=parent_pipe if solo else None
         )
-    if session.settings.processes == 1:
+    if session.settings.processes == 1 and not session.app(handlers=True).worker_settings.recycles:
         return _run_worker(session, "worker", until_idle, linger_s)
     return _supervise(session, until_idle, linger_s)
 
@@ -321,7 +323,7 @@ def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) ->
     if app.mechanism != DATABASE:
         TicketBroker(app.mechanism, app.environment)  # likewise for a missing client library
     count = session.settings.processes
-    session.out.note(f"redrive worker: {count} processes, each: {_startup_summary(session, app)}")
+    session.out.note(f"redrive worker: {count} process{'es, each' * (count > 1)}: {_startup_summary(session, app)}")
     drain_s = app.worker_settings.drain_s
     app.close()
     arguments = child_arguments(session, until_idle, linger_s)

@@ -12,7 +12,7 @@ from redrive.errors import Conflict
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import schedules
+from redrive.ledger.tables import schedules, tenant_schedules
 from redrive.ledger.tables.audit import CLOCK, CLOCK_REPAIRED, append_audit
 from redrive.ledger.tx import Tx
 
@@ -60,6 +60,7 @@ def repair_clock(ledger: Ledger, actor: str, reason: str | None = None, *, force
         tx.run(sql("gates_set_back"), (host_now,))
         tx.run(sql("releases_set_back"), (host_now,))
         schedules.set_back(tx, host_now)
+        tenant_schedules.set_back(tx, host_now)
         return ClockRepair(True, now, host_now)
 
     return ledger.repair_clock(operation)

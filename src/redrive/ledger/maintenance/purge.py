@@ -23,7 +23,7 @@ from redrive.ledger.maintenance.deletion import delete_deliveries, delete_events
 from redrive.ledger.maintenance.records import RecordPurge
 from redrive.ledger.maintenance.stacks import purge_stacks
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
-from redrive.ledger.tables import schedules
+from redrive.ledger.tables import schedules, tenant_schedules
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.retention import FINAL_STATES, PurgeCounts, RetentionRules
 from redrive.ledger.tx import Row, Tx, int_array
@@ -324,6 +324,10 @@ class _PurgeRun:
         for name in schedule_names:
             while self._write(lambda tx, now: schedules.delete_history(tx, name, cutoff, self.chunk)) == self.chunk:  # noqa: B023
                 yield
+        while not self.dry_run and (
+            self._write(lambda tx, now: tenant_schedules.delete_history(tx, cutoff, self.chunk)) == self.chunk
+        ):
+            yield
 
     def _delete_tombstones(self, statement: str, cutoff: int, limit: int) -> int:
         """Delete up to ``limit`` expired tombstones, the IDs kept for deduplication, and return the number deleted."""

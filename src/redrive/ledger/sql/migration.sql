@@ -135,6 +135,8 @@ DROP TABLE IF EXISTS redrive_item;
 DROP TABLE IF EXISTS redrive;
 DROP TABLE IF EXISTS job_schedule;
 DROP TABLE IF EXISTS job_occurrence;
+DROP TABLE IF EXISTS tenant_schedule;
+DROP TABLE IF EXISTS tenant_occurrence;
 DROP TABLE IF EXISTS rejection;
 DROP TABLE IF EXISTS receiver_duplicate;
 DROP TABLE IF EXISTS destination;

@@ -12,7 +12,7 @@ from redrive.domain.ports import LIVE_US
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import startable, throttled
-from redrive.ledger.tables import schedules
+from redrive.ledger.tables import schedules, tenant_schedules
 from redrive.ledger.tx import Tx
 
 DUE_CAP: Final = 100_000
@@ -122,7 +122,8 @@ def count_due(tx: Tx, now: int) -> DueView:
         due_work = throttled.due_work(tx, now, closed_gates, DUE_CAP)
         ready, oldest_due_at, blocked = due_work.free, due_work.free_since, due_work.gated
         next_due_at = min((at for at in (next_due_at, due_work.opens_at) if at is not None), default=None)
-    next_due_at = min((at for at in (next_due_at, schedules.next_wakeup_at(tx, now)) if at is not None), default=None)
+    schedule_times = (schedules.next_wakeup_at(tx, now), tenant_schedules.next_wakeup_at(tx))
+    next_due_at = min((at for at in (next_due_at, *schedule_times) if at is not None), default=None)
     return DueView(
         now_at=now,
         due=ready,
