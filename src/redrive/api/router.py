@@ -20,6 +20,7 @@ from redrive.api.routes import (
     redrives,
     resends,
     schedules,
+    tenant_schedules,
     work,
 )
 
@@ -42,6 +43,7 @@ def routes() -> tuple[ApiRoute, ...]:
         destinations,
         gates,
         schedules,
+        tenant_schedules,
         fleet,
     )
     return (*(route for module in modules for route in module.ROUTES), *derived_routes(), *endpoint_routes())
