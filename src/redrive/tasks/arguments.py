@@ -9,10 +9,12 @@ import typing
 from collections.abc import Callable, Mapping
 from functools import cached_property
 from inspect import Parameter
+from itertools import takewhile
 from types import GenericAlias, SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.errors import ConfigError, PayloadInvalid
+from redrive.tasks.decorators import accepts, may_inject
 from redrive.worker.context import Context
 
 if TYPE_CHECKING:
@@ -21,6 +23,14 @@ if TYPE_CHECKING:
 _ARGS: Final = "*"
 """The payload member that holds ``*args``."""
 _KWARGS: Final = "**"
+_TAGS: Final = _KWARGS
+"""The payload member that holds type tags, as ``["types", {...}]``.
+
+No argument can have this name. Releases without type tags reject an array here, even for a task with ``**kwargs``, so
+they dead-letter the job instead of passing it strings.
+"""
+_TAGS_LABEL: Final = "types"
+_NO_TAGS: Final[Mapping[str, Any]] = {}
 _VARIADIC: Final[Mapping[object, str]] = {Parameter.VAR_POSITIONAL: _ARGS, Parameter.VAR_KEYWORD: _KWARGS}
 _POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 
@@ -32,6 +42,7 @@ class Arguments:
         """Inspect a task function's signature, to convert its arguments to and from a JSON payload."""
         self._function = function
         self._namespace = getattr(inspect.unwrap(function), "__globals__", {})
+        self._may_inject = may_inject(function)
         signature = _signature(function)
         parameters = list(signature.parameters.values())
         context = self._context_annotation(parameters)
@@ -52,7 +63,7 @@ class Arguments:
             (parameter.name, parameter.default) for parameter in parameters if parameter.kind in _POSITIONAL
         ]
         with contextlib.suppress(NameError):  # forward references are resolved on first use
-            self._codecs = self._build_codecs()
+            self._codecs = self._build_codecs(injected_if=(ConfigError,))
 
     def resolve(self, annotation: Any) -> Any:
         """Evaluate an annotation in the function's module. Raises ``NameError`` if it uses an undefined name."""
@@ -70,75 +81,121 @@ class Arguments:
 
     def dump(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, Any]:
         """Validate a call and return its payload. Raises ``TypeError`` or :class:`PayloadInvalid`."""
-        try:
-            bound = self.signature.bind(*args, **kwargs).arguments
-        except TypeError as exc:
-            raise TypeError(f"{self._function.__name__}(): {exc}") from None
-        payload = {
-            member: self._codecs[member].dump(bound[parameter.name])
-            for member, parameter in self._parameters.items()
-            if parameter.name in bound
-        }
+        payload, tags = {}, {}
+        for member, value in self._bind(args, kwargs).items():
+            payload[member], member_tags = self._codecs[member].dump_tagged(value)
+            if member_tags is not None:
+                tags.update(member_tags if member == _KWARGS else {member: member_tags})
         extra = payload.pop(_KWARGS, {})
         if clashes := extra.keys() & self._parameters.keys():
             raise TypeError(f"{self._function.__name__}(): {min(clashes)!r} cannot be used as a keyword argument")
-        return {**payload, **extra}
+        return {**payload, **extra, _TAGS: [_TAGS_LABEL, tags]} if tags else {**payload, **extra}
+
+    def _bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, Any]:
+        """Return a call's values by payload key. Raises ``TypeError`` if they do not fit the parameters."""
+        signature = self._signature_without_injected if self._may_inject else self.signature
+        unnamed = {}
+        try:
+            try:
+                bound = signature.bind(*args, **kwargs).arguments
+            except TypeError:
+                if not self._may_inject or signature is not self.signature:
+                    raise
+                # A decorator may supply the missing arguments, at positions that only it knows.
+                signature.bind_partial(*args, **kwargs)
+                bound, unnamed = signature.bind_partial(**kwargs).arguments, {_ARGS: args} if args else {}
+        except TypeError as exc:
+            injected = ", ".join(sorted(self.signature.parameters.keys() - signature.parameters.keys()))
+            note = f" ({injected} cannot be stored as JSON, so a decorator must supply it)" if injected else ""
+            raise TypeError(f"{self._function.__name__}(): {exc}{note}") from None
+        return {
+            member: bound[parameter.name] for member, parameter in self._parameters.items() if parameter.name in bound
+        } | unnamed
 
     def stored_form(self, name: str, value: Any) -> Any:
         """Return the JSON form of one argument, or the value itself if the argument is not valid."""
         try:
             codecs = self._codecs
-            return codecs[name].dump(value) if name in codecs else codecs[_KWARGS].dump({name: value})[name]
+            if name in codecs:
+                return codecs[name].dump_tagged(value)[0]
+            return codecs[_KWARGS].dump_tagged({name: value})[0][name]
         except (KeyError, PayloadInvalid):
             return value
 
     def load(self, payload: Any) -> tuple[list[Any], dict[str, Any]]:
         """Return the positional and keyword arguments in a payload. Raises :class:`PayloadInvalid`."""
+        tags: Mapping[str, Any] = _NO_TAGS
         if payload is None:
             payload = {}
         elif not isinstance(payload, dict):
             raise PayloadInvalid("the payload of a task must be a JSON object of arguments", param="payload")
         if payload.keys() != self._required:
+            payload, tags = split_tags(payload)
             self._check_names(payload)
         codecs, kwargs = self._codecs, {}
         for name, stored in payload.items():
             if name in codecs:
-                kwargs[name] = codecs[name].load(stored)
+                kwargs[name] = codecs[name].load(stored, tags.get(name))
             elif _KWARGS in codecs:
-                kwargs.update(codecs[_KWARGS].load({name: stored}))
+                kwargs.update(codecs[_KWARGS].load({name: stored}, {name: tags[name]} if name in tags else None))
+        if self._may_inject:
+            return self._call_with_gaps(kwargs)
         args = [kwargs.pop(name, default) for name, default in self._positional]
         args += kwargs.pop(_ARGS, ())
         return args, kwargs
 
+    def _call_with_gaps(self, values: dict[str, Any]) -> tuple[list[Any], dict[str, Any]]:
+        """Build a call that leaves out the omitted arguments, so that a decorator can supply them."""
+        rest, kwargs = values.pop(_ARGS, []), dict(values)
+        args = [kwargs.pop(name) for name in takewhile(values.__contains__, (name for name, _ in self._positional))]
+        needs_positions = (rest and _ARGS in self._parameters) or any(
+            self._parameters[name].kind is Parameter.POSITIONAL_ONLY for name in kwargs.keys() & self._parameters.keys()
+        )
+        if not needs_positions and accepts(self._function, args + rest, kwargs):
+            return args + rest, kwargs
+        args = [values.pop(name, default) for name, default in self._positional]
+        return [value for value in args if value is not Parameter.empty] + rest, values
+
     def _check_names(self, payload: Mapping[str, Any]) -> None:
         """Raise :class:`PayloadInvalid` if a payload lacks a required argument or has an unknown one."""
-        if not self._required <= payload.keys():
-            missing = ", ".join(sorted(self._required - payload.keys()))
-            raise PayloadInvalid(f"{missing}: required argument is missing", param="payload")
+        missing = self._required - payload.keys()
+        if missing and self._may_inject:
+            injected = self.signature.parameters.keys() - self._signature_without_injected.parameters.keys()
+            missing = missing - injected if injected else set()
+        if missing:
+            raise PayloadInvalid(f"{', '.join(sorted(missing))}: required argument is missing", param="payload")
         for name in payload:
-            if name in self._parameters or (_KWARGS in self._parameters and name != _ARGS):
+            if name in self._parameters or (self._may_inject if name == _ARGS else _KWARGS in self._parameters):
                 continue
             # A schedule adds its due time to every payload, and a task need not declare it.
             if name != "due" or not str(payload[name]).endswith("Z"):
                 raise PayloadInvalid(f"{name}: the task has no such parameter", param="payload")
 
     @cached_property
+    def _signature_without_injected(self) -> inspect.Signature:
+        """The signature without the parameters that only a decorator can supply, or :attr:`signature` if none."""
+        stored = [parameter for member, parameter in self._parameters.items() if member in self._codecs]
+        return self.signature if len(stored) == len(self._parameters) else self.signature.replace(parameters=stored)
+
+    @cached_property
     def _codecs(self) -> dict[str, Codec]:
         try:
-            return self._build_codecs()
+            return self._build_codecs(injected_if=(ConfigError, NameError))
         except NameError as exc:
             raise ConfigError(
                 f"an annotation of {self._function.__name__}() uses the undefined name {exc.name!r}",
                 hint="import or define the type at module level, outside if TYPE_CHECKING",
             ) from None
 
-    def _build_codecs(self) -> dict[str, Codec]:
+    def _build_codecs(self, injected_if: tuple[type[Exception], ...]) -> dict[str, Codec]:
+        """Build each parameter's codec. ``injected_if`` lists the errors that leave a parameter to a decorator."""
         from redrive.tasks.codec import Codec
 
-        return {
-            member: Codec(parameter.name, self._stored_type(parameter))
-            for member, parameter in self._parameters.items()
-        }
+        codecs = {_ARGS: Codec("args", list[Any])} if self._may_inject else {}
+        for member, parameter in self._parameters.items():
+            with contextlib.suppress(*(injected_if if self._may_inject and parameter.kind not in _VARIADIC else ())):
+                codecs[member] = Codec(parameter.name, self._stored_type(parameter))
+        return codecs
 
     def _stored_type(self, parameter: Parameter) -> Any:
         annotation = self.resolve(parameter.annotation)
@@ -166,6 +223,14 @@ class Arguments:
                         )
                     context_annotation = annotation
         return context_annotation
+
+
+def split_tags(payload: dict[str, Any]) -> tuple[dict[str, Any], Mapping[str, Any]]:
+    """Separate a payload's arguments from their type tags."""
+    match payload.get(_TAGS):
+        case [label, dict(tags)] if label == _TAGS_LABEL:
+            return {name: stored for name, stored in payload.items() if name != _TAGS}, tags
+    return payload, _NO_TAGS
 
 
 def _signature(function: Callable[..., Any]) -> inspect.Signature:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import dataclasses
 import json
+import sys
 from collections.abc import Mapping
 from datetime import datetime
 from types import GenericAlias
@@ -12,8 +12,10 @@ from typing import Any, Final
 from redrive.errors import ConfigError, PayloadInvalid
 
 try:
-    from pydantic import BaseModel, ConfigDict, PydanticUserError, TypeAdapter, ValidationError
+    from pydantic import ConfigDict, PydanticUserError, TypeAdapter, ValidationError
     from pydantic_core import to_json
+
+    from redrive.tasks.type_tags import apply_tags, find_tags, members_of
 except ImportError:
     raise ConfigError("tasks need pydantic 2.11 or later", hint="pip install 'redrive[tasks]'") from None
 
@@ -21,7 +23,8 @@ _CONFIG: Final = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
 _MAX_ERRORS: Final = 5
 _USE_AN_ID_HINT: Final = "pass the primary key and load the row in the task, because it can change before the job runs"
 _ANNOTATE_HINT: Final = (
-    "annotate the exact type, such as UUID or list[Decimal]; without an annotation, only JSON values are accepted"
+    "annotate the exact type, such as set[int] or a dataclass; without an annotation, only JSON values, UUIDs, dates, "
+    "times, decimals and bytes are accepted"
 )
 
 
@@ -51,31 +54,57 @@ class Codec:
 
     def dump(self, value: Any) -> Any:
         """Validate a value and return its JSON form. Raises :class:`PayloadInvalid` unless :meth:`load` restores it."""
+        return self._dump(value, may_tag=False)[0]
+
+    def dump_tagged(self, value: Any) -> tuple[Any, Any]:
+        """Return a value's JSON form and the type tags that :meth:`load` needs, or None if the annotation suffices."""
+        return self._dump(value, may_tag=True)
+
+    def _dump(self, value: Any, *, may_tag: bool) -> tuple[Any, Any]:
         for item in value if isinstance(value, list | tuple | set) else (value,):
             if _is_orm_class(type(item)):
                 raise self._invalid_error(f"{type(item).__name__} is an ORM model", _USE_AN_ID_HINT)
         try:
             (validated,) = self._validator.validate_python((value,))
-        except ValidationError as exc:
-            raise self._mismatch_error(exc) from None
+        except ValidationError:
+            validated = self._validate(_without_lazy_strings(value))
         try:
             (stored,) = json.loads(
-                self._serializer.to_json((validated,), by_alias=False, round_trip=True, warnings=False)
+                self._serializer.to_json(
+                    (validated,), by_alias=False, round_trip=True, warnings=False, fallback=_lazy_string_text
+                )
             )
         except ValueError:
             raise self._invalid_error(f"this {type(value).__name__} cannot be stored as JSON", _ANNOTATE_HINT) from None
-        if (path := _first_difference(validated, self.load(stored))) is not None:
+        restored, tags = self.load(stored), None
+        path = _first_difference(validated, restored)
+        if path is not None and may_tag and (tags := find_tags(validated, restored)) is not None:
+            path = _first_difference(validated, self.load(stored, tags))
+        if path is not None:
             raise self._invalid_error("the value or its type would change when stored as JSON", _ANNOTATE_HINT, path)
         _sort_sets(validated, stored)
-        return stored
+        return stored, tags
 
-    def load(self, stored: Any) -> Any:
+    def load(self, stored: Any, tags: Any = None) -> Any:
         """Restore a value from its JSON form. Raises :class:`PayloadInvalid` if it does not match the type."""
         if type(stored) is self._scalar:
             return stored
         try:
             # Only in JSON mode do strict models accept a string for a UUID or a date.
-            return self._validator.validate_json(to_json((stored,)), by_alias=False, by_name=True)[0]
+            (value,) = self._validator.validate_json(to_json((stored,)), by_alias=False, by_name=True)
+        except ValidationError as exc:
+            raise self._mismatch_error(exc) from None
+        if tags is None:
+            return value
+        try:
+            value = apply_tags(value, tags)
+        except ValueError as exc:
+            raise self._invalid_error(str(exc), 'correct or remove the tags in the payload\'s "**" member') from None
+        return self._validate(value)  # a tag must not override the annotation
+
+    def _validate(self, value: Any) -> Any:
+        try:
+            return self._validator.validate_python((value,))[0]
         except ValidationError as exc:
             raise self._mismatch_error(exc) from None
 
@@ -104,17 +133,25 @@ def _is_orm_class(cls: object) -> bool:
     return hasattr(cls, "__mapper__") or hasattr(cls, "_default_manager")
 
 
-def _members(value: Any) -> Mapping[Any, Any] | None:
-    """Return the items of a container or the fields of an object, or None for any other value."""
-    if isinstance(value, list | tuple):
-        return dict(enumerate(value))
-    if isinstance(value, Mapping):
-        return value
-    if isinstance(value, BaseModel):
-        return {name: getattr(value, name) for name in type(value).model_fields} | (value.model_extra or {})
-    if dataclasses.is_dataclass(value):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    return None
+def _is_lazy_string(value: object) -> bool:
+    """Recognize the result of Django's ``gettext_lazy`` or ``reverse_lazy`` without importing Django."""
+    lazy_class = getattr(sys.modules.get("django.utils.functional"), "Promise", ())
+    return isinstance(value, lazy_class) and value == str(value)
+
+
+def _lazy_string_text(value: object) -> str:
+    if not _is_lazy_string(value):
+        raise ValueError("unsupported type")
+    return str(value)
+
+
+def _without_lazy_strings(value: Any) -> Any:
+    """Evaluate the lazy strings in a value and its built-in containers, because pydantic rejects them as ``str``."""
+    if type(value) is dict:
+        return {_without_lazy_strings(key): _without_lazy_strings(member) for key, member in value.items()}
+    if type(value) in (list, tuple, set, frozenset):
+        return type(value)(map(_without_lazy_strings, value))
+    return str(value) if _is_lazy_string(value) else value
 
 
 def _first_difference(sent: Any, restored: Any) -> tuple[object, ...] | None:
@@ -124,7 +161,7 @@ def _first_difference(sent: Any, restored: Any) -> tuple[object, ...] | None:
     if isinstance(sent, datetime) and isinstance(restored, datetime):
         # During a daylight saving change, a local time never equals the same instant with a fixed offset.
         return None if sent.timestamp() == restored.timestamp() else ()
-    before, after = _members(sent), _members(restored)
+    before, after = members_of(sent), members_of(restored)
     if before is None or after is None or before.keys() != after.keys():
         return ()
     if type(sent) is not type(restored) and not isinstance(sent, tuple | list | dict):
@@ -139,7 +176,7 @@ def _sort_sets(value: Any, stored: Any) -> None:
     """Sort the arrays that hold sets. Their order varies by process, so a duplicate would look like a conflict."""
     if isinstance(stored, list) and isinstance(value, set | frozenset):
         stored.sort(key=to_json)
-    elif isinstance(stored, list | dict) and (members := _members(value)):
+    elif isinstance(stored, list | dict) and (members := members_of(value)):
         items = dict(enumerate(stored)) if isinstance(stored, list) else stored
         if isinstance(value, Mapping):  # its keys have become strings
             members = dict(zip(items, members.values(), strict=False))
