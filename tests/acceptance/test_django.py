@@ -83,6 +83,12 @@ def test_django_transaction_and_console_test_suites_pass(project: Project) -> No
     project.test("suites.ledger", "suites.console")
 
 
+@pytest.mark.promise("django-test-case")
+@pytest.mark.full_except("sqlite")
+def test_typed_tasks_run_in_a_django_test_case(project: Project) -> None:
+    project.test("suites.test_case")
+
+
 @pytest.mark.promise("django-tasks")
 @pytest.mark.full_except("sqlite")
 def test_django_tasks_backend_test_suite_passes(project: Project, django6: str) -> None:
@@ -93,7 +99,7 @@ def test_django_tasks_backend_test_suite_passes(project: Project, django6: str) 
 @pytest.mark.full
 def test_django_transaction_and_console_test_suites_pass_on_django_6(project: Project, django6: str) -> None:
     project.python = django6
-    project.test("suites.ledger", "suites.console")
+    project.test("suites.ledger", "suites.console", "suites.test_case")
 
 
 @pytest.mark.full

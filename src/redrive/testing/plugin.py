@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -24,9 +25,21 @@ def redrive_app() -> Redrive:
 
 
 @pytest.fixture
-def redrive_sandbox(redrive_app: Redrive) -> Iterator[Sandbox]:
-    """Provide a :class:`Sandbox` for ``redrive_app``, with a temporary ledger and a manual clock."""
+def redrive_sandbox(redrive_app: Redrive, request: pytest.FixtureRequest) -> Iterator[Sandbox]:
+    """Provide a :class:`Sandbox` for ``redrive_app``, with a temporary ledger and a manual clock.
+
+    For the application of ``redrive.contrib.django``, jobs commit and roll back with the test's models.
+    """
     from redrive.testing.sandbox import Sandbox
 
-    with Sandbox(redrive_app) as sandbox:
+    if redrive_app is getattr(sys.modules.get("redrive.contrib.django"), "app", None):
+        from redrive.contrib.django.testing import sandbox_for_current_test
+
+        for name in ("transactional_db", "db"):  # pytest-django's fixtures must start first
+            if name in request.fixturenames:
+                request.getfixturevalue(name)
+        sandbox = sandbox_for_current_test()
+    else:
+        sandbox = Sandbox(redrive_app)
+    with sandbox:
         yield sandbox

@@ -21,8 +21,9 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
 from redrive.ledger.statements import sql
+from redrive.process.shared_loop import run_in_shared_loop
 from redrive.queues.url import DATABASE
-from redrive.runtime.runner import run_loop
+from redrive.tasks.arguments import split_tags
 from redrive.tasks.task import Task
 from redrive.testing.clock import Clock
 from redrive.testing.inbox import SandboxReceiver
@@ -141,6 +142,8 @@ class Sandbox:
     def drain(self, *, may_die: bool = False) -> None:
         """Run all pending deliveries, advancing the clock to each retry, until none is left.
 
+        All sandboxes in a process use one event loop, so a module-level async connection pool keeps working.
+
         Args:
             may_die: Allow deliveries to be dead-lettered. Defaults to False.
 
@@ -148,7 +151,7 @@ class Sandbox:
             UnexpectedDeadLetters: A delivery was dead-lettered and ``may_die`` is False.
             AssertionError: A handler is still running after its timeout, or work remains after 1,000 clock advances.
         """
-        run_loop(self.drain_async(may_die=may_die))
+        run_in_shared_loop(self.drain_async(may_die=may_die))
 
     async def drain_async(self, *, may_die: bool = False) -> None:
         """Run :meth:`drain` on the current event loop."""
@@ -255,7 +258,7 @@ class Sandbox:
             work
             for work in all_work
             if name in (work.view.handler, work.view.event_type)
-            and payload == work.payload
+            and (payload == work.payload or payload == _without_tags(work.payload))
             and all(getattr(work.view, field) == value for field, value in fields.items())
         ]
         if not matches or (times is not None and len(matches) != times):
@@ -305,6 +308,10 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
     "_secret_keys",
 )
 """Application attributes that a sandbox replaces and restores."""
+
+
+def _without_tags(payload: Any) -> Any:
+    return split_tags(payload)[0] if isinstance(payload, dict) else payload
 
 
 def _load_work(tx: Tx, view: DeliveryView) -> SandboxDelivery:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from asgiref.sync import async_to_sync
+from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
 from django.tasks import default_task_backend, signals
@@ -39,6 +40,19 @@ class Enqueue(TestCase):
         for result_id in ["", "\0", 7, "dlv_" + "0" * 26, *foreign]:
             self.assertRaises(TaskResultDoesNotExist, default_task_backend.get_result, result_id)
         self.assertRaises(TaskResultMismatch, urgent.get_result, echo.enqueue().id)
+
+    def test_result_is_unchanged_by_a_refresh_while_the_task_is_pending(self):
+        result = echo.enqueue(1)
+        assert echo.get_result(result.id) == result
+        assert abs(result.enqueued_at - timezone.now()) < timedelta(minutes=1)
+
+    def test_broken_alias_does_not_affect_other_backends(self):
+        with self.settings(TASKS={**settings.TASKS, "missing": {"BACKEND": "no.such.Backend"}}):
+            assert echo.get_result(echo.enqueue().id).status == "READY"
+            with self.assertLogs("redrive.django", "WARNING"), DjangoSandbox() as box:
+                result = echo.enqueue("ran")
+                box.drain()
+                assert echo.get_result(result.id).return_value == "ran"
 
     def test_enqueue_rejects_arguments_that_are_not_json_serializable(self):
         self.assertRaises(TypeError, echo.enqueue, timezone.now())
@@ -98,7 +112,8 @@ class Run(TransactionTestCase):
         classes = [[error.exception_class for error in failed_result.errors] for failed_result in failed]
         assert classes == [[KeyError], [KeyError] * 3, [TimeoutError], [JobCancelled]]
         assert "shop/background.py" in failed[0].errors[0].traceback
-        assert ["mailbox" in failed_result.errors[0].traceback for failed_result in failed[:2]] == [False, True]
+        assert ["mailbox" in failed_result.errors[0].traceback for failed_result in failed[:2]] == [True, False]
+        assert failed[0].errors[0].traceback.endswith("in flaky\nKeyError: 'mailbox'\n")
         for result in failed[:3]:
             assert self.signals[result.id] == ["READY", *["RUNNING"] * result.attempts, "FAILED"]
 

@@ -14,7 +14,6 @@ from shop.tasks.groups import create_group
 
 from redrive.contrib.django import app
 from redrive.contrib.django.testing import DjangoSandbox
-from redrive.errors import ConfigError
 
 
 class RolledBack(TestCase):
@@ -22,10 +21,6 @@ class RolledBack(TestCase):
         assert [create_group.using(key=1).enqueue("staff").created for _ in range(2)] == [True, False]
 
     test_again = test_idempotency_keys_do_not_leak_between_django_test_cases
-
-    def test_test_sandbox_refuses_to_start_inside_an_open_transaction(self):
-        with self.assertRaises(ConfigError), DjangoSandbox():
-            pass
 
     def test_django_models_have_no_missing_migrations(self):
         call_command("makemigrations", "redrive", check=True, verbosity=0)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import contextlib
 import inspect
 import threading
+from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from asgiref.sync import sync_to_async
 from django.core.exceptions import ImproperlyConfigured
@@ -15,12 +16,19 @@ from django.db import connections
 from redrive.app import Redrive
 from redrive.contrib.django.conf import Config, check_keys, read_config
 from redrive.contrib.django.databases import is_testing, ledger_url, sqlite_url, temporary_database
+from redrive.contrib.django.immediate import ImmediateJobs
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger, WriteRequest
+from redrive.operations.results import Results
+from redrive.producer.job_spec import JobSpec
 from redrive.producer.rejections import RejectionCounter
+from redrive.producer.results import Job
 from redrive.worker.settings import WorkerSettings
+
+if TYPE_CHECKING:
+    from redrive.contrib.django.test_transaction import SavepointMirror
 
 T = TypeVar("T")
 WORKER_APP: Final = "redrive.contrib.django.worker:app"
@@ -35,6 +43,9 @@ class DjangoRedrive(Redrive):
         self.config = config
         self.was_used = False
         """Whether a test ledger needs emptying, which is too slow to do after every test."""
+        self.savepoint_mirror: SavepointMirror | None = None
+        """Set while a sandbox is inside a ``TestCase``'s transaction."""
+        self._immediate = ImmediateJobs(self)
         self._configured_name = self._database_name
         """The database name before any test runner replaced it."""
         self._last_database_state: tuple[object, bool] | None = None
@@ -134,9 +145,34 @@ class DjangoRedrive(Redrive):
 
     def current_transaction(self) -> Any:
         """Return Django's connection if it is in an ``atomic()`` block on the ledger's database, otherwise None."""
+        if self.savepoint_mirror is not None:
+            return self.savepoint_mirror.transaction_of(self.connection)
         connection, url = self.connection, self.url
         is_shared = self._shared_url is not None and url.startswith(self._shared_url)  # a sandbox appends its schema
         return connection if is_shared and connection.in_atomic_block else None
+
+    def enqueue_many(
+        self, specs: Iterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
+    ) -> list[Job]:
+        """Enqueue several jobs atomically. In a test that selects ``ImmediateBackend``, also run them."""
+        jobs = super().enqueue_many(specs, connection=connection, allow_unknown=allow_unknown)
+        if self._immediate.is_enabled:
+            self._immediate.run(jobs)
+        return jobs
+
+    async def enqueue_many_async(
+        self, specs: Iterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
+    ) -> list[Job]:
+        """Enqueue several jobs atomically without blocking the event loop. See :meth:`enqueue_many`."""
+        jobs = await super().enqueue_many_async(specs, connection=connection, allow_unknown=allow_unknown)
+        if self._immediate.is_enabled:
+            await sync_to_async(self._immediate.run)(jobs)
+        return jobs
+
+    @property
+    def results(self) -> Results:
+        """API to wait for the return values of jobs."""
+        return self._immediate.results() if self._immediate.is_enabled else super().results
 
     def _submit(self, order: WriteRequest[T], connection: Any) -> T:
         """Write jobs or events, in Django's current transaction unless the caller passed a connection."""

@@ -18,9 +18,23 @@ from redrive.contrib.django.application import app
 _log = logging.getLogger("redrive.django")
 
 
-@cache
 def discover_tasks() -> None:
-    """Import each installed app's ``tasks``, ``REDRIVE["TASK_MODULES"]`` and the URLconf, and load task backends."""
+    """Import the task modules and load the task backends, which register their handlers."""
+    import_task_modules()
+    if django.VERSION >= (6, 0):
+        from django.tasks import task_backends
+        from django.tasks.exceptions import InvalidTaskBackend
+
+        for alias in task_backends:
+            try:
+                task_backends[alias]
+            except InvalidTaskBackend as exc:
+                _log.warning("skipping TASKS[%r], whose backend cannot be imported: %s", alias, exc)
+
+
+@cache
+def import_task_modules() -> None:
+    """Import each installed app's ``tasks``, ``REDRIVE["TASK_MODULES"]`` and the URLconf."""
     for config in apps.get_app_configs():
         if module_has_submodule(config.module, "tasks"):
             try:
@@ -34,10 +48,6 @@ def discover_tasks() -> None:
         _import_tree(name)
     if isinstance(urls := getattr(settings, "ROOT_URLCONF", None), str):
         import_module(urls)
-    if django.VERSION >= (6, 0):
-        from django.tasks import task_backends
-
-        task_backends.all()
 
 
 def _import_tree(name: str) -> None:

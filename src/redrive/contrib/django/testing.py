@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Self
+import contextlib
+from dataclasses import replace
+from typing import Any, Self
+from unittest.mock import patch
+
+from django.db import connections
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.discovery import discover_tasks
+from redrive.contrib.django.test_transaction import SavepointMirror, shared_with_all_threads
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.testing.clock import Clock
@@ -14,7 +20,10 @@ from redrive.worker.django import close_async_connections
 
 
 class DjangoSandbox(Sandbox):
-    """A :class:`~redrive.testing.Sandbox` in the test database, so that jobs commit and roll back with your models.
+    """A :class:`~redrive.testing.Sandbox` whose jobs commit and roll back with your models.
+
+    In a ``TestCase``, jobs run one at a time on the test's database connections, and ``isolate`` is ignored. In a
+    ``TransactionTestCase``, the ledger is in the test database and jobs run as they do in a worker.
 
     Args:
         clock: The clock to use. Defaults to a new ``Clock`` set to the current time.
@@ -22,14 +31,18 @@ class DjangoSandbox(Sandbox):
 
     def __init__(self, *, clock: Clock | None = None) -> None:
         super().__init__(app, clock=clock)
+        self._test_connections: list[Any] = []
+        self._cleanup = contextlib.ExitStack()
 
     def __enter__(self) -> Self:
-        if not app.has_test_database or app.connection.in_atomic_block:
+        if not app.has_test_database:
             raise ConfigError(
-                "DjangoSandbox needs a test database without an open transaction",
-                hint="use TransactionTestCase, or pytest.mark.django_db(transaction=True)",
+                "DjangoSandbox needs a test database",
+                hint="use TestCase, TransactionTestCase or pytest.mark.django_db",
             )
         discover_tasks()
+        if app.connection.in_atomic_block:
+            return self._enter_in_transaction()
         # Make the base class use the test database instead of a temporary file.
         self._given = app.url
         if not opening.is_postgres(app.url):  # a SQLite file holds only one ledger
@@ -37,7 +50,45 @@ class DjangoSandbox(Sandbox):
             opening.drop(app.url)
         return super().__enter__()
 
+    def _enter_in_transaction(self) -> Self:
+        """Use a temporary ledger, because a worker could not see jobs in the test's transaction."""
+        self._given = None
+        super().__enter__()
+        app.worker_settings = replace(app.worker_settings, slots=1)  # jobs share the test's connections
+        self._test_connections = connections.all()
+        mirror = SavepointMirror(app.connection, app.ledger)
+        self._cleanup.enter_context(mirror.installed())
+        self._cleanup.enter_context(patch.object(app, "savepoint_mirror", mirror))
+        return self
+
     def __exit__(self, *exc: object) -> None:
+        self._cleanup.close()
         close_async_connections()  # they would keep the test database from being destroyed
         super().__exit__(*exc)
-        app.init()
+        if self._given is not None:
+            app.init()
+
+    async def drain_async(self, *, may_die: bool = False) -> None:
+        """Run :meth:`drain` on the current event loop."""
+        with contextlib.ExitStack() as stack:
+            if app.savepoint_mirror is not None:
+                if app.savepoint_mirror.is_open:
+                    raise ConfigError(
+                        "jobs cannot run inside an atomic() block, because they are not committed yet",
+                        hint="drain after the block ends, and enter the sandbox in setUp() or in the test itself",
+                    )
+                stack.enter_context(shared_with_all_threads(self._test_connections))
+                for job in app.job_handlers.values():  # a child process cannot share a connection
+                    stack.enter_context(patch.object(job, "isolate", False))
+            await super().drain_async(may_die=may_die)
+
+
+def sandbox_for_current_test() -> Sandbox:
+    """Return a :class:`DjangoSandbox`, or a plain sandbox if the running test may not use the database."""
+    if not app.has_test_database:
+        return Sandbox(app)
+    try:
+        app.connection.ensure_connection()
+    except (RuntimeError, AssertionError):  # raised by pytest-django and by SimpleTestCase
+        return Sandbox(app)
+    return DjangoSandbox()

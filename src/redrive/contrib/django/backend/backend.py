@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import secrets
 import threading
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -21,9 +20,9 @@ from redrive.contrib.django.application import app
 from redrive.contrib.django.backend.calls import DECLARED, TaskCall, plain
 from redrive.contrib.django.backend.execution import QueueHandler
 from redrive.contrib.django.backend.interruptions import is_database_outage
-from redrive.contrib.django.backend.results import TaskHistory, read_call, read_history, task_result
+from redrive.contrib.django.backend.results import TaskHistory, new_key, read_call, read_history, task_result
 from redrive.contrib.django.conf import check_keys
-from redrive.contrib.django.discovery import discover_tasks
+from redrive.contrib.django.discovery import import_task_modules
 from redrive.domain.policy import Policy
 from redrive.domain.values import MAX_NAME
 from redrive.errors import InvalidInput, NotFound, RedriveError, UnknownHandler
@@ -64,7 +63,8 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
         """Report a missing ``INSTALLED_APPS`` entry."""
         if apps.is_installed("redrive.contrib.django"):
             return []
-        return [checks.Error("RedriveBackend requires 'redrive.contrib.django' in INSTALLED_APPS.", id="redrive.E001")]
+        message = "RedriveBackend requires 'redrive.contrib.django' in INSTALLED_APPS."
+        return [checks.Error(message, hint="Add 'redrive.contrib.django' to INSTALLED_APPS.", id="redrive.E001")]
 
     def validate_task(self, task: Task) -> None:
         """Validate a task and allow workers to run it. Django calls this when a task is declared."""
@@ -77,21 +77,22 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
         call, run_at = TaskCall.of(task, args, kwargs), task.run_after
         if run_at is not None and timezone.is_naive(run_at):
             run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
+        key = new_key(task)
         job = app.enqueue(
             self._handler_for(task.queue_name),
             dict(vars(call)),
-            key=f"{task.name}:{secrets.token_urlsafe(16)}",  # lists of deliveries show the key
+            key=key,
             scope=call.task[-MAX_NAME:],
             priority=_priority_level(task.priority),
             at=run_at,
         )
-        result = task_result(task, call, job.delivery_id)
+        result = task_result(task, call, job.delivery_id, key=key)
         task_enqueued.send_robust(type(self), task_result=result)
         return result
 
     def get_result(self, result_id: str) -> TaskResult:
         """Return a job's current result, or raise ``TaskResultDoesNotExist``."""
-        discover_tasks()
+        import_task_modules()
         try:
             history, call = self._read_job(str(result_id))
             return task_result(call.resolve(self.alias), call, history.view.id, history)
@@ -128,7 +129,7 @@ def _register(name: str, handler: QueueHandler) -> None:
             if existing.function == handler:
                 return
             app.remove_handler(name)  # a test has overridden TASKS
-        options: dict[str, Any] = {"policy": _DEFAULT_POLICY, **handler.options}
+        options: dict[str, Any] = {"policy": _DEFAULT_POLICY, "store_error_message": True, **handler.options}
         app.handler(name, store_result=True, **options)(handler)
         job = app.job_handlers[name]
         job.dump_result = plain

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
+import secrets
+import time
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
@@ -12,6 +15,7 @@ from django.tasks import Task, TaskResult, TaskResultStatus
 from django.tasks.base import TaskError
 from django.utils import timezone
 
+from redrive.contrib.django.application import app
 from redrive.contrib.django.backend.calls import TaskCall
 from redrive.domain.outcome import Category
 from redrive.errors import JobCancelled, JobFailed, ResultUnavailable
@@ -22,6 +26,7 @@ from redrive.ledger.tx import Tx
 from redrive.operations.results import read_result
 
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
+_TIME_IN_KEY: Final = re.compile(r":[\w-]{22}@(\d{1,17})$", re.ASCII)
 _STATUS: Final = {
     "waiting": TaskResultStatus.READY,
     "leased": TaskResultStatus.RUNNING,
@@ -91,8 +96,24 @@ def unavailable(reason: str) -> ResultUnavailable:
     return ResultUnavailable(f"the task succeeded, but its result was not stored: {reason}")
 
 
-def task_result(task: Task, call: TaskCall, delivery_id: str, history: TaskHistory | None = None) -> TaskResult:
-    """Build a job's result. Without ``history``, the job has just been enqueued."""
+def new_key(task: Task) -> str:
+    """Return a unique idempotency key that starts with the task's name, because lists of deliveries show the key.
+
+    The key ends with the time, so that ``enqueue`` can report the same ``enqueued_at`` as later reads without a query.
+    """
+    now = app.ledger.estimate() if app.is_sandboxed else time.time_ns() // 1000
+    return f"{task.name[:100]}:{secrets.token_urlsafe(16)}@{now}"
+
+
+def _enqueued_at(key: str, first_queued_at: int) -> datetime:
+    match = _TIME_IN_KEY.search(key)  # a schedule or another producer chooses its own key
+    return _to_datetime(int(match[1]) if match else first_queued_at)
+
+
+def task_result(
+    task: Task, call: TaskCall, delivery_id: str, history: TaskHistory | None = None, *, key: str = ""
+) -> TaskResult:
+    """Build a job's result. Without ``history``, the job has just been enqueued with ``key``."""
     starts: list[tuple[int, str | None]] = []
     if history:
         starts = [(attempt.started_at, attempt.worker) for attempt in history.attempts]
@@ -102,7 +123,7 @@ def task_result(task: Task, call: TaskCall, delivery_id: str, history: TaskHisto
         task=task,
         id=delivery_id,
         status=_STATUS[history.view.disposition] if history else TaskResultStatus.READY,
-        enqueued_at=_to_datetime(history.view.first_queued_at) if history else timezone.now(),
+        enqueued_at=_enqueued_at(history.view.key, history.view.first_queued_at) if history else _enqueued_at(key, 0),
         started_at=_to_datetime(starts[0][0]) if starts else None,
         last_attempted_at=_to_datetime(starts[-1][0]) if starts else None,
         finished_at=_to_datetime(history.finished_at) if history and history.finished_at else None,
@@ -138,16 +159,23 @@ def _errors(history: TaskHistory) -> list[TaskError]:
 def _attempt_error(attempt: AttemptView) -> TaskError:
     if attempt.error is None:
         error_class = TimeoutError if attempt.category == Category.HANDLER_TIMEOUT else JobFailed
-        return _task_error(_class_path(error_class), attempt.message or attempt.category, attempt.location)
+        return _task_error(_class_path(error_class), attempt.message or attempt.category, _frames(attempt))
     path = attempt.error if "." in attempt.error else f"builtins.{attempt.error}"
-    return _task_error(path, attempt.message, attempt.location)
+    return _task_error(path, attempt.message, _frames(attempt))
+
+
+def _frames(attempt: AttemptView) -> str:
+    """Format the stack as Python does. An attempt that an older release recorded has only a location."""
+    if attempt.stack and (frames := attempt.stack[0].frames):
+        lines = (f'  File "{frame.file}", line {frame.line}, in {frame.function}\n' for frame in frames)
+        return "Traceback (most recent call last):\n" + "".join(lines)
+    return f"Traceback (innermost application frame):\n  {attempt.location}\n" if attempt.location else ""
 
 
 def _class_path(error_class: type[BaseException]) -> str:
     return f"{error_class.__module__}.{error_class.__qualname__}"
 
 
-def _task_error(path: str, message: str | None, location: str | None = None) -> TaskError:
-    traceback_text = f"Traceback (innermost application frame):\n  {location}\n" if location else ""
+def _task_error(path: str, message: str | None, frames: str = "") -> TaskError:
     summary = path.removeprefix("builtins.") + (f": {message}" if message else "")
-    return TaskError(exception_class_path=path, traceback=f"{traceback_text}{summary}\n")
+    return TaskError(exception_class_path=path, traceback=f"{frames}{summary}\n")

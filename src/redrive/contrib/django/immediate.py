@@ -1,0 +1,163 @@
+"""Runs typed tasks as they are enqueued, in tests that select Django's ``ImmediateBackend``."""
+
+from __future__ import annotations
+
+import contextvars
+import inspect
+import json
+import logging
+import weakref
+from collections.abc import Awaitable, Iterable, Mapping
+from datetime import timedelta
+from functools import partial
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from asgiref.sync import async_to_sync
+from django.conf import settings
+
+from redrive.contrib.django.databases import is_testing
+from redrive.domain.delivery import CompletionStatus, Lease
+from redrive.domain.envelope import payload_hash
+from redrive.domain.identity import from_text
+from redrive.domain.ports import LeaseGuard
+from redrive.domain.signals import NoOp
+from redrive.errors import JobFailed, ResultUnavailable
+from redrive.ledger.base import Ledger
+from redrive.ledger.queries import timeline
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+from redrive.operations.results import Results
+from redrive.process.running_job import RUNNING_JOB
+from redrive.producer.results import Job
+from redrive.worker.context import HANDLER, Context
+from redrive.worker.jobs import JobHandler
+from redrive.worker.middleware import with_middleware
+from redrive.worker.outcomes import error_name, invalid_result_error
+
+if TYPE_CHECKING:
+    from redrive.contrib.django.application import DjangoRedrive
+
+_GUARD: Final = cast("LeaseGuard", SimpleNamespace(holds=lambda: True))
+_log = logging.getLogger("redrive.django")
+
+
+class ImmediateJobs:
+    """Gives each new job one attempt in the caller's thread. As in Django, the outcome is kept only in memory."""
+
+    def __init__(self, app: DjangoRedrive) -> None:
+        self._app = app
+        self._outcomes: dict[str, object] = {}
+        """The JSON result of each job that has run, or the exception that reading it raises."""
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether a test has selected ``ImmediateBackend``. It is also Django's default, which does not count."""
+        if not is_testing() or self._app.is_sandboxed or not settings.is_overridden("TASKS"):
+            return False
+        return str(settings.TASKS.get("default", {}).get("BACKEND")).endswith(".ImmediateBackend")
+
+    def results(self) -> Results:
+        """Return the API that reads the results of these jobs."""
+        return _ImmediateResults(self._app.ledger, self._outcomes)
+
+    def run(self, jobs: Iterable[Job]) -> None:
+        """Run the jobs that are new, due and belong to a typed task."""
+        for job in jobs:
+            if job.created:
+                self._outcomes.pop(job.delivery_id, None)  # an earlier test may have used its key
+                lease, is_due = self._read(job.delivery_id)
+                handler = self._app.job_handlers.get(lease.handler)
+                if is_due and handler and handler.dump_result and inspect.isfunction(handler.function):
+                    self._outcomes[job.delivery_id] = contextvars.copy_context().run(self._attempt, handler, lease)
+
+    def _read(self, delivery_id: str) -> tuple[Lease, bool]:
+        query, connection = partial(_read_job, delivery_id), self._app.current_transaction()
+        return self._app.ledger.read_sync(query) if connection is None else self._app.ledger.run_in(connection, query)
+
+    def _attempt(self, handler: JobHandler, lease: Lease) -> object:
+        context = Context(lease, _GUARD, lambda *_: CompletionStatus.APPLIED, _complete_async)
+        HANDLER.set(handler.name)
+        RUNNING_JOB.set(weakref.ref(context))
+        try:
+            payload = handler.decoders.decode(
+                lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash
+            )
+            value = with_middleware(handler, self._app.hooks.registered.job).function(context, payload)
+            if inspect.isawaitable(value):
+                value = async_to_sync(_wait_for)(value)
+            if (error := invalid_result_error(value)) is not None:
+                raise error
+        except NoOp:
+            return None
+        except Exception as exc:
+            _log.warning("%s: handler %s raised", context.delivery_id, handler.name, exc_info=exc)
+            failure = JobFailed(f"job {context.delivery_id} ({handler.name}) raised {error_name(exc)}")
+            failure.__cause__ = exc
+            return failure
+        try:
+            return json.loads(json.dumps(handler.dump_result(value))) if handler.dump_result else None
+        except Exception:
+            return ResultUnavailable(f"job {context.delivery_id} succeeded, but its result cannot be stored as JSON")
+
+
+class _ImmediateResults(Results):
+    """Returns results at once, because no worker would finish a job that has not run."""
+
+    def __init__(self, ledger: Ledger, outcomes: Mapping[str, object]) -> None:
+        super().__init__(ledger)
+        self._outcomes = outcomes
+
+    def wait(self, delivery_id: str, timeout: float | timedelta | str | None = None) -> Any:
+        if delivery_id not in self._outcomes:
+            raise ResultUnavailable(
+                f"job {delivery_id} has not run, because ImmediateBackend runs only typed tasks that are due",
+                hint="use DjangoSandbox to run delayed jobs",
+            )
+        if isinstance(outcome := self._outcomes[delivery_id], Exception):
+            raise outcome
+        return outcome
+
+    async def wait_async(self, delivery_id: str, timeout: float | timedelta | str | None = None) -> Any:
+        return self.wait(delivery_id)
+
+
+def _read_job(delivery_id: str, tx: Tx, now: int = 0) -> tuple[Lease, bool]:
+    """Describe a job's only attempt, and return whether it was due when it was enqueued."""
+    seq = timeline.resolve_seq(tx, delivery_id)
+    view = timeline.load_delivery(tx, seq)
+    ((content_type, body),) = tx.rows(sql("payload"), (seq,))
+    lease = Lease(
+        seq=seq,
+        delivery_id=from_text("dlv", delivery_id),
+        handler=view.handler,
+        tenant=view.tenant,
+        scope=view.scope,
+        destination=view.destination,
+        generation=0,
+        attempt=1,
+        max_attempts=1,
+        deadline_at=view.deadline_at,
+        fence=1,
+        started_at=view.first_queued_at,
+        leased_until=view.deadline_at,
+        deferrals=0,
+        ambiguous=False,
+        envelope_version=view.envelope_version,
+        content_type=content_type,
+        payload=bytes(body),
+        payload_hash=payload_hash(content_type, bytes(body)),
+        policy_version=int(view.policy_version),
+        event_id=None,
+        event_type=None,
+        occurred_at=None,
+    )
+    return lease, view.first_due_at <= view.first_queued_at
+
+
+async def _wait_for(work: Awaitable[object]) -> object:
+    return await work
+
+
+async def _complete_async(*_: object) -> CompletionStatus:
+    return CompletionStatus.APPLIED

@@ -1,0 +1,150 @@
+"""Typed tasks inside the transaction of a TestCase."""
+
+# ruff: noqa: PT027 - these tests run without pytest
+
+from types import SimpleNamespace
+from uuid import UUID
+
+from asgiref.sync import async_to_sync
+from django.contrib.auth.models import Group
+from django.db import connection, transaction
+from django.test import SimpleTestCase, TestCase, TransactionTestCase, override_settings
+from shop.tasks.groups import create_group, create_group_in_child
+
+from redrive import Context, Retry
+from redrive.contrib.django import app
+from redrive.contrib.django.testing import DjangoSandbox
+from redrive.errors import ConfigError, JobFailed, ResultUnavailable
+from redrive.testing import plugin
+
+IMMEDIATE = {"default": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"}}
+
+
+@app.task
+def rename(ctx: Context, pk, name, failures=0) -> int:
+    if ctx.attempt <= failures:
+        raise Retry(after="1h")
+    return Group.objects.filter(pk=pk).update(name=repr(name))
+
+
+@app.task
+async def count_groups() -> int:
+    return await Group.objects.acount()
+
+
+@app.task
+def create_once(ctx: Context, name: str) -> None:
+    with transaction.atomic():
+        create_group.enqueue("undone")
+        transaction.set_rollback(True)
+    with transaction.atomic():
+        create_group.enqueue(name)
+        ctx.complete_in(connection)
+
+
+def names():
+    return set(Group.objects.values_list("name", flat=True))
+
+
+class Sandboxed(TestCase):
+    @classmethod
+    def setUpTestData(cls):
+        cls.group = Group.objects.create(name="staff")
+
+    def setUp(self):
+        self.box = self.enterContext(DjangoSandbox())
+
+    def test_jobs_read_and_write_the_rows_of_the_test(self):
+        rename.using(key=1).enqueue(self.group.pk, UUID(int=1), failures=2)
+        create_group_in_child.enqueue("isolated")
+        create_once.enqueue("nested")
+        self.box.assert_enqueued(rename, {"pk": self.group.pk, "name": UUID(int=1), "failures": 2}, times=1)
+        assert names() == {"staff"}
+        self.box.drain()
+        assert names() == {repr(UUID(int=1)), "isolated", "nested"}
+        assert count_groups.enqueue().result() == 3
+
+    test_again = test_jobs_read_and_write_the_rows_of_the_test
+
+    def test_jobs_follow_atomic_blocks(self):
+        inbox = self.box.inbox()
+        with transaction.atomic():
+            create_group.enqueue("kept")
+            with self.assertRaises(KeyError), transaction.atomic():
+                create_group.using(key=1).enqueue("undone")
+                async_to_sync(create_group.enqueue_async)("undone async")
+                create_group.using(connection=connection).enqueue("undone explicit")
+                app.publish("group.created", {}, event_id=1)
+                raise KeyError
+            self.box.assert_enqueued(create_group, times=1, connection=connection)
+            self.assertRaises(ConfigError, self.box.drain)
+        create_group.using(key=1, connection=connection).enqueue("explicit")
+        self.box.drain()
+        assert (names(), list(inbox.requests)) == ({"staff", "kept", "explicit"}, [])
+
+    async def test_async_test_can_drain(self):
+        await create_group.enqueue_async("async")
+        await self.box.drain_async()
+        assert await Group.objects.acount() == 2
+
+    @override_settings(TASKS=IMMEDIATE)
+    def test_sandbox_takes_precedence_over_the_immediate_backend(self):
+        create_group.enqueue("later")
+        assert names() == {"staff"}
+
+
+class FixtureTests:
+    def start_fixture(self):
+        fixture = plugin.redrive_sandbox.__wrapped__(app, SimpleNamespace(fixturenames=[]))
+        self.addCleanup(next, fixture, None)
+        return next(fixture)
+
+    def test_rollback_discards_a_job_in_the_pytest_fixture(self):
+        box = self.start_fixture()
+        for name in ("undone", "kept"):
+            with transaction.atomic():
+                create_group.enqueue(name)
+                transaction.set_rollback(name == "undone")
+        box.drain()
+        assert names() == {"kept"}
+
+
+class FixtureInTransaction(FixtureTests, TestCase):
+    pass
+
+
+class FixtureWithCommits(FixtureTests, TransactionTestCase):
+    pass
+
+
+class FixtureWithoutDatabase(SimpleTestCase):
+    def test_pytest_fixture_needs_no_database(self):
+        box = FixtureTests.start_fixture(self)
+        create_group.enqueue("staff")
+        box.assert_enqueued(create_group, times=1)
+
+
+@override_settings(TASKS=IMMEDIATE)
+class Immediate(TestCase):
+    def test_task_runs_when_it_is_enqueued(self):
+        job = create_group.using(key=1).enqueue("staff")
+        assert names() == {"staff"}
+        assert create_group.using(key=1).enqueue("staff").result() == job.result() == "staff"
+        create_once.enqueue("nested")
+        assert names() == {"staff", "nested"}
+        assert count_groups.enqueue().result() == 2
+
+    async def test_async_caller_gets_the_result(self):
+        await create_group.enqueue_async("staff")
+        assert await (await count_groups.enqueue_async()).result_async() == 1
+
+    def test_failure_is_raised_by_result_and_is_not_retried(self):
+        with self.assertLogs("redrive.django"):
+            job = rename.enqueue(1, "name", failures=1)
+        with self.assertRaises(JobFailed) as caught:
+            job.result()
+        assert isinstance(caught.exception.__cause__, Retry)
+
+    def test_delayed_job_does_not_run(self):
+        self.assertRaises(ResultUnavailable, create_group.using(delay="1h").enqueue("staff").result)
+        assert names() == set()
