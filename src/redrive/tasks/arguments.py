@@ -81,7 +81,8 @@ class Arguments:
 
     def dump(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, Any]:
         """Validate a call and return its payload. Raises ``TypeError`` or :class:`PayloadInvalid`."""
-        payload, tags = {}, {}
+        payload: dict[str, Any] = {}
+        tags: dict[str, Any] = {}
         for member, value in self._bind(args, kwargs).items():
             payload[member], member_tags = self._codecs[member].dump_tagged(value)
             if member_tags is not None:
