@@ -85,7 +85,7 @@ def test_console_and_commands_show_a_job(app, box, record):
     job = record.enqueue(1)
     ledger = {"REDRIVE_LEDGER": app.url, "REDRIVE_ENVIRONMENT": app.environment}
     assert "waiting" in ok("status", env=ledger).out
-    assert job.delivery_id in ok("why", job.delivery_id, env=ledger).out
+    assert "max_age" in ok("why", job.delivery_id, env=ledger).out
     with TestClient(Console(app, resolve_actor=lambda _: Actor("ada", Role.VIEWER, "console"))) as browser:
         assert record.name in browser.get(f"/deliveries/{job.delivery_id}").raise_for_status().text
 

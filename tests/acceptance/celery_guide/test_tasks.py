@@ -65,6 +65,12 @@ def test_an_object_needs_an_annotation(app, box, record):
         record.enqueue(Mail("Hello"))
     assert send.enqueue(Mail("Hello")).result() == "Hello"
 
+    @app.task
+    def types(plain, annotated: tuple[str, bytes]):
+        return [type(plain).__name__, type(annotated).__name__]
+
+    assert types.enqueue(("a", b"b"), ("a", b"b")).result() == ["list", "tuple"]
+
 
 @row("Messages do not expire by default")
 @row("`expires=600`")

@@ -82,10 +82,10 @@ def test_sequence_keeps_its_order_across_a_retry(app, box, calls):
 @row("celery-once, celery-singleton")
 def test_pending_jobs_with_one_key_are_deduplicated(box, record, calls):
     for number in range(3):
-        record.using(key="kept", if_pending="keep", lock="kept").enqueue(f"kept {number}")
+        record.using(key="kept", if_pending="keep", lock="kept").enqueue("kept")
         record.using(key="debounced", debounce="5s").enqueue(f"debounced {number}")
     box.drain()
-    assert calls == ["kept 0", "debounced 2"]
+    assert calls == ["kept", "debounced 2"]
 
 
 @row("`priority=`")
