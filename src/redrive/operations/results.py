@@ -20,6 +20,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
+from redrive.process.shared_loop import run_in_shared_loop
 
 _FIRST_POLL_S: Final = 0.005
 _MAX_POLL_S: Final = 0.5
@@ -71,7 +72,7 @@ class Results:
         """
         if self._run_pending is not None:
             with ThreadPoolExecutor(1) as executor:  # this thread may already have an event loop
-                return executor.submit(asyncio.run, self.wait_async(delivery_id, timeout)).result()
+                return executor.submit(run_in_shared_loop, self.wait_async(delivery_id, timeout)).result()
         for interval_s in _poll_intervals(timeout):
             if self._ledger.peek_sync(partial(_is_finished, delivery_id)):
                 break

@@ -88,6 +88,8 @@ def _clean_up(*, is_shared: bool = False, close_all: bool = False) -> None:
         return
     try:
         for connection in connections.all(initialized_only=True):
+            if connection.in_atomic_block and connection.allow_thread_sharing:
+                continue  # a TestCase has lent its connection
             connection.queries_log.clear()
             if is_shared:
                 if not (connection.in_atomic_block or connection.is_usable()):
