@@ -18,8 +18,8 @@ from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
 from redrive.queues.url import DATABASE, check_mechanism
-from redrive.runtime.pools import selecting_pools
 from redrive.runtime.batch_registry import BatchRegistry
+from redrive.runtime.pools import selecting_pools
 from redrive.runtime.queue_registry import QueueRegistry
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
 from redrive.runtime.task_registry import TaskRegistry

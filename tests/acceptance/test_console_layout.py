@@ -132,6 +132,7 @@ def seed(rig: ConsoleRig) -> None:
         rig.work(outcome, handlers=(handler,))
 
     rig.ids["handler"] = "mail"
+
     def new_batch(key: str, count: int) -> str:
         members = [JobSpec("parse", {}, key=(key, n), policy=once) for n in range(count)]
         callback = JobSpec("summarize", {}, key=key, policy=once)

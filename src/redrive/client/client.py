@@ -443,6 +443,8 @@ def _ordering_fields(lock: OrderKey | None, sequence: OrderKey | None, on_dead: 
     if (ordering := parse_ordering(lock, sequence, on_dead)) is None:
         return {}
     return {"lock": ordering.lock, "sequence": ordering.sequence, "on_dead": on_dead}
+
+
 def _encode_member(spec: JobSpec, tenant: str) -> dict[str, Any]:
     return _encode_job(replace(spec, tenant=tenant) if spec.tenant == "default" else spec)
 

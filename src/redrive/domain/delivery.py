@@ -9,8 +9,8 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import Gate
-from redrive.domain.ordering import Ordering
 from redrive.domain.job_options import NO_OPTIONS, JobOptions
+from redrive.domain.ordering import Ordering
 from redrive.domain.outcome import SUCCESS, Outcome
 from redrive.domain.pending import Merge
 from redrive.domain.policy import Policy

@@ -206,14 +206,15 @@ class BatchDraft:
         """Run :meth:`create`'s operation or :meth:`extend`, in the caller's transaction if there is one."""
         with self._producer.rejections:
             self._store_policies()
-            if self._connection is None:
+            connection = self._producer.current_transaction() if self._connection is None else self._connection
+            if connection is None:
                 return self._finish(self._ledger.transact_sync(operation, "enqueue"))
-            return self._finish(self._ledger.run_in(self._connection, self._in_savepoint(operation)))
+            return self._finish(self._ledger.run_in(connection, self._in_savepoint(operation)))
 
     async def commit_async(self, operation: Operation[int]) -> int:
         """Run :meth:`commit` without blocking the event loop."""
         if self._connection is None:  # waiting for a lock must not occupy the ledger threads that a worker needs
-            return await asyncio.to_thread(self.commit, operation)
+            return await self._producer._call_in_thread(self.commit, operation)
         with self._producer.rejections:
             await asyncio.to_thread(self._store_policies)
             return self._finish(await self._ledger.run_in_async(self._connection, self._in_savepoint(operation)))

@@ -15,8 +15,8 @@ from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
-from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
+from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import OnUnknown, Policy

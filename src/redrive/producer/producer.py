@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import copy
 import os
@@ -18,8 +19,8 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
 
 from redrive import tracing
 from redrive.domain.identity import Key, Unique, from_text
-from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
+from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_label, check_slug
@@ -570,6 +571,14 @@ class Producer:
                 return _emit_spans(request, results, started_ns)
             with self.rejections.drain_counts() as counts:
                 return _emit_spans(request, await self.ledger.submit_async(request, counts), started_ns)
+
+    def current_transaction(self) -> Any:
+        """Return the connection whose transaction writes join by default. Only Django's application has one."""
+        return None
+
+    async def _call_in_thread(self, function: Callable[..., T], *args: Any) -> T:
+        """Call a blocking function in a thread that can see :meth:`current_transaction`."""
+        return await asyncio.to_thread(function, *args)
 
     def _path_of(self, connection: Any) -> str:
         """Return the label that records how a call was made: ``connection`` if in the caller's transaction."""

@@ -7,8 +7,8 @@ from datetime import datetime, timedelta
 from typing import Any, Final, TypedDict
 
 from redrive.domain.identity import Key, Unique
-from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.job_options import RetryOn
+from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 

@@ -108,6 +108,16 @@ class FixtureTests:
         box.drain()
         assert names() == {"kept"}
 
+    def test_rollback_discards_a_batch(self):
+        box = self.start_fixture()
+        for name in ("undone", "kept"):
+            with transaction.atomic():
+                app.batch([create_group.spec(name)], on_success=create_group.spec(f"{name} callback"))
+                async_to_sync(app.batch_async)([create_group.spec(f"{name} async")])
+                transaction.set_rollback(name == "undone")
+        box.drain()
+        assert names() == {"kept", "kept callback", "kept async"}
+
 
 class FixtureInTransaction(FixtureTests, TestCase):
     pass

@@ -188,8 +188,8 @@ def check(session: CliSession) -> int | None:
 
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
-    from redrive.insight.pools import check_pools
     from redrive.insight.missing_handlers import check_handlers
+    from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage
     from redrive.ledger import opening
     from redrive.webhooks.secret_checks import check_expiry

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import inspect
 import threading
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -185,6 +185,11 @@ class DjangoRedrive(Redrive):
         if connection is None and await sync_to_async(self.current_transaction)() is not None:
             return await sync_to_async(self._submit)(order, None)
         return await super()._submit_async(order, connection)
+
+    async def _call_in_thread(self, function: Callable[..., T], *args: Any) -> T:
+        if await sync_to_async(self.current_transaction)() is None:
+            return await super()._call_in_thread(function, *args)
+        return await sync_to_async(function)(*args)
 
     def remove_handler(self, name: str) -> None:
         """Unregister a handler, if it exists, so that it can be registered with other options."""
