@@ -234,8 +234,9 @@ def test_tenant_is_stuck_if_its_due_jobs_cannot_start(
     assert groups(rig) == ()
 
 
-def test_tenant_whose_hanging_jobs_fill_every_slot_is_stuck(rig: ConsoleRig) -> None:
-    enqueue(rig, 12)
+@pytest.mark.parametrize("jobs", [10, 12])
+def test_tenant_whose_hanging_jobs_fill_every_slot_is_stuck(rig: ConsoleRig, jobs: int) -> None:
+    enqueue(rig, jobs)
     rig.desk.reserve(10, lease_us=10 * MINUTE)
     wait(rig, MINUTE)
     assert [(group.name, group.stuck_reason) for group in groups(rig)] == [("acme", "hanging")]

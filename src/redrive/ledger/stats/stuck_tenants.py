@@ -93,7 +93,7 @@ def find_suspects(tx: Tx, now: int, tenant: str | None, limit: int) -> list[Susp
 
 
 def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTenant]:
-    """Return the suspects that have overdue deliveries which nothing else explains."""
+    """Return the suspects that fill the workers, or have overdue deliveries which nothing else explains."""
     workers = [worker for worker in fleet.list_workers(tx, now) if not worker.stale]
     routes, cap = json.dumps(load.waiting_routes(tx)), max(_MIN_COUNTED, _MAX_SCANNED // len(suspects))
     stuck = []
@@ -102,13 +102,21 @@ def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTe
         flows = sorted(map(_DueFlow._make, rows), key=lambda flow: flow.due_at)
         overdue = [flow for flow in flows if flow.due_at <= now - STUCK_US]
         due = sum(flow.due for flow in flows)
-        if not overdue or (reason := _confirm_reason(tx, now, suspect, due)) is None:
+        fills_workers = _fills_workers(suspect, workers)
+        if not (overdue or fills_workers) or (reason := _confirm_reason(tx, now, suspect, due)) is None:
             continue
-        if any(_could_start(tx, now, suspect, flow, workers, reason) for flow in overdue[:_MAX_FLOWS]):
-            since_at, seq = max(overdue[0].due_at, suspect.started_at), suspect.running_seq or overdue[0].seq
+        if fills_workers or any(_could_start(tx, now, suspect, flow, workers, reason) for flow in overdue[:_MAX_FLOWS]):
+            since_at = max(overdue[0].due_at if overdue else 0, suspect.started_at)
+            seq = suspect.running_seq or overdue[0].seq
             handlers = len({flow.handler for flow in flows})
             stuck.append(StuckTenant(suspect.tenant, reason, Count(min(due, cap), due > cap), since_at, handlers, seq))
     return stuck
+
+
+def _fills_workers(suspect: Suspect, workers: Sequence[ListedWorker]) -> bool:
+    """Return whether the workers have no free slot, and the suspect's long-running attempts use most of the slots."""
+    slots = sum(worker.slots for worker in workers)
+    return 0 < slots < 2 * suspect.running and all(worker.leases >= worker.slots for worker in workers)
 
 
 def _confirm_reason(tx: Tx, now: int, suspect: Suspect, due: int) -> StuckReason | None:
@@ -132,7 +140,7 @@ def _could_start(
     """Return whether a worker would run a flow's deliveries if the tenant itself were not blocked."""
     serving = [worker for worker in workers if any(handler == flow.handler for handler, _ in worker.routes)]
     # Busy workers explain the wait, unless the tenant's own attempts fill most of their slots.
-    if reason is StuckReason.HANGING and 2 * suspect.running <= sum(worker.slots for worker in serving):
+    if reason is StuckReason.HANGING and not _fills_workers(suspect, serving):
         serving = [worker for worker in serving if worker.leases < worker.slots]
     return bool(serving) and not any(
         gate.kind != GateKind.TENANT.label and load.is_gate_closed(gate, now)
