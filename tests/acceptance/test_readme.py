@@ -175,8 +175,10 @@ def test_the_endpoint_example_prints_a_signing_secret(tmp_path: Path, environ: d
     assert printed.startswith("whsec_")
 
 
-def test_readme_replay_example_resends_a_webhook_that_failed_with_404(tmp_path: Path, environ: dict[str, str]) -> None:
-    (replay,) = blocks("Replay dead letters", "sh")
+def test_readme_recovery_example_resends_a_webhook_that_failed_with_404(
+    tmp_path: Path, environ: dict[str, str]
+) -> None:
+    (recovery,) = blocks("Recover from failures", "sh")
     with closing(SandboxReceiver()) as inbox:
         inbox.queue_response(404)
         environ["WEBHOOK_SECRET"] = inbox.secret
@@ -186,7 +188,10 @@ def test_readme_replay_example_resends_a_webhook_that_failed_with_404(tmp_path: 
         add = f"redrive destination add accounting {inbox.url} --allow-http --secret env:WEBHOOK_SECRET"
         shell(f"redrive init; {add}; redrive publish order.paid --unique; redrive worker --burst", tmp_path, environ)
         with running_worker(tmp_path, environ):
-            shell(replay.rstrip() + " --yes", tmp_path, environ)
+            shell(recovery.rstrip().replace("--handler mail", "--handler webhook") + " --yes", tmp_path, environ)
+            deadline = time.monotonic() + 30
+            while len(inbox.requests) < 2 and time.monotonic() < deadline:
+                time.sleep(0.05)
         first, second = (verify(inbox.secret, request.headers, request.body) for request in inbox.requests)
     assert (first.id, first.body) == (second.id, second.body)
 
