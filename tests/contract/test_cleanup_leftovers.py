@@ -84,7 +84,7 @@ def test_scheduled_sweep_is_reported_as_failing_after_a_column_is_renamed(
     listing = run("schedule", "list", "--fail")
     shop.engine.dispose()
     assert listing.code == 5
-    assert ("retention check notes" if renamed == "before the sweep" else "created_at") in listing.out
+    assert ("sweep check notes" if renamed == "before the sweep" else "created_at") in listing.out
 
 
 def test_finished_sweep_stores_no_primary_keys_of_deleted_rows(swept: Swept) -> None:

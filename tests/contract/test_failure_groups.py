@@ -304,7 +304,8 @@ def test_large_backlog_is_incomplete_until_a_worker_stores_a_snapshot(
     bounded = rig.app.failures.list()
     assert (bounded.complete, {group.more for group in bounded.groups}) == (False, {True})
     assert (HealthLevel.WORKS, True) not in health()
-    assert "healthy" not in rig.browser().get("/destinations").text.replace("least healthy", "")
+    listing, healthy = (rig.browser().get(f"/destinations{query}").text for query in ("", "?status=healthy"))
+    assert [(rig.ids[name] in listing, rig.ids[name] in healthy) for name in "abc"] == [(True, False)] * 3
 
     refresh()
     assert rig.app.failures.list() == exact

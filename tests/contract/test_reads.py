@@ -288,6 +288,7 @@ def test_attempt_records_show_outcome_details(harness: LedgerHarness) -> None:
         "error": None,
         "location": None,
         "message": None,
+        "stack": [],
     }
     assert len(from_text("att", first.id)) == 16
     assert first.id != second.id
