@@ -217,6 +217,7 @@ def test_sign_in_and_denial_pages_are_accessible(chromium: Browser, testbed: Con
     assert problems == [], "\n".join(problems)
 
 
+@pytest.mark.full
 @pytest.mark.promise("console-accessible")
 def test_sweep_pages_are_accessible(chromium: Browser, tmp_path: Path) -> None:
     with swept_app(tmp_path) as app:

@@ -196,6 +196,7 @@ def test_readme_recovery_example_resends_a_webhook_that_failed_with_404(
     assert (first.id, first.body) == (second.id, second.body)
 
 
+@pytest.mark.full
 def test_readme_sweep_example_keeps_recent_rows_and_rows_under_legal_hold(
     tmp_path: Path, environ: dict[str, str]
 ) -> None:

@@ -33,9 +33,9 @@ def test_client_django_and_cli_commands_recorded_on_an_earlier_version_give_the_
     check(scenario, dialect, tmp_path / "project", request)
 
 
+@pytest.mark.full
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize(("scenario", "dialect"), CASES)
-@pytest.mark.full_except("django-sqlite")
 def test_current_code_interoperates_with_processes_running_an_earlier_version(
     scenario: Path, dialect: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:

@@ -261,6 +261,7 @@ def test_console_resends_only_previewed_deliveries_and_removes_a_destination_aft
     assert crm not in browser.get("/destinations").text
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("code", ["paused", "blocked", "limited"])
 def test_replay_reports_a_blocked_destination_and_keeps_sending_to_the_others(scenario: ConsoleRig, code: str) -> None:
     scenario.app.plans.set_approval_threshold(None, reason="test")

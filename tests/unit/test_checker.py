@@ -153,7 +153,7 @@ def _one_attempt_too_many(r: Record) -> None:
     r.write("UPDATE attempt SET next_at = ended_at + 60000 WHERE seq = :seq AND number = 3", "down-0")
     r.write(
         "INSERT INTO attempt SELECT seq, fence + 1, generation, 4, worker, next_at, next_at + 9, 9, outcome, "
-        "'connect', NULL, NULL, NULL, 0, 0, NULL, NULL, NULL FROM attempt WHERE seq = :seq AND number = 3",
+        "'connect', NULL, NULL, NULL, 0, 0, NULL, NULL, NULL, NULL FROM attempt WHERE seq = :seq AND number = 3",
         "down-0",
     )
     r.write("UPDATE delivery_state SET attempt = 4, fence = fence + 1 WHERE seq = :seq", "down-0")

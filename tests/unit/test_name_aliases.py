@@ -75,6 +75,7 @@ def documents() -> Iterator[tuple[Path, str]]:
             yield file, file.read_text(encoding="utf-8")
 
 
+@pytest.mark.full
 def test_the_manual_examples_and_source_use_only_new_names() -> None:
     """An old name that still means something else is searched for only with its module or service."""
     in_use = {getattr(node, "name", None) or getattr(node, "id", None) for _, node in source_nodes()}

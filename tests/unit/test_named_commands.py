@@ -16,7 +16,7 @@ ROOT = Path(__file__).parents[2]
 TEXTS = (
     *ROOT.glob("*.md"),
     *(ROOT / "docs").rglob("*.md"),
-    *(ROOT / "examples").rglob("*.*"),
+    *(path for path in (ROOT / "examples").rglob("*.*") if path.suffix != ".pyc"),
     *ROOT.rglob("src/**/*.py"),
     *ROOT.rglob("src/**/*.html"),
 )

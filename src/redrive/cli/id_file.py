@@ -23,7 +23,7 @@ _SAMPLE_LINES: Final = 100
 _HINT: Final = "put one ID (dlv_ and 26 characters) on each line, or in a CSV column named delivery"
 
 
-class _Row(NamedTuple):
+class _IdRow(NamedTuple):
     """A row's cells without padding or quotes, and the line on which it starts."""
 
     line: int
@@ -64,7 +64,7 @@ def parse_ids(content: bytes, filename: str) -> list[str]:
     return _read_unnamed(rows[start:], rows[start - 1] if start else None, filename)
 
 
-def _read_unnamed(rows: list[_Row], header: _Row | None, filename: str) -> list[str]:
+def _read_unnamed(rows: list[_IdRow], header: _IdRow | None, filename: str) -> list[str]:
     """Read the only column that has IDs or, without a header, a list with several IDs on a line."""
     columns = {column for row in rows for column, cell in enumerate(row.cells) if _ID.fullmatch(cell)}
     if len(columns) == 1:
@@ -81,11 +81,11 @@ def _read_unnamed(rows: list[_Row], header: _Row | None, filename: str) -> list[
     return [cell for row in rows for cell in row.cells if cell]
 
 
-def _has_ids(rows: list[_Row], column: int) -> bool:
+def _has_ids(rows: list[_IdRow], column: int) -> bool:
     return any(_ID.fullmatch(row.cell(column)) for row in rows)
 
 
-def _read_column(rows: list[_Row], column: int, header: _Row | None, filename: str) -> Iterator[str]:
+def _read_column(rows: list[_IdRow], column: int, header: _IdRow | None, filename: str) -> Iterator[str]:
     """Yield a column's IDs. Skip a repeated header, and empty cells, which the export has for deleted deliveries."""
     for row in rows:
         cell = row.cell(column)
@@ -95,7 +95,7 @@ def _read_column(rows: list[_Row], column: int, header: _Row | None, filename: s
             raise _invalid_id(filename, row.line, cell or next(filter(None, row.cells)))
 
 
-def _read_rows(text: str, filename: str) -> Iterator[_Row]:
+def _read_rows(text: str, filename: str) -> Iterator[_IdRow]:
     """Yield the rows that are not blank or comments, split at the separator that best isolates the IDs."""
     text = _COMMENT.sub("", text)
     sample = list(islice(filter(_ID.search, io.StringIO(text)), _SAMPLE_LINES))
@@ -108,7 +108,7 @@ def _read_rows(text: str, filename: str) -> Iterator[_Row]:
     line = 1
     try:
         for cells in reader:
-            row = _Row(line, [cell.strip(_PADDING) for cell in cells])
+            row = _IdRow(line, [cell.strip(_PADDING) for cell in cells])
             if any("\n" in cell and _ID.search(cell) for cell in cells):
                 raise csv.Error  # an unclosed quote would hide the IDs that follow it
             if any(row.cells):

@@ -135,6 +135,7 @@ def test_outcome_has_empty_defaults_and_is_frozen() -> None:
         "location": None,
         "message": None,
         "result": None,
+        "stack": None,
     }
     with pytest.raises(dataclasses.FrozenInstanceError):
         plain.status = 500  # type: ignore[misc]
