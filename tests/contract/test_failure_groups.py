@@ -234,8 +234,9 @@ def test_tenant_is_stuck_if_its_due_jobs_cannot_start(
     assert groups(rig) == ()
 
 
-def test_tenant_whose_hanging_jobs_fill_every_slot_is_stuck(rig: ConsoleRig) -> None:
-    enqueue(rig, 12)
+@pytest.mark.parametrize("jobs", [10, 12])
+def test_tenant_whose_hanging_jobs_fill_every_slot_is_stuck(rig: ConsoleRig, jobs: int) -> None:
+    enqueue(rig, jobs)
     rig.desk.reserve(10, lease_us=10 * MINUTE)
     wait(rig, MINUTE)
     assert [(group.name, group.stuck_reason) for group in groups(rig)] == [("acme", "hanging")]
@@ -303,7 +304,8 @@ def test_large_backlog_is_incomplete_until_a_worker_stores_a_snapshot(
     bounded = rig.app.failures.list()
     assert (bounded.complete, {group.more for group in bounded.groups}) == (False, {True})
     assert (HealthLevel.WORKS, True) not in health()
-    assert "healthy" not in rig.browser().get("/destinations").text.replace("least healthy", "")
+    listing, healthy = (rig.browser().get(f"/destinations{query}").text for query in ("", "?status=healthy"))
+    assert [(rig.ids[name] in listing, rig.ids[name] in healthy) for name in "abc"] == [(True, False)] * 3
 
     refresh()
     assert rig.app.failures.list() == exact
