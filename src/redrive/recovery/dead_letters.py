@@ -265,7 +265,8 @@ class DeadLetters:
         if isinstance(request, EnqueueRequest):
             options = options_of(stored_options(tx, seq))
             items = [item.with_options(options.over(item.options or NO_OPTIONS)) for item in request.items]
-            results = self._ledger.submit_own(tx, now, with_ordering_of(tx, seq, replace(request, items=items)))
+            ordered = with_ordering_of(tx, seq, replace(request, items=items))
+            results = self._ledger.submit_own(tx, now, ordered)
         else:
             results = self._ledger.submit_own(tx, now, with_ordering_of(tx, seq, request))[0].deliveries
         if len(results) != 1 or results[0].decided is not AcceptResult.CREATED:
