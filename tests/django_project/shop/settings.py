@@ -33,7 +33,7 @@ TASKS = {
     "retrying": {
         "BACKEND": BACKEND,
         "QUEUES": [],
-        "OPTIONS": {"policy": Policy(max_attempts=3), "store_error_message": False},
+        "OPTIONS": {"policy": Policy(max_attempts=3), "store_error_message": True},
     },
     "hurried": {"BACKEND": BACKEND, "OPTIONS": {"timeout": "1s"}},
     "isolated": {"BACKEND": BACKEND, "OPTIONS": {"isolate": True}},

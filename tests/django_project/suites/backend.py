@@ -112,8 +112,9 @@ class Run(TransactionTestCase):
         classes = [[error.exception_class for error in failed_result.errors] for failed_result in failed]
         assert classes == [[KeyError], [KeyError] * 3, [TimeoutError], [JobCancelled]]
         assert "shop/background.py" in failed[0].errors[0].traceback
-        assert ["mailbox" in failed_result.errors[0].traceback for failed_result in failed[:2]] == [True, False]
-        assert failed[0].errors[0].traceback.endswith("in flaky\nKeyError: 'mailbox'\n")
+        assert ["mailbox" in failed_result.errors[0].traceback for failed_result in failed[:2]] == [False, True]
+        assert failed[0].errors[0].traceback.endswith("in flaky\nKeyError\n")
+        assert failed[1].errors[0].traceback.endswith("in flaky\nKeyError: 'mailbox'\n")
         for result in failed[:3]:
             assert self.signals[result.id] == ["READY", *["RUNNING"] * result.attempts, "FAILED"]
 

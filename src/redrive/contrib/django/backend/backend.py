@@ -129,7 +129,7 @@ def _register(name: str, handler: QueueHandler) -> None:
             if existing.function == handler:
                 return
             app.remove_handler(name)  # a test has overridden TASKS
-        options: dict[str, Any] = {"policy": _DEFAULT_POLICY, "store_error_message": True, **handler.options}
+        options: dict[str, Any] = {"policy": _DEFAULT_POLICY, **handler.options}
         app.handler(name, store_result=True, **options)(handler)
         job = app.job_handlers[name]
         job.dump_result = plain
