@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import sys
+import pkgutil
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -32,13 +32,11 @@ def redrive_sandbox(redrive_app: Redrive, request: pytest.FixtureRequest) -> Ite
     """
     from redrive.testing.sandbox import Sandbox
 
-    if redrive_app is getattr(sys.modules.get("redrive.contrib.django"), "app", None):
-        from redrive.contrib.django.testing import sandbox_for_current_test
-
+    if (factory_path := getattr(redrive_app, "_sandbox_factory", None)) is not None:
         for name in ("transactional_db", "db"):  # pytest-django's fixtures must start first
             if name in request.fixturenames:
                 request.getfixturevalue(name)
-        sandbox = sandbox_for_current_test()
+        sandbox = pkgutil.resolve_name(factory_path)()
     else:
         sandbox = Sandbox(redrive_app)
     with sandbox:

@@ -42,6 +42,11 @@ def create_once(ctx: Context, name: str) -> None:
         ctx.complete_in(connection)
 
 
+@app.task
+def describe(ctx: Context) -> list:
+    return [ctx.pool, ctx.metadata]
+
+
 def names():
     return set(Group.objects.values_list("name", flat=True))
 
@@ -143,6 +148,10 @@ class Immediate(TestCase):
         create_once.enqueue("nested")
         assert names() == {"staff", "nested"}
         assert count_groups.enqueue().result() == 2
+
+    def test_task_reads_its_options_and_ignores_its_lock(self):
+        job = describe.using(pool="reports", metadata={"user": 7}, lock=1, sequence=1).enqueue()
+        assert job.result() == ["reports", {"user": 7}]
 
     async def test_async_caller_gets_the_result(self):
         await create_group.enqueue_async("staff")

@@ -11,11 +11,12 @@ from collections.abc import Awaitable, Iterable, Mapping
 from datetime import timedelta
 from functools import partial
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from asgiref.sync import async_to_sync
 from django.conf import settings
 
+from redrive.app import Redrive
 from redrive.contrib.django.databases import is_testing
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.envelope import payload_hash
@@ -26,6 +27,7 @@ from redrive.errors import JobFailed, ResultUnavailable
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.tx import Tx
 from redrive.operations.results import Results
 from redrive.process.running_job import RUNNING_JOB
@@ -35,9 +37,6 @@ from redrive.worker.jobs import JobHandler
 from redrive.worker.middleware import with_middleware
 from redrive.worker.outcomes import error_name, invalid_result_error
 
-if TYPE_CHECKING:
-    from redrive.contrib.django.application import DjangoRedrive
-
 _GUARD: Final = cast("LeaseGuard", SimpleNamespace(holds=lambda: True))
 _log = logging.getLogger("redrive.django")
 
@@ -45,7 +44,7 @@ _log = logging.getLogger("redrive.django")
 class ImmediateJobs:
     """Gives each new job one attempt in the caller's thread. As in Django, the outcome is kept only in memory."""
 
-    def __init__(self, app: DjangoRedrive) -> None:
+    def __init__(self, app: Redrive) -> None:
         self._app = app
         self._outcomes: dict[str, object] = {}
         """The JSON result of each job that has run, or the exception that reading it raises."""
@@ -151,6 +150,7 @@ def _read_job(delivery_id: str, tx: Tx, now: int = 0) -> tuple[Lease, bool]:
         event_id=None,
         event_type=None,
         occurred_at=None,
+        options=stored_options(tx, seq),
     )
     return lease, view.first_due_at <= view.first_queued_at
 
