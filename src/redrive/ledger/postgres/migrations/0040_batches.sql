@@ -60,3 +60,18 @@ CREATE TRIGGER delivery_state_batch_outcome AFTER DELETE ON {schema}.delivery_st
 FOR EACH STATEMENT EXECUTE FUNCTION {schema}.keep_batch_outcomes();
 CREATE TRIGGER job_result_batch_outcome AFTER DELETE ON {schema}.job_result REFERENCING OLD TABLE AS deleted
 FOR EACH STATEMENT EXECUTE FUNCTION {schema}.keep_batch_outcomes();
+
+-- The triggers run with the privileges of the role that deletes deliveries.
+DO $$
+DECLARE
+  role_name text;
+BEGIN
+  FOR role_name IN
+    SELECT CASE WHEN a.grantee = 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
+    FROM pg_class c CROSS JOIN aclexplode(c.relacl) a
+    WHERE c.oid = '{schema}.delivery_state'::regclass AND a.privilege_type = 'DELETE'
+  LOOP
+    EXECUTE 'GRANT SELECT, UPDATE ON {schema}.batch_member TO ' || role_name;
+  END LOOP;
+END
+$$;

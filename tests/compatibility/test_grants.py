@@ -1,0 +1,98 @@
+"""PostgreSQL roles keep working after a migration with the grants that the previous release documented."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import psycopg
+import pytest
+from tests.endpoints.test_upgrade import Release
+
+from redrive import DestinationSettings, Redrive
+
+pytestmark = [pytest.mark.promise("deploy-earlier-ledger"), pytest.mark.full]
+PRODUCER = """
+GRANT USAGE ON SCHEMA redrive TO {role};
+GRANT SELECT ON redrive.ledger, redrive.handler, redrive.destination, redrive.subscription, redrive.schema_migration
+  TO {role};
+GRANT SELECT, INSERT ON redrive.identity, redrive.delivery, redrive.delivery_state, redrive.event, redrive.policy,
+  redrive.repeat, redrive.repeat_count, redrive.rejection TO {role};
+GRANT UPDATE ON redrive.repeat_count, redrive.rejection TO {role};
+GRANT UPDATE (seq) ON redrive.delivery TO {role};
+GRANT USAGE ON ALL SEQUENCES IN SCHEMA redrive TO {role};
+"""
+EVERY_TABLE = "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA redrive TO {role};"
+GRANTS = {
+    "producer": PRODUCER,
+    "merging": PRODUCER
+    + """GRANT SELECT, INSERT, UPDATE ON redrive.pending_key, redrive.delivery_state TO {role};
+    GRANT SELECT, INSERT ON redrive.transition TO {role};""",
+    "worker": PRODUCER
+    + EVERY_TABLE
+    + """ALTER DEFAULT PRIVILEGES IN SCHEMA redrive GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO {role};
+    ALTER DEFAULT PRIVILEGES IN SCHEMA redrive GRANT USAGE ON SEQUENCES TO {role};""",
+    "without-defaults": PRODUCER + EVERY_TABLE,
+}
+
+
+@pytest.fixture
+def urls(database: str, tmp_path: Path):
+    """The URL of each role, after this release has migrated a ledger of the previous one."""
+    Release("0.6.0.dev0+1167db8", database, tmp_path).run("init")
+    roles = {kind: f"{kind}_{database.rpartition('/')[2]}" for kind in GRANTS}
+    with psycopg.connect(database, autocommit=True) as conn:
+        for kind, role in roles.items():
+            conn.execute(f'CREATE ROLE "{role}" LOGIN; ' + GRANTS[kind].format(role=f'"{role}"'))
+        try:
+            with Redrive(database) as app:
+                app.init()
+            yield {kind: database.replace("postgres@", f"{role}@") for kind, role in roles.items()}
+        finally:
+            for role in roles.values():
+                conn.execute(f'DROP OWNED BY "{role}"; DROP ROLE "{role}"')
+
+
+def application(url: str, ran: list) -> Redrive:
+    app = Redrive(url)
+    app.handler("job")(lambda context, payload: ran.append((payload, context.metadata)))
+    return app
+
+
+def test_producers_and_workers_need_no_new_grants(urls: dict[str, str], database: str) -> None:
+    ran: list = []
+    with application(database, ran) as owner:
+        owner.enqueue("job", "old", key="options", if_pending="keep", metadata={"user": 7})
+        with application(urls["producer"], ran) as app:
+            assert [app.enqueue("job", "plain", key=1).created for _ in range(2)] == [True, False]
+        with application(urls["merging"], ran) as app:
+            for key in ("merged", "merged", "options"):
+                app.enqueue("job", "first", key=key, if_pending="replace")
+                app.enqueue("job", key, key=key, debounce=0)
+        with application(urls["worker"], ran) as app:
+            assert app.batch([]).status().state == "succeeded"
+            app.enqueue("job", "ordered", key=2, lock=1, pool="reports")
+            app.run(burst=True)
+        assert sorted(ran) == [("merged", {}), ("options", {"user": 7}), ("ordered", {}), ("plain", {})]
+        owner.destinations.add("hooks", DestinationSettings(url="https://example.com/", event_types=("*",)))
+        with application(urls["producer"], ran) as app:
+            assert len(app.publish("order.paid", {}, event_id=1).deliveries) == 1
+        assert owner.operations.verify().problems == ()
+    with psycopg.connect(urls["producer"]) as conn, pytest.raises(psycopg.errors.InsufficientPrivilege):
+        conn.execute("SELECT * FROM redrive.job_options")
+
+
+def test_older_worker_without_default_privileges_keeps_claiming_and_deleting(
+    urls: dict[str, str], tmp_path: Path
+) -> None:
+    (folder := tmp_path / "worker").mkdir()
+    (folder / "shop.py").write_text(
+        "import os, redrive\n"
+        "app = redrive.Redrive(os.environ['REDRIVE_LEDGER'])\n"
+        "app.handler('job', store_result=True)(lambda context, payload: 1)\n"
+    )
+    with application(urls["worker"], []) as app:
+        job = app.enqueue("job", key=1)
+        Release("0.6.0.dev0+1167db8", urls["without-defaults"], folder).run("worker", "--app", "shop:app", "--burst")
+        assert app.operations.show(job.delivery_id).disposition == "delivered"
+    with psycopg.connect(urls["without-defaults"]) as conn:
+        assert conn.execute("DELETE FROM redrive.job_result WHERE false").rowcount == 0  # fires the batches' trigger
