@@ -26,6 +26,8 @@ _SUCCESS: Final = {"delivered": 2, "no_op": 3}
 _DEAD: Final = 4
 _LATE, _CONFIRMED, _POSTPONED, _SNOOZED = 1, 8, 64, 128
 _DEFERRAL_US: Final = 1_000_000
+_BLOCKED_OFFSET_US: Final = 30_000_000_000_000_000
+"""Added to the stored deadline while a lock or sequence blocks a delivery."""
 _JITTER: Final = {"full": Fraction(0), "equal": Fraction(1, 2), "none": Fraction(1)}
 """The minimum delay for each jitter mode, as a fraction of the backoff."""
 
@@ -40,7 +42,8 @@ def _count_postponed(attempts: list[LedgerRow]) -> int:
 class GuaranteeRules:
     """Checks one delivery's recorded history against redrive's guarantees.
 
-    Only the rules named ``fold`` and ``overdue`` use the delivery's current state row.
+    Only the rules named ``fold`` and ``overdue`` use the delivery's current state row, except for the time spent
+    blocked by a lock or sequence, which the history does not record.
     """
 
     def __init__(self, case: DeliveryEvidence, ledger: LedgerSnapshot, *, oracle: bool) -> None:
@@ -68,6 +71,8 @@ class GuaranteeRules:
                 row["opened_at"],
             )
         self.latest = max(self.grants)
+        self.blocked_us: int = self.facts["blocked_us"] or 0
+        """Total time spent blocked, which postponed the due times and deadlines of the runs in which it passed."""
         self.by_fence = sorted(case.attempts, key=lambda attempt: attempt["fence"])
 
     def broken(self, now: int, drained: bool, grace_us: int) -> Found:
@@ -138,7 +143,7 @@ class GuaranteeRules:
                     f"{len(starts) - _count_postponed(attempts)} attempts in generation {generation}, "
                     f"{max_attempts} granted"
                 )
-            if any(start >= deadline for start in starts):
+            if any(start >= deadline + self.blocked_us for start in starts):
                 yield f"an attempt of generation {generation} started at or after the deadline"
         policy = self.ledger.policies.get(self.facts["policy_version"], {})
         age_start = max(self.facts["first_due_at"], self.facts["first_queued_at"])
@@ -389,8 +394,12 @@ class GuaranteeRules:
             if reschedule is not None and reschedule["fence"] == self.facts["fence"]:
                 expected["available_at"] = reschedule["amount"]
         for column, value in expected.items():
-            if self.facts[column] != value:
-                yield f"{column.removeprefix('state_')} is {self.facts[column]}, the entries add up to {value}"
+            stored = self.facts[column]
+            if column == "state_deadline" and self.facts["blocked_at"] is not None:
+                stored -= _BLOCKED_OFFSET_US
+            allowance_us = self.blocked_us if column in ("state_deadline", "available_at") else 0
+            if stored != value and not (allowance_us and value < stored <= value + allowance_us):
+                yield f"{column.removeprefix('state_')} is {stored}, the entries add up to {value}"
 
     def overdue(self, now: int, drained: bool, grace_us: int) -> Iterator[str]:
         """Report a delivery that is still waiting or leased after it should have run, expired or finished."""
@@ -400,7 +409,9 @@ class GuaranteeRules:
             yield f"it is still {state} after the drain"
         elif state == "leased" and self.facts["leased_until"] + grace_us < now:
             yield f"its lease ran out {now - self.facts['leased_until']} us ago"
-        elif state == "waiting" and self.facts["deadline_at"] + grace_us < now and self.latest == 0:
+        elif self.facts["blocked_at"] is not None:
+            return  # a blocked delivery does not age
+        elif state == "waiting" and self.facts["deadline_at"] + self.blocked_us + grace_us < now and self.latest == 0:
             yield "its age budget has run out, and it is still waiting"
         elif state == "waiting" and not held and self.facts["available_at"] + grace_us < now:
             yield f"it was due {now - self.facts['available_at']} us ago"
