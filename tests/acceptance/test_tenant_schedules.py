@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import ok, run
+from tests.acceptance.test_cli_dry_run import dump
 
 from redrive import UNIQUE, Policy, Redrive
 from redrive.api import Api
@@ -292,7 +293,12 @@ def test_client_and_cli_manage_one_tenants_schedules(tmp_path: Path) -> None:
     assert "zenith" in ok("schedule", "list", *ledger).out
     assert ok("schedule", "list", "-o", "json", "-n", "1", *ledger).json["more"]
     for words in (("next",), ("history",), ("pause", "--reason", "x"), ("resume",), ("remove", "--reason", "x")):
-        ok("schedule", *words, "daily digest", "--tenant", "acme", *ledger)
+        arguments = ("schedule", *words, "daily digest", "--tenant", "acme", *ledger)
+        if words[0] not in ("next", "history"):
+            before = dump(url)
+            ok(*arguments, "--dry-run")
+            assert dump(url) == before
+        ok(*arguments)
     assert [item["tenant"] for item in ok("schedule", "list", "-o", "json", *ledger).json["items"]] == ["zenith"]
 
 

@@ -39,8 +39,8 @@ class TurnKeeper:
         self._active_until = -math.inf
         self._has_unblocked = False
         """Whether a delivery was unblocked since the worker's last check before exiting."""
-        self._expedited: set[tuple[int, int]] = set()
-        """The locks, each with its holder's flow, that the idle worker has reviewed early since its last attempt."""
+        self._expedited: set[tuple[int, int, int]] = set()
+        """The offers of locks that the idle worker has reviewed early since its last attempt."""
 
     @property
     def task(self) -> MaintenanceTask:
@@ -64,7 +64,7 @@ class TurnKeeper:
             if not self._has_unblocked:
                 # This worker cannot start the holders of these locks, so it need not wait for their offers to end.
                 offers = set(await self._ledger.read(turns.offered_locks)) - self._expedited
-                if offers and not (result := await self._advance({key_id for key_id, _ in offers})).is_contended:
+                if offers and not (result := await self._advance({key_id for key_id, *_ in offers})).is_contended:
                     self._expedited |= offers
             has_unblocked, self._has_unblocked = self._has_unblocked, False
             return has_unblocked or result.is_contended or result.reviewed > 0 or (more is not None and await more())

@@ -7,16 +7,18 @@ job makes workers skip it, so that the job cannot start before the producer's ow
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from redrive.domain.delivery import AcceptResult, Disposition, EnqueueResult, HoldReason, MatchedJob, NewDelivery
 from redrive.domain.identity import to_text
 from redrive.domain.job_options import NO_OPTIONS, options_of
+from redrive.domain.ordering import Ordering
 from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming
 from redrive.errors import Conflict
 from redrive.ledger.base import EnqueueRequest
+from redrive.ledger.lifecycle.enrolment import load_ordering
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import ledger_now, sql
@@ -33,7 +35,7 @@ def accept_merging(tx: Tx, order: EnqueueRequest, insert: Insert) -> list[Enqueu
     Raises :class:`~redrive.errors.Conflict` or :class:`~redrive.errors.TooMuchWaiting` after undoing its own changes,
     so the transaction remains usable.
     """
-    merger = _Merger(tx, order, insert)
+    merger = _Merger(tx, order, insert, {item.delivery_id: item.ordering for item in order.items})
     unmerged_items = {index: item for index, item in enumerate(order.items) if item.merge is None}
     # Locking in key order prevents deadlocks between batches.
     mergeable_items = sorted(
@@ -76,6 +78,8 @@ class _Merger:
     tx: Tx
     order: EnqueueRequest
     insert: Insert
+    new_orderings: Mapping[bytes, Ordering | None]
+    """The lock and sequence of each job in the request, by delivery ID. They are stored only after the merge."""
 
     def accept(self, item: NewDelivery, merge: Merge) -> EnqueueResult:
         """Merge a new job into the pending job with the same key, or store it if no such job can absorb it."""
@@ -92,7 +96,8 @@ class _Merger:
             elif merge.mode is MergeMode.RESCHEDULE:
                 timing = timing.rescheduled(due_at, now)
             options = (item.options or NO_OPTIONS).over(pending_options := options_of(pending.options))
-            if merge.mode is MergeMode.KEEP or (_content(pending) == _content(item) and options == pending_options):
+            is_unchanged = _content(pending) == _content(item) and options == pending_options
+            if merge.mode is MergeMode.KEEP or (is_unchanged and not self._changes_ordering(pending, item)):
                 self._apply_timing(pending, timing, merge.mode, now)
                 return self.store(item._replace(delivery_id=bytes(pending.delivery_id)))[0]  # records the duplicate
             result = self._replace(pending, item.with_options(options), timing, now)
@@ -116,6 +121,15 @@ class _Merger:
             if result.refusal is not None:
                 raise queue_full_error(result.refusal, "enqueued")
         return results
+
+    def _changes_ordering(self, job: _PendingJob, item: NewDelivery) -> bool:
+        """Return whether a call has a lock or sequence, and its ordering differs from the pending job's."""
+        if item.ordering is None:
+            return False
+        if (job_id := bytes(job.delivery_id)) in self.new_orderings:
+            return self.new_orderings[job_id] != item.ordering
+        stored = load_ordering(self.tx, job.seq)
+        return stored is None or stored._replace(position=None) != item.ordering
 
     def _read_job(self, seq: int) -> _PendingJob | None:
         return next(map(_PendingJob._make, self.tx.rows(sql("pending_job"), (seq,))), None)

@@ -14,16 +14,15 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Disposition
-from redrive.domain.identity import compute_route_id
 from redrive.domain.ordering import is_sequence
-from redrive.domain.ports import LIVE_US
 from redrive.domain.units import SECOND
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.tables.pools import served_route_ids
 from redrive.ledger.tx import Tx, int_array
 
 BATCH_SIZE: Final = 1000
 OFFER_US: Final = 5 * SECOND
-"""Time for which a due job keeps a lock without starting, if a job of another handler or destination awaits it."""
+"""Time for which a due job keeps a lock without starting, if a job of another route or destination awaits it."""
 
 
 class AdvanceResult(NamedTuple):
@@ -53,6 +52,7 @@ class _Lock(NamedTuple):
     holder_state: int | None
     holder_due_at: int
     holder_flow: int
+    holder_route: int
     first: int | None
     first_due_at: int
     is_contested: bool | None
@@ -81,9 +81,9 @@ def is_due(tx: Tx, now: int) -> bool:
     return bool(tx.rows(sql("order_due"), (now,))[0][0])
 
 
-def offered_locks(tx: Tx) -> list[tuple[int, int]]:
-    """Return the ID and the holder's flow of locks that other jobs await while the holder has not started."""
-    return [(key_id, flow) for key_id, flow in tx.rows(sql("order_reviews"), (2**63 - 1, BATCH_SIZE))]
+def offered_locks(tx: Tx) -> list[tuple[int, int, int]]:
+    """Return the ID and the holder's flow and route of locks that other jobs await while the holder has not started."""
+    return [(key_id, flow, route) for key_id, flow, route in tx.rows(sql("order_reviews"), (2**63 - 1, BATCH_SIZE))]
 
 
 def next_due_at(tx: Tx, now: int) -> int | None:
@@ -96,8 +96,7 @@ def has_outstanding(tx: Tx, now: int, route_ids: Iterable[int]) -> bool:
     """Return whether these routes have an ordered delivery that will start without an operator's action."""
     if not tx.rows(sql("order_any"))[0][0]:
         return False
-    served = {tuple(route) for (text,) in tx.rows(sql("worker_live"), (now - LIVE_US,)) for route in json.loads(text)}
-    served_ids = "".join(f",{compute_route_id(*route)}," for route in served)
+    served_ids = "".join(f",{route_id}," for route_id in served_route_ids(tx, now))
     return any(tx.rows(sql("order_outstanding"), (route_id, served_ids))[0][0] for route_id in route_ids)
 
 
@@ -173,10 +172,11 @@ class _Review:
             if lock.review_at is not None:
                 review_at = min(review_at, lock.review_at)
             if review_at <= self._now or lock.key_id in self._expedited:
-                # The holder may be paused, throttled or without a worker, and so may the rest of its flow.
-                rivals = self._tx.rows(sql("order_rival"), (lock.key_id, lock.holder_flow))
+                # The holder may be paused, throttled or without a worker, and so may the rest of its flow in its pool.
+                holder_kind = (lock.key_id, lock.holder_flow, lock.holder_route)
+                rivals = self._tx.rows(sql("order_rival"), holder_kind)
                 if rivals and rivals[0][1] <= self._now:
-                    self._tx.run(sql("order_demote"), (lock.key_id, lock.holder_flow, self._now))
+                    self._tx.run(sql("order_demote"), (*holder_kind, self._now))
                     return rivals[0][0], rivals[0][1]
                 review_at = rivals[0][1] if rivals else None
         if review_at != lock.review_at:

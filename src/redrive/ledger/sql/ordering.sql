@@ -76,8 +76,9 @@ RETURNING key_id
 DELETE FROM order_wakeup WHERE wakeup IN (SELECT wakeup FROM order_wakeup ORDER BY wakeup LIMIT ?1) RETURNING key_id
 
 -- name: order_reviews
--- Locks that are due for a review, and the flow of each one's holder. $1 due by $2 limit
-SELECT t.key_id, (SELECT s.flow FROM {schema}.delivery_state s WHERE s.seq = t.seq)
+-- Locks that are due for a review, and the flow and route of each one's holder. $1 due by $2 limit
+SELECT t.key_id, (SELECT s.flow FROM {schema}.delivery_state s WHERE s.seq = t.seq),
+       (SELECT s.route FROM {schema}.delivery_state s WHERE s.seq = t.seq)
 FROM {schema}.order_turn t WHERE t.review_at IS NOT NULL AND t.review_at <= $1::bigint
 ORDER BY t.review_at LIMIT $2::bigint
 
@@ -108,12 +109,12 @@ LEFT JOIN delivery_state f ON f.seq = (
 
 -- name: order_locks (postgres)
 -- The running or claimable holder of each lock and its first job without another hold, as turns._Lock. $1 key IDs
-SELECT k.key_id, t.review_at, h.seq, h.disposition, h.available_at, h.flow, f.seq, f.available_at,
+SELECT k.key_id, t.review_at, h.seq, h.disposition, h.available_at, h.flow, h.route, f.seq, f.available_at,
        (SELECT true FROM {schema}.order_queue q WHERE q.key_id = k.key_id ORDER BY q.place, q.seq LIMIT 1 OFFSET 1)
 FROM unnest($1::text::bigint[]) k (key_id)
 LEFT JOIN LATERAL (SELECT t.seq, t.review_at FROM {schema}.order_turn t WHERE t.key_id = k.key_id OFFSET 0) t ON true
 LEFT JOIN LATERAL (
-  SELECT s.seq, s.disposition, s.available_at, s.flow FROM {schema}.delivery_state s
+  SELECT s.seq, s.disposition, s.available_at, s.flow, s.route FROM {schema}.delivery_state s
   WHERE s.seq = (SELECT q.seq FROM {schema}.order_queue q WHERE q.seq = t.seq AND q.key_id + 0 = k.key_id)
     AND s.hold + 0 = 0 OFFSET 0) h ON true
 LEFT JOIN LATERAL (
@@ -122,7 +123,7 @@ LEFT JOIN LATERAL (
   WHERE q.key_id = k.key_id ORDER BY q.place, q.seq LIMIT 1) f ON true
 
 -- name: order_locks (sqlite)
-SELECT k.value, t.review_at, h.seq, h.disposition, h.available_at, h.flow, f.seq, f.available_at,
+SELECT k.value, t.review_at, h.seq, h.disposition, h.available_at, h.flow, h.route, f.seq, f.available_at,
        (SELECT 1 FROM order_queue q WHERE q.key_id = k.value LIMIT 1 OFFSET 1)
 FROM json_each(?1) k
 LEFT JOIN order_turn t ON t.key_id = k.value
@@ -133,20 +134,21 @@ LEFT JOIN delivery_state f ON f.seq = (
   WHERE q.key_id = k.value AND s.hold + 0 IN (0, 3) ORDER BY q.place, q.seq LIMIT 1)
 
 -- name: order_rival
--- The first job that awaits a lock and belongs to another flow, and its due time. $1 key_id $2 flow
+-- The first job that awaits a lock and has another flow or route, and its due time. $1 key_id $2 flow $3 route
 SELECT q.seq, (SELECT s.available_at FROM {schema}.delivery_state s WHERE s.seq = q.seq)
 FROM {schema}.order_queue q
 WHERE q.key_id = $1::bigint
-  AND (SELECT s.hold = 3 AND s.flow <> $2::bigint FROM {schema}.delivery_state s WHERE s.seq = q.seq)
+  AND (SELECT s.hold = 3 AND (s.flow <> $2::bigint OR s.route <> $3::bigint)
+       FROM {schema}.delivery_state s WHERE s.seq = q.seq)
 ORDER BY q.place, q.seq LIMIT 1
 
 -- name: order_demote
--- Move one flow's due jobs to the end of a lock's queue. $1 key_id $2 flow $3 now
-UPDATE {schema}.order_queue SET place = $3::bigint + 1
+-- Move the due jobs of one flow and route to the end of a lock's queue. $1 key_id $2 flow $3 route $4 now
+UPDATE {schema}.order_queue SET place = $4::bigint + 1
 WHERE key_id + 0 = $1::bigint AND seq IN (
   SELECT q.seq FROM {schema}.order_queue q
-  WHERE q.key_id = $1::bigint AND q.place <= $3::bigint
-    AND (SELECT s.flow FROM {schema}.delivery_state s WHERE s.seq = q.seq) = $2::bigint
+  WHERE q.key_id = $1::bigint AND q.place <= $4::bigint
+    AND (SELECT s.flow = $2::bigint AND s.route = $3::bigint FROM {schema}.delivery_state s WHERE s.seq = q.seq)
   FOR UPDATE SKIP LOCKED)
 
 -- name: order_block (postgres)

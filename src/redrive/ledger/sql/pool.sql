@@ -82,6 +82,19 @@ CROSS JOIN delivery_state head NOT INDEXED
                  WHERE s.disposition = 0 AND s.hold = 0 AND s.route = r.route LIMIT 1)
 CROSS JOIN delivery d ON d.seq = head.seq
 
+-- name: pool_handler_routes (postgres)
+-- $1 handler
+SELECT unnest({schema}.pool_routes_1($1::text))
+
+-- name: pool_route_handler (sqlite)
+-- The handler of a route with waiting or held deliveries. There is no row for the default pool. ?1 route
+SELECT d.handler FROM job_options o CROSS JOIN delivery d ON d.seq = o.seq
+WHERE o.pool IS NOT NULL AND o.seq = coalesce(
+  (SELECT seq FROM delivery_state INDEXED BY delivery_state_fair
+   WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = ?1 LIMIT 1),
+  (SELECT seq FROM delivery_state INDEXED BY delivery_state_aside
+   WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = ?1 LIMIT 1))
+
 -- name: pool_tenants (postgres)
 -- The tenants with ready deliveries on these routes, by loose index scan. $1 routes $2 limit for each route and lane
 WITH RECURSIVE t (route, lane, share, seq, n) AS (

@@ -7,8 +7,8 @@ SELECT coalesce(sum(pg_total_relation_size(oid)), 0)::bigint FROM pg_class
 WHERE relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = '{schema}.ledger'::regclass)
   AND relname IN ('identity', 'event', 'delivery', 'delivery_state', 'attempt', 'transition', 'generation', 'dead_letter',
                   'repeat', 'repeat_count', 'pending_key', 'job_result', 'job_progress', 'job_occurrence', 'redrive',
-                  'order_member', 'order_queue', 'order_turn', 'order_wakeup',
-                  'tenant_schedule', 'tenant_occurrence',
+                  'order_member', 'order_queue', 'order_turn', 'order_wakeup', 'tenant_schedule', 'tenant_occurrence',
+                  'batch', 'batch_member', 'batch_callback', 'batch_watch',
                   'redrive_item', 'foreign_letter', 'audit', 'worker', 'policy', 'pause', 'gate_event', 'destination',
                   'tenant_minute', 'work_counter', 'handler_period', 'error_stack', 'job_options')
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from functools import cache
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import NewDelivery
@@ -56,9 +57,11 @@ def waiting_routes(tx: Tx, now: int) -> list[WaitingRoute]:
 
 
 def pool_route_ids(tx: Tx, handler: str) -> set[int]:
-    """Return the IDs of the routes through which a handler's jobs wait in named pools."""
-    routes = waiting_routes(tx, 0) if any_options(tx) else ()
-    return {route.route_id for route in routes if route.pool is not None and route.handler == handler}
+    """Return the IDs of the routes through which a handler's jobs wait in named pools, even if all are held."""
+    if tx.dialect == "postgres":
+        return {route_id for (route_id,) in tx.rows(sql("pool_handler_routes"), (handler,))}
+    route_ids = tx.rows(sql("waiting_routes")) if any_options(tx) else ()
+    return {route_id for (route_id,) in route_ids if tx.rows(sql("pool_route_handler"), (route_id,)) == [(handler,)]}
 
 
 def ready_tenants(tx: Tx, routes: Iterable[Route], limit: int) -> set[str]:
@@ -81,6 +84,10 @@ class Coverage:
             for routes, pools in set(tx.rows(sql("worker_pools"), (now - LIVE_US, _MAX_WORKERS)))
         ]
 
+    def routes_in(self, pool: str | None) -> set[Route]:
+        """Return the handlers and envelope versions that live workers run in a pool. None is the default pool."""
+        return {route for routes, pools in self._workers if serves(pools, pool) for route in routes}
+
     def unserved_pool(self, handler: str, envelope_version: int, pool: str | None) -> str | None:
         """Return the pool that needs a worker for such a job, or None if there is one or the pool is not the problem.
 
@@ -92,6 +99,15 @@ class Coverage:
         if pool is None and self._workers and not any(serves(pools, None) for _, pools in self._workers):
             return DEFAULT_POOL
         return pool or (DEFAULT_POOL if selections else None)
+
+
+def served_route_ids(tx: Tx, now: int) -> set[int]:
+    """Return the IDs of the routes that live workers claim from. Those of named pools must have waiting deliveries."""
+    routes_in = cache(Coverage(tx, now).routes_in)
+    waiting = waiting_routes(tx, now) if any_options(tx) else ()
+    return {compute_route_id(*route) for route in routes_in(None)} | {
+        route.route_id for route in waiting if (route.handler, route.envelope_version) in routes_in(route.pool)
+    }
 
 
 def unserved_pools(tx: Tx, now: int) -> dict[int, str]:
