@@ -175,6 +175,7 @@ def test_idle_worker_waits_for_a_sequence_only_if_its_first_jobs_pool_has_a_work
     shop: Shop, first: str | None, second: str | None
 ) -> None:
     ledger = shop.app.ledger
+    shop.harness.pass_time(HOUR)  # the harness's own worker is no longer live
     for pool in (first, second):
         shop.app.enqueue("job", key=UNIQUE, sequence=1, pool=pool)
     ledger.transact_sync(turns.advance)
@@ -201,9 +202,9 @@ def test_keys_of_another_tenant_neither_block_a_job_nor_appear_in_its_explanatio
     first, second = client.enqueue_many([spec("flaky"), spec(2)])
     shop.work()
     assert shop.ran == ["flaky", "flaky"]
-    explanation = str(client.why(second.delivery_id))
+    explanation = str(client.insight.explain(second.delivery_id))
     assert (first.delivery_id in explanation, other.delivery_id in explanation) == (True, False)
-    for read in (client.why, client.operations.metadata):
+    for read in (client.insight.explain, client.operations.metadata):
         with pytest.raises(NotFound):
             read(other.delivery_id)
 
@@ -224,7 +225,7 @@ def test_retention_empties_every_table(shop: Shop) -> None:
     shop.work(HOUR // 2 + 60 * SECOND)
     assert shop.ran[1:] == ["flaky", "flaky", 2, 3, "success"]
     shop.harness.pass_time(2 * DAY)
-    shop.app.operations.purge(RetentionRules.parse({"delivered": "1d"}), actor="ann")
+    shop.app.operations.purge(RetentionRules.parse({"delivered": "1d", "identity": "1d"}), actor="ann")
     assert shop.count_rows() == dict.fromkeys(TABLES, 0)
 
 
