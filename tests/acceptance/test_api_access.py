@@ -17,7 +17,7 @@ from tests.acceptance.test_console import link
 from tests.contract.reads_support import START
 from tests.wording import mentions
 
-from redrive import Policy, Redrive
+from redrive import JobSpec, Policy, Redrive
 from redrive.api import Api
 from redrive.api.application import beside
 from redrive.api.router import ApiRoute, routes
@@ -31,13 +31,14 @@ from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.audit_descriptions import REFUSED
 
 MISSING: Final = "00000000000000000000000000"
-IDS: Final = {"delivery": "dlv", "deliveries": "dlv", "destination": "dst", "redrive": "rdr"}
+IDS: Final = {"delivery": "dlv", "deliveries": "dlv", "destination": "dst", "redrive": "rdr", "batch": "bch"}
 VALUES: Final[Mapping[str, Any]] = {
     "reason": "because",
     "rate": "1/s",
     "payload": {"n": 1},
     "events": [{"event_type": "order.paid", "event_id": "E", "payload": {}}],
     "jobs": [{"handler": "mail", "key": "K", "policy": {}}],
+    "handler": "mail",
     "name": "hooks-2",
     "settings": {"url": "https://example.com/2"},
     "gate": {"kind": "tenant", "name": "acme"},
@@ -102,11 +103,11 @@ def test_every_route_enforces_its_role_and_scope(access_rig: ApiRig) -> None:
                 continue
             user = access_rig.person(f"{role.label} of {restriction}", role, **limits)
             for route in routes():
-                # A tenant's token is refused any schedule but its own, whether or not it exists.
+                # A tenant's token is refused any declared schedule but its own, whether or not it exists.
                 refused = (
                     (not route.operation.customers if role is Role.CUSTOMER else role < route.role)
                     or not allows_restricted_token(route, restriction)
-                    or (restriction != "all" and "schedule" in route.path_parameters)
+                    or (restriction != "all" and route.path.startswith("/schedules/{schedule}"))
                 )
                 status = call_route(user, route, {}).status_code
                 if (status == 403) is not refused or status in (401, 405, 500):
@@ -179,7 +180,11 @@ def seed_work(desk: ApiRig, tenant: str, family: str | None = None) -> dict[str,
     console.app.operations.pausing.pause(gate, reason=f"{prefix} moves", actor=f"{prefix}-boss")
     held = console.publish(1, tenant, f"{prefix}.paid")[0]
     console.app.operations.pausing.hold(held, reason=f"{prefix} asked", actor=f"{prefix}-boss")
-    return {"delivery": dead[0], "deliveries": dead[2], "destination": destination, "redrive": redrive}
+    member = JobSpec("parse", key=prefix, delay="1d", policy=Policy())
+    batch = console.app.batch([member], key=prefix, tenant=tenant, allow_unknown=True)
+    schedule = console.app.tenant_schedules.set("digest", "report", tenant=tenant, every="1d", allow_unknown=True)
+    ids = {"delivery": dead[0], "deliveries": dead[2], "destination": destination, "redrive": redrive}
+    return {**ids, "batch": batch.id, "schedule": schedule.name}
 
 
 @pytest.mark.promise("api-tenants", "api-event-types")
@@ -201,7 +206,9 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
             route.name: call_route(
                 person,
                 route,
-                {"subject": own_ids["destination"]} | {name: own_ids[name] for name in route.path_parameters},
+                {"subject": own_ids["destination"]}
+                | {name: own_ids[name] for name in route.path_parameters}
+                | ({"tenant": "acme"} if "schedule" in route.path_parameters else {}),
             )
             for route in get_routes
         }
@@ -254,6 +261,7 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
             assert call_route(ada, route, {"gate": {"kind": "all"}}).status_code == 403, route.name
         if "after" in route.fields.shapes:
             cursor_id = other_ids["redrive" if "redrives" in route.path else "delivery"]
+            cursor_id = other_ids["batch"] if route.path == "/batches" else cursor_id
             for after in (cursor_id, f"{cursor_id}.0"):
                 missing_response = call_route(ada, route, {"after": after.replace(cursor_id[4:], MISSING)})
                 assert (
@@ -279,7 +287,7 @@ def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
     for with_other_tenant in (False, True):
         with console_rig(tmp_path / f"{with_other_tenant}.db") as console:
             desk = ApiRig(console)
-            seed_work(desk, "acme")
+            seeded = seed_work(desk, "acme")
             if with_other_tenant:
                 seed_work(desk, "zoe")
             console.events, console.desk.now = 1_000, START + HOUR
@@ -288,7 +296,7 @@ def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
             console.work(BUSY)
             ada = desk.person("ada", Role.ADMIN, ["acme"])
             plan = ada.post("/redrives", deliveries=dead, reason="well again")["id"]
-            ids = {"delivery": dead[0], "destination": console.ids["acme-hooks"], "redrive": plan}
+            ids = {**seeded, "delivery": dead[0], "destination": console.ids["acme-hooks"], "redrive": plan}
             ids["failure"] = ada.get("/failures")["groups"][0]["id"]
             get_routes = [route for route in OPERATOR_ROUTES if route.method == "GET" and route.allows_tenant_scope]
             bodies = [

@@ -192,6 +192,7 @@ def test_viewer_is_read_only(testbed: ConsoleRig) -> None:
     ada = testbed.browser("ada", Role.VIEWER)
     ids = {"/deliveries": delivery, "/destinations": testbed.ids["portal"], "/redrives": redrive, "/sweeps": "notes"}
     ids["/handlers"] = "webhook"
+    ids["/batches"] = testbed.app.batch([], tenant="acme").id
 
     def filled(path: str) -> str:
         return re.sub(r"\{.*?\}", ids.get(path[: path.find("/", 1)], ""), path)

@@ -11,11 +11,13 @@ from starlette.testclient import TestClient
 from tests.acceptance.cli_rig import SECRET, Receiver, receiver
 from tests.acceptance.console_rig import INVALID, ConsoleRig, console_rig
 
+from redrive import JobSpec, Policy
 from redrive.console.application import ACTIONS, EVENT_SCOPED_VIEWS
 from redrive.domain.actor import Role
 from redrive.recovery.preview import Selection
 
 FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
+    ("/batches/{id}/cancel", {}, Role.OPERATOR),
     ("/bulk/retry", {}, Role.OPERATOR),
     ("/recover", {}, Role.OPERATOR),
     ("/bulk/cancel", {}, Role.OPERATOR),
@@ -74,7 +76,9 @@ class FormRig:
         (delivery,) = rig.publish()
         rig.work(INVALID)
         plan = rig.app.plans.create(Selection(deliveries=(delivery,)), reason="mended", actor="dev")
+        member = JobSpec("parse", key=1, delay="1d", policy=Policy())
         self.ids = {
+            "batches": rig.app.batch([member], tenant="acme", allow_unknown=True).id,
             "deliveries": delivery,
             "destinations": destination_id,
             "redrives": plan.id,
@@ -93,7 +97,7 @@ class FormRig:
 
     def stands(self) -> list[Any]:
         """Return the contents of every table that a form can change."""
-        tables = ("delivery_state", "dead_letter", "destination", "redrive", "pause")
+        tables = ("delivery_state", "dead_letter", "destination", "redrive", "pause", "batch")
         return [self.here.desk.ask(f"SELECT * FROM @{table}") for table in tables]
 
 
