@@ -125,13 +125,7 @@ def seed(rig: ConsoleRig) -> None:
 
     rig.desk.register("jobs", '[["mail", 1], ["report", 1]]')
     returned = Outcome(OutcomeKind.DELIVERED, Category.OK, result=EncodedResult('{"rows": 3}'))
-    for handler, count, outcome in (("mail", 4, RAISED), ("report", 1, returned)):
-        once = Policy(max_attempts=1, max_age=HOUR)
-        specs = [JobSpec(handler, {}, key=f"order-{n}", tenant="acme", policy=once) for n in range(count)]
-        rig.ids[handler] = rig.app.enqueue_many(specs, allow_unknown=True)[0].delivery_id
-        rig.work(outcome, handlers=(handler,))
-
-    rig.ids["handler"] = "mail"
+    once = Policy(max_attempts=1, max_age=HOUR)
 
     def new_batch(key: str, count: int) -> str:
         members = [JobSpec("parse", {}, key=(key, n), policy=once) for n in range(count)]
@@ -148,6 +142,14 @@ def seed(rig: ConsoleRig) -> None:
     rig.work(returned, handlers=("parse",))
     settle_batches(rig.app.ledger)
     rig.ids["running-batch"] = new_batch("import-2042", 60)
+
+    # These come after the batches, so that they are on the first page of deliveries.
+    for handler, count, outcome in (("mail", 4, RAISED), ("report", 1, returned)):
+        specs = [JobSpec(handler, {}, key=f"order-{n}", tenant="acme", policy=once) for n in range(count)]
+        rig.ids[handler] = rig.app.enqueue_many(specs, allow_unknown=True)[0].delivery_id
+        rig.work(outcome, handlers=(handler,))
+
+    rig.ids["handler"] = "mail"
 
     plans = rig.app.plans
     rig.ids["replayed"] = plans.create(Selection(deliveries=tuple(to_bank[:2])), reason="fixed", actor="ann").id
