@@ -26,6 +26,9 @@ JOBS = {
     "counting failures",
     "retention",
     "scheduling",
+    "running tenants' schedules",
+    "advancing locks and sequences",
+    "looking for pools",
 }
 
 
