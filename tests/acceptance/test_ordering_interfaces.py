@@ -20,7 +20,9 @@ from redrive import UNIQUE, Context, JobSpec, Policy, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
+from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
+from redrive.errors import InvalidInput
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.testing import Sandbox
 
@@ -55,6 +57,24 @@ def test_sandbox_drains_sequences_with_retries_and_passes_over_a_paused_lock_hol
         sandbox.drain()
         assert runs == [0, 1, 1, 2, 3]
         assert_verified(app)
+
+
+def test_a_tenants_job_must_name_the_tenant_of_a_lock() -> None:
+    app, enqueued = Redrive(), []
+    child = app.task(name="child")(lambda: None)
+
+    @app.task(name="parent")
+    def parent(context: Context) -> None:
+        with pytest.raises(InvalidInput):
+            child.using(lock="account").enqueue()
+        with pytest.raises(InvalidInput):
+            app.enqueue("child", {}, key=1, sequence="order")
+        enqueued.extend(child.using(lock="account", tenant=tenant).enqueue() for tenant in (context.tenant, "default"))
+
+    with Sandbox(app) as sandbox:
+        parent.using(tenant="acme").enqueue()
+        sandbox.drain()
+        assert len(enqueued) == 2
 
 
 @pytest.mark.promise("sequence-order")
@@ -135,6 +155,9 @@ def test_api_client_orders_jobs_and_events_and_the_console_links_to_the_blocker(
             page = browser.get(f"/deliveries/{blocked}").text
             assert f'/deliveries/{blocker}"' in page
             assert "<b>7" not in page
+        (blocked,) = client.publish("order.paid", {}, event_id=3, tenant="acme", sequence=7).deliveries
+        page = scenario.browser("eve", Role.VIEWER, event_types=["order.*"]).get(f"/deliveries/{blocked}")
+        assert (page.status_code, events[0] in page.text) == (200, False)
 
 
 def test_cli_enqueues_into_a_sequence_and_why_names_the_blocker(tmp_path: Path) -> None:

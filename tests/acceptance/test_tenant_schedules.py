@@ -243,7 +243,7 @@ def test_invalid_schedules_are_rejected_and_none_runs_in_a_sandbox() -> None:
             *({"name": name} for name in ("a/b", " a", "", 5)),
             *({"handler": name} for name in ("unknown", "sweep", "webhook")),
             *({"payload": value} for value in ({"days": "x"}, {}, {"days": 1, "due": 1}, {"days": "x" * 70_000})),
-            *({"cron": "@daily"}, {"every": "1s"}, {"tenant": ""}, {"catch_up": "some"}),
+            *({"cron": "@daily"}, {"every": "1s"}, {"tenant": ""}, {"tenant": None}, {"catch_up": "some"}),
             {"every": None, "cron": "@daily", "timezone": "Mars/Olympus"},
         ):
             with pytest.raises(InvalidInput):

@@ -40,5 +40,8 @@ def show_batch(session: CliSession, batch_id: str) -> int:
     if view.dead:
         dead_members = batches.members(view.id, state="dead", limit=_MAX_DEAD_LETTERS).items
         fields += [("dead member", f"{member.delivery} ({member.handler})") for member in dead_members]
+        if can_recover:
+            ids = " ".join(member.delivery for member in dead_members)
+            fields.append(("to replay", f"redrive replay {ids} --reason REASON"))
     session.out.print_fields(fields)
     return 0

@@ -15,7 +15,7 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import AsyncIterable, Iterable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Any, Final, Self
 from weakref import WeakKeyDictionary
@@ -44,8 +44,19 @@ from redrive.producer.results import created_jobs, to_jobs
 
 CHUNK_SIZE: Final = 1000
 _DEFAULT_TENANT: Final = "default"
-_ADDED_BY_ATTEMPT: Final[WeakKeyDictionary[Any, Counter[bytes]]] = WeakKeyDictionary()
-"""For each running attempt's context, how many times it has added each keyless job to a batch."""
+
+
+@dataclass
+class _Additions:
+    """The keyless jobs that one attempt has added to batches."""
+
+    counts: Counter[bytes] = field(default_factory=Counter)
+    """The number of times that each job was added."""
+    unconfirmed: list[tuple[int, bytes, Counter[bytes]]] = field(default_factory=list)
+    """For each call in a transaction of the caller: the batch, the ID of one new member, and the call's counts."""
+
+
+_ADDED_BY_ATTEMPT: Final[WeakKeyDictionary[Any, _Additions]] = WeakKeyDictionary()
 
 
 class BatchDraft:
@@ -70,7 +81,11 @@ class BatchDraft:
         self._policies: dict[int, Policy] = {}
         self._digest = hashlib.sha256()
         self._adding_job = running_job() if batch_id else None
+        self._additions = _Additions()
+        if self._adding_job is not None:
+            self._additions = _ADDED_BY_ATTEMPT.setdefault(self._adding_job, self._additions)
         self._keyless_counts: Counter[bytes] = Counter()
+        self._new_member: tuple[int, bytes] | None = None
         self._traced: list[tuple[str, EnqueueResult]] = []
         self._started_ns = time.time_ns()
 
@@ -126,7 +141,7 @@ class BatchDraft:
                 raise InvalidInput(message, param=param, hint="describe a task's job with task.spec(...)")
         specs = [self._inherit_tenant(spec) for spec in specs]
         with self._producer._enqueue_middleware(specs) as chain:
-            self.tenant = self.tenant or specs[0].tenant
+            self.tenant = self.tenant or str(specs[0].tenant)
             specs = [self._stabilize_key(self._inherit_tenant(spec)) for spec in specs]
             if (other := next((spec.tenant for spec in specs if spec.tenant != self.tenant), None)) is not None:
                 raise InvalidInput(
@@ -152,8 +167,19 @@ class BatchDraft:
         origin = (self.batch_id, self._adding_job.delivery_id, spec.handler, spec.destination, spec.scope)
         content = identity.derive_id("member", *origin, canonical_json(spec.payload))
         self._keyless_counts[content] += 1
-        earlier_count = _ADDED_BY_ATTEMPT.get(self._adding_job, Counter())[content]
-        return replace(spec, key=(content.hex(), earlier_count + self._keyless_counts[content]))
+        return replace(spec, key=(content.hex(), self._additions.counts[content] + self._keyless_counts[content]))
+
+    @property
+    def may_follow_rollback(self) -> bool:
+        """Whether the running job has added keyless members in a transaction that it may have rolled back."""
+        return bool(self._additions.unconfirmed)
+
+    def forget_rolled_back(self, tx: Tx, now: int) -> int:
+        """Free the keys of rolled-back members, so that repeating their call gives them the same keys. Returns 0."""
+        calls = self._additions.unconfirmed
+        while calls and tx.rows(sql("batch_member_find"), calls[-1][:2])[0][0] is None:
+            self._additions.counts.subtract(calls.pop()[2])
+        return 0
 
     # Writing.
 
@@ -208,7 +234,7 @@ class BatchDraft:
             self._store_policies()
             connection = self._producer.current_transaction() if self._connection is None else self._connection
             if connection is None:
-                return self._finish(self._ledger.transact_sync(operation, "enqueue"))
+                return self._finish(self._ledger.transact_sync(operation, "enqueue"), is_committed=True)
             return self._finish(self._ledger.run_in(connection, self._in_savepoint(operation)))
 
     async def commit_async(self, operation: Operation[int]) -> int:
@@ -240,9 +266,10 @@ class BatchDraft:
 
         return run
 
-    def _finish(self, result: int) -> int:
-        if self._keyless_counts:
-            _ADDED_BY_ATTEMPT.setdefault(self._adding_job, Counter()).update(self._keyless_counts)
+    def _finish(self, result: int, *, is_committed: bool = False) -> int:
+        self._additions.counts.update(self._keyless_counts)
+        if self._keyless_counts and self._new_member is not None and not is_committed:
+            self._additions.unconfirmed.append((*self._new_member, self._keyless_counts))
         if tracing.active is not None and self._traced:
             tracing.active.accepted(self._traced, self._started_ns)
         return result
@@ -271,6 +298,8 @@ class BatchDraft:
                 (batch, result.replaced) for result in results if isinstance(result, MatchedJob) and result.replaced
             ]
             added_count -= tx.many(sql("batch_member_replaced"), replaced) if replaced else 0
+            if created:
+                self._new_member = (batch, created[0][1].delivery_id)
             newest_seq = max([newest_seq, *(result.seq for _, result in created)])
             for kind in ("tenant", "handler", "destination"):
                 enqueued.update((kind, getattr(item, kind)) for item, _ in created)

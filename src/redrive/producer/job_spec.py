@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Any, Final, get_args
 
 from redrive.domain import identity, keyless
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import SWEEP, WEBHOOK
@@ -24,6 +25,7 @@ from redrive.domain.schedule import Schedule, format_due_time
 from redrive.domain.units import TEN_YEARS
 from redrive.domain.values import check_label, check_slug, duration_us, utc_us
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
+from redrive.process.running_job import running_job
 from redrive.worker.jobs import JobHandler
 
 _JSON: Final = "application/json"
@@ -67,7 +69,7 @@ class JobSpec:
     handler: str
     payload: Any = None
     key: Key | Unique = None
-    tenant: str = "default"
+    tenant: str = DEFAULT_TENANT
     scope: str | None = None
     destination: str = ""
     delay: float | timedelta | str | None = None
@@ -92,6 +94,8 @@ def prepare_job(
     """Validate a job and build its delivery. ``known`` is its handler, if registered in this application."""
     name = spec.handler
     tenant, scope, destination, key = spec.tenant, spec.scope, spec.destination, spec.key
+    if tenant is DEFAULT_TENANT:
+        tenant = "default"
     # Only plain strings use the cached check, because other values may be unhashable.
     are_strings = type(name) is type(tenant) is type(destination) is str and (scope is None or type(scope) is str)
     (_check_names_cached if are_strings else _check_names)(name, tenant, scope, destination)
@@ -143,8 +147,20 @@ def prepare_job(
         delivery = _apply_merge_options(spec, delivery)
     if spec.lock is not None or spec.sequence is not None or spec.on_dead != "continue":
         delivery = delivery._replace(ordering=parse_ordering(spec.lock, spec.sequence, spec.on_dead))
+        if spec.tenant is DEFAULT_TENANT:
+            _check_omitted_tenant()
     # Built-in queue handlers have an admit hook, which validates and completes the delivery.
     return delivery if known is None or known.admit is None else known.admit(delivery)
+
+
+def _check_omitted_tenant() -> None:
+    """Refuse a lock or sequence without a tenant in a tenant's job, because it would not exclude that tenant's jobs."""
+    if (parent := running_job()) is not None and parent.tenant != DEFAULT_TENANT:
+        raise InvalidInput(
+            f"a job of tenant {parent.tenant!r} enqueued a job with a lock or sequence, but without a tenant",
+            param="tenant",
+            hint='locks and sequences apply per tenant: pass tenant=ctx.tenant, or tenant="default"',
+        )
 
 
 def _apply_merge_options(spec: JobSpec, delivery: NewDelivery) -> NewDelivery:

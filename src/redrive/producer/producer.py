@@ -18,13 +18,14 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
 
 from redrive import tracing
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.identity import Key, Unique, from_text
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_label, check_slug
-from redrive.errors import ConfigError, RedriveError
+from redrive.errors import ConfigError, InvalidInput, RedriveError
 from redrive.ledger import opening
 from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.limits.admission import ENGINES_PATH
@@ -246,7 +247,7 @@ class Producer:
         payload: Any = None,
         *,
         key: Key | Unique,
-        tenant: str = "default",
+        tenant: str = DEFAULT_TENANT,
         scope: str | None = None,
         destination: str = "",
         delay: float | timedelta | str | None = None,
@@ -405,6 +406,17 @@ class Producer:
             items = [item._replace(parent=parent) for item in items]
         request_type = MergingEnqueueRequest if any(item.merge for item in items) else EnqueueRequest
         return request_type(self._path_of(connection), self.producer, items, is_ordered=any(map(_ORDERING, items)))
+
+    def _require_no_transaction(self, action: str) -> None:
+        """Refuse an audited change inside the framework's transaction, because a rollback would not undo it.
+
+        Joining the transaction would hold the audit log's lock, which all tenants share, until the commit.
+        """
+        if self.current_transaction() is not None:
+            raise InvalidInput(
+                f"cannot {action} inside atomic(), because a rollback would not undo it",
+                hint="make the call after the commit, with transaction.on_commit(lambda: ...)",
+            )
 
     def accept(self, items: Sequence[NewDelivery]) -> list[Job]:
         """Enqueue deliveries prepared by redrive itself, bypassing queue depth limits."""

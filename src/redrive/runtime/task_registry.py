@@ -96,7 +96,7 @@ class TaskRegistry(HandlerRegistry):
         """API to create, change, list and delete each tenant's schedules at run time."""
         from redrive.scheduling.tenant_schedules import TenantSchedules
 
-        return TenantSchedules(self.ledger, self._check_scheduled_job)
+        return TenantSchedules(self.ledger, self._check_scheduled_job, self._require_no_transaction)
 
     def _check_scheduled_job(self, schedule: Schedule, allow_unknown: bool) -> None:
         """Raise :class:`InvalidInput` if the schedule's handler is unknown or cannot accept its payload."""

@@ -24,7 +24,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tables.schedules import Occurrence
 from redrive.ledger.tables.tenant_schedules import TenantScheduleRow
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Operation, Tx
 from redrive.scheduling.definition import build
 from redrive.scheduling.schedules import MAX_DUE_TIMES, OccurrenceView, _occurrence_view
 
@@ -76,14 +76,22 @@ class TenantSchedules:
     """The schedules that are created at run time, available as ``app.tenant_schedules``.
 
     ``check_job(schedule, allow_unknown)`` raises if the application could not run the schedule's jobs.
+    ``check_change(action)`` raises if the caller is in a transaction that the change could not join.
 
     All methods block. They raise :class:`~redrive.errors.NotFound` for an unknown schedule, and
     :class:`~redrive.errors.Forbidden` if the actor lacks permission or access to the tenant.
     """
 
-    def __init__(self, ledger: Ledger, check_job: Callable[[Schedule, bool], None]) -> None:
+    def __init__(
+        self, ledger: Ledger, check_job: Callable[[Schedule, bool], None], check_change: Callable[[str], None]
+    ) -> None:
         self._ledger = ledger
         self._check_job = check_job
+        self._check_change = check_change
+
+    def _commit(self, write: Operation[TenantScheduleView]) -> TenantScheduleView:
+        self._check_change("change a schedule")
+        return self._ledger.transact_sync(write)
 
     @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(_PATH, "set_tenant_schedule", None, "handler"))
     def set(
@@ -91,7 +99,7 @@ class TenantSchedules:
         name: str,
         handler: str,
         *,
-        tenant: str | None = None,
+        tenant: str = DEFAULT_TENANT,
         cron: str | None = None,
         every: timedelta | str | None = None,
         timezone: str = "UTC",
@@ -128,6 +136,8 @@ class TenantSchedules:
         Raises:
             InvalidInput: An option is invalid, the handler is unknown, or the payload does not match the task.
         """
+        if hasattr(handler, "name"):
+            raise InvalidInput("handler must be a name", param="handler", hint="for a task, pass task.name")
         if check_slug(handler, "handler") in (*SWEEPS, WEBHOOK):
             raise InvalidInput(f"a tenant's schedule cannot run the built-in handler {handler!r}", param="handler")
         schedule = build(
@@ -178,10 +188,10 @@ class TenantSchedules:
             )
             return _view(tx, row)
 
-        return self._ledger.transact_sync(write)
+        return self._commit(write)
 
     @operation(Role.VIEWER, "view schedules", BY_TENANT, get(_PATH, "get_tenant_schedule"))
-    def get(self, name: str, *, tenant: str | None = None, actor: str = "library") -> TenantScheduleView:
+    def get(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> TenantScheduleView:
         """Return a tenant's schedule.
 
         Args:
@@ -191,7 +201,7 @@ class TenantSchedules:
         return self._ledger.read_sync(lambda tx: _view(tx, _resolve(tx, actor, tenant, name)))
 
     @operation(Role.OPERATOR, "view payloads", BY_TENANT)
-    def payload(self, name: str, *, tenant: str | None = None, actor: str = "library") -> dict[str, Any]:
+    def payload(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> dict[str, Any]:
         """Return the payload of a tenant's schedule.
 
         Args:
@@ -234,7 +244,7 @@ class TenantSchedules:
         self,
         name: str,
         *,
-        tenant: str | None = None,
+        tenant: str = DEFAULT_TENANT,
         decision: str | None = None,
         limit: int = 100,
         before: datetime | None = None,
@@ -264,7 +274,9 @@ class TenantSchedules:
         return self._ledger.read_sync(query)
 
     @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/pause", "pause_tenant_schedule"))
-    def pause(self, name: str, *, tenant: str | None = None, reason: str, actor: str = "library") -> TenantScheduleView:
+    def pause(
+        self, name: str, *, tenant: str = DEFAULT_TENANT, reason: str, actor: str = "library"
+    ) -> TenantScheduleView:
         """Pause a tenant's schedule. Jobs that it has already enqueued still run.
 
         Args:
@@ -287,11 +299,11 @@ class TenantSchedules:
             append_audit(tx, now, actor, "schedule.paused", _target(row), reason)
             return _view(tx, row)
 
-        return self._ledger.transact_sync(write)
+        return self._commit(write)
 
     @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/resume", "resume_tenant_schedule"))
     def resume(
-        self, name: str, *, tenant: str | None = None, reason: str | None = None, actor: str = "library"
+        self, name: str, *, tenant: str = DEFAULT_TENANT, reason: str | None = None, actor: str = "library"
     ) -> TenantScheduleView:
         """Resume a tenant's schedule at its next due time. Earlier due times are skipped.
 
@@ -315,11 +327,11 @@ class TenantSchedules:
             append_audit(tx, now, actor, "schedule.resumed", _target(row), reason)
             return _view(tx, row)
 
-        return self._ledger.transact_sync(write)
+        return self._commit(write)
 
     @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/delete", "delete_tenant_schedule"))
     def delete(
-        self, name: str, *, tenant: str | None = None, reason: str | None = None, actor: str = "library"
+        self, name: str, *, tenant: str = DEFAULT_TENANT, reason: str | None = None, actor: str = "library"
     ) -> TenantScheduleView:
         """Delete a tenant's schedule, and return its last state. Its history and enqueued jobs are kept.
 
@@ -336,11 +348,12 @@ class TenantSchedules:
             append_audit(tx, now, actor, "schedule.removed", _target(row), reason, json.dumps(_audited(row)))
             return _view(tx, row)
 
-        return self._ledger.transact_sync(write)
+        return self._commit(write)
 
 
-def _owner(actor: str, tenant: str | None) -> str:
-    return lookup.resolve_owner(actor, DEFAULT_TENANT if tenant is None else check_label(tenant, "tenant"))
+def _owner(actor: str, tenant: str) -> str:
+    check_label(tenant, "tenant")
+    return lookup.resolve_owner(actor, tenant)
 
 
 def _check_limit(limit: int) -> None:
@@ -348,7 +361,7 @@ def _check_limit(limit: int) -> None:
         raise InvalidInput(f"limit must be 1 to {_MAX_PAGE_SIZE:,}", param="limit")
 
 
-def _resolve(tx: Tx, actor: str, tenant: str | None, name: str, *, lock: bool = False) -> TenantScheduleRow:
+def _resolve(tx: Tx, actor: str, tenant: str, name: str, *, lock: bool = False) -> TenantScheduleRow:
     """Return a schedule in the actor's scope, or raise :class:`NotFound`."""
     owner = _owner(actor, tenant)
     row = tenant_schedules.find(tx, owner, check_label(name, "name"), lock=lock)

@@ -59,6 +59,8 @@ class Batch:
             RedriveError: Any error of :meth:`Redrive.batch`.
         """
         with BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
+            if draft.may_follow_rollback:
+                draft.commit(draft.forget_rolled_back)
             draft.collect(specs)
             return draft.commit(draft.extend)
 
@@ -67,6 +69,8 @@ class Batch:
     ) -> int:
         """Enqueue more members without blocking the event loop. See :meth:`add`."""
         with BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
+            if draft.may_follow_rollback:
+                await draft.commit_async(draft.forget_rolled_back)
             await draft.collect_async(specs)
             return await draft.commit_async(draft.extend)
 
@@ -76,6 +80,7 @@ class Batch:
 
     def cancel(self, *, reason: str) -> BatchView:
         """Cancel the batch and its unfinished members, with a ``reason`` for the audit log, and return its status."""
+        self._app._require_no_transaction("cancel a batch")
         return Batches(self._app.ledger).cancel(self.id, reason=reason)
 
     def members(self, state: str | None = None) -> Iterator[BatchMember]:

@@ -17,13 +17,14 @@ from redrive.testing import Clock
 def test_retried_task_enqueues_the_next_job_once(app, box, record, calls):
     @app.task
     def first(ctx: Context):
-        record.using(key=ctx.delivery_id).enqueue("second")
+        record.using(tenant=ctx.tenant, key=ctx.delivery_id).enqueue("second")
         if ctx.attempt == 1:
             raise Retry
 
-    first.enqueue()
+    first.using(tenant="acme").enqueue()
     box.drain()
     assert calls == ["second"]
+    assert {delivery.tenant for delivery in app.operations.search().items} == {"acme"}
 
 
 @row("`group`")
@@ -44,12 +45,12 @@ def test_batch_callback_reads_the_results_once(app, box, record):
 @row("`chord(...).on_error`, `link_error`")
 @pytest.mark.parametrize("failures", [0, 1])
 def test_completion_callback_can_tell_whether_a_member_failed(app, box, record, fail, calls, failures):
-    counts = []
-    check = app.task(name="check")(lambda: counts.append(app.current_batch().status().dead))
+    states = []
+    check = app.task(name="check")(lambda: states.append(app.current_batch().status().state))
     members = [record.spec("member"), *[fail.using(policy=Policy(max_attempts=1)).spec()] * failures]
     app.batch(members, on_success=record.spec("success"), on_complete=check.spec())
     box.drain(may_die=True)
-    assert (counts, "success" in calls) == ([failures], not failures)
+    assert (states, "success" in calls) == (["failed" if failures else "succeeded"], not failures)
 
 
 @row("A lock in the cache")

@@ -2,6 +2,7 @@
 
 # ruff: noqa: PT027 - these tests run without pytest
 
+from functools import partial
 from types import SimpleNamespace
 from uuid import UUID
 
@@ -14,10 +15,20 @@ from shop.tasks.groups import create_group, create_group_in_child
 from redrive import Context, Retry
 from redrive.contrib.django import app
 from redrive.contrib.django.testing import DjangoSandbox
-from redrive.errors import ConfigError, JobFailed, ResultUnavailable
+from redrive.errors import ConfigError, InvalidInput, JobFailed, ResultUnavailable
 from redrive.testing import plugin
 
 IMMEDIATE = {"default": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"}}
+
+
+@app.task
+def add_after_rollback(ctx: Context):
+    for is_rolled_back in (True, False, False) if ctx.attempt == 1 else (False, False):
+        with transaction.atomic():
+            app.current_batch().add([rename.spec(0, "nobody")])
+            transaction.set_rollback(is_rolled_back)
+    if ctx.attempt == 1:
+        raise Retry
 
 
 @app.task
@@ -122,6 +133,22 @@ class FixtureTests:
                 transaction.set_rollback(name == "undone")
         box.drain()
         assert names() == {"kept", "kept callback", "kept async"}
+
+    def test_repeating_a_rolled_back_add_does_not_duplicate_the_member(self):
+        box = self.start_fixture()
+        batch = app.batch([add_after_rollback.spec()])
+        box.drain()
+        assert batch.status().succeeded == 3
+
+    def test_changes_that_a_rollback_would_not_undo_are_refused(self):
+        self.start_fixture()
+        batch = app.batch([create_group.spec("member")])
+        schedule = partial(app.tenant_schedules.set, "daily", add_after_rollback.name, tenant="acme", every="1d")
+        for change in (schedule, partial(batch.cancel, reason="wrong file")):
+            with transaction.atomic(), self.assertRaises(InvalidInput):
+                change()
+            change()
+        assert (len(app.tenant_schedules.list().items), batch.status().state) == (1, "cancelled")
 
 
 class FixtureInTransaction(FixtureTests, TestCase):

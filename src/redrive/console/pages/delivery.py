@@ -20,6 +20,7 @@ from redrive.console.formatting import (
 )
 from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
+from redrive.domain.actor import can_access
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, ambiguity_of
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.recovery import ExclusionReason, ReplayEligibility, exclusion_reason
@@ -93,6 +94,8 @@ def show(visit: UserContext) -> Response:
     repeats = visit.count_duplicates(view.destination, view.first_queued_at)
     badges = _badges(view, attempts, entries)
     ordering, blocker = visit.app.ledger.read_sync(lambda tx: describe_ordering(tx, view.id))
+    if blocker and blocker.delivery and not can_access(visit.actor, view.tenant, blocker.delivery.event_type):
+        blocker = None  # a sequence spans event types
     return visit.page(
         "delivery.html",
         "deliveries",

@@ -127,7 +127,8 @@ class MemberResult(Record):
 
 def not_found_error(batch_id: str) -> NotFound:
     """Return the error for a batch that does not exist, or that the caller may not see."""
-    return NotFound(f"no batch {batch_id} on this ledger", param="id", hint="see the Batches page of the console")
+    hint = "a batch that was created in a transaction exists after the commit; the console lists all batches"
+    return NotFound(f"no batch {batch_id} on this ledger", param="id", hint=hint)
 
 
 def find_batch(tx: Tx, raw_id: bytes) -> BatchRow | None:
