@@ -119,15 +119,18 @@ class ExplanationInput:
         return self.names.get(view.destination, view.destination) or f"handler {view.handler}"
 
 
-def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True) -> ExplanationInput:
+def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True, sees_all_types: bool = True) -> ExplanationInput:
     """Read the data needed to explain a delivery.
 
-    Unless ``sees_all``, omit reasons that reveal other tenants' work.
+    Unless ``sees_all``, omit reasons that reveal other tenants' work. Unless ``sees_all_types``, do not name the
+    delivery that blocks a sequence, which may have another event type.
     """
     view, reasons = explain_delivery(tx, now, seq, ScopeFormatter(tx))
     if not sees_all:
         reasons = [cause for cause in reasons if cause.code not in _CROSS_TENANT_CODES]
         reasons = [replace(cause, text="") if cause.code in _SHARED_STATE_CODES else cause for cause in reasons]
+    if not sees_all_types:
+        reasons = [replace(cause, text="") if cause.code == "sequence" else cause for cause in reasons]
     destination_rows = [] if runs_user_code(view.handler) else tx.rows(sql("why_destination"), (view.destination,))
     names = {view.destination: destination_rows[0][1]} if destination_rows else {}
     entries = timeline.timeline(tx, seq, counted=sees_all)

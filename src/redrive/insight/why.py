@@ -12,7 +12,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, get, operation
-from redrive.domain.actor import Role, is_unrestricted_actor
+from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category
 from redrive.domain.units import DAY, MINUTE
@@ -188,7 +188,13 @@ class Insight:
 
         def query(tx: Tx) -> Explanation:
             seq = lookup.resolve_delivery(tx, actor, delivery_id)
-            details = explanation.load(tx, ledger_now(tx, estimate), seq, sees_all=is_unrestricted_actor(actor))
+            details = explanation.load(
+                tx,
+                ledger_now(tx, estimate),
+                seq,
+                sees_all=is_unrestricted_actor(actor),
+                sees_all_types=event_types_of(actor) is None,
+            )
             return explanation.describe(details)
 
         return self._ledger.read_sync(query)
