@@ -299,8 +299,9 @@ class LedgerHarness:
         self.ledger.transact_sync(operation)
 
     def state(self, seq: int) -> dict[str, Any]:
-        (row,) = self.ask(f"SELECT {', '.join(DeliveryStateRecord._fields)} FROM @delivery_state WHERE seq = ?", seq)
-        return dict(zip(DeliveryStateRecord._fields, row, strict=True))
+        columns = [name for name in DeliveryStateRecord._fields if name != "pool"]  # which is in job_options
+        (row,) = self.ask(f"SELECT {', '.join(columns)} FROM @delivery_state WHERE seq = ?", seq)
+        return dict(zip(columns, row, strict=True))
 
 
 class Churn:

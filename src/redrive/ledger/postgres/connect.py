@@ -79,8 +79,8 @@ _open_connections: WeakSet[psycopg.Connection[Any]] = WeakSet()
 """All connections that redrive has open in this process."""
 _log = logging.getLogger("redrive.ledger")
 _NUMBERED_KEY: Final = re.compile(
-    r"\b((delivery|delivery_state|event|dead_letter|gate_event|operator_token|pause|redrive|repeat|transition|worker)"
-    r"_pkey|gate_gate_key)\b"
+    r"\b((delivery|delivery_state|event|dead_letter|gate_event|operator_token|pause|redrive|repeat|transition|worker"
+    r"|batch|batch_member|order_wakeup)_pkey|gate_gate_key)\b"
 )
 """The unique constraints on columns that a sequence fills."""
 _BOOLEAN_WORDS: Final = {"on": True, "true": True, "1": True, "off": False, "false": False, "0": False}
