@@ -86,7 +86,7 @@ def test_django_transaction_and_console_test_suites_pass(project: Project) -> No
 @pytest.mark.promise("django-test-case")
 @pytest.mark.full_except("sqlite")
 def test_typed_tasks_run_in_a_django_test_case(project: Project) -> None:
-    project.test("suites.test_case")
+    project.test("suites.typed_tasks")
 
 
 @pytest.mark.promise("django-tasks")
@@ -99,7 +99,7 @@ def test_django_tasks_backend_test_suite_passes(project: Project, django6: str) 
 @pytest.mark.full
 def test_django_transaction_and_console_test_suites_pass_on_django_6(project: Project, django6: str) -> None:
     project.python = django6
-    project.test("suites.ledger", "suites.console", "suites.test_case")
+    project.test("suites.ledger", "suites.console", "suites.typed_tasks")
 
 
 @pytest.mark.full

@@ -335,6 +335,7 @@ FAULTS: list[tuple[str, str]] = [
     ("audit", "UPDATE audit SET actor = 'eve' WHERE audit = 2"),
     ("audit", "DELETE FROM audit WHERE audit = 1"),
     ("audit", "UPDATE audit SET digest = zeroblob(32) WHERE audit = 2"),
+    ("batch", "INSERT INTO batch (batch_id, tenant, digest, created_at) VALUES (zeroblob(16), 'a', zeroblob(32), 1)"),
 ]  # fmt: skip
 
 

@@ -56,6 +56,8 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "sign_in_link": [("false", False), ("true", True), ("false", False), ("true", True), ("false", False)],
     "handler": [(f"{c},x.*", (c, "x.*")) for c in "abcde"],
     "exclude_handler": [(f"{c},x.*", (c, "x.*")) for c in "abcde"],
+    "max_jobs": [(str(n), n) for n in (1, 2, 3, 4, 5)],
+    "max_memory": [(str(n * 2**28), n * 2**28) for n in (1, 2, 3, 4, 5)],
     "pool": [(f"{c},default", (c, "default")) for c in "abcde"],
     "log_format": [(form, form) for form in ("json", "text", "json", "text", "json")],
     "actor": [(f"{c}@host", f"{c}@host") for c in "abcde"],

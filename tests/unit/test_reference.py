@@ -39,7 +39,7 @@ def test_every_exported_name_is_in_the_python_api_reference(package: str) -> Non
 
 def test_the_python_reference_shows_default_values_and_omits_internal_methods() -> None:
     page = (ROOT / "docs/python-api.md").read_text(encoding="utf-8")
-    assert set(re.findall(r" = (?:\d+ \* )?([A-Z_]{3,})\b", page)) == {"ANYTHING"}  # an exported sentinel
+    assert set(re.findall(r" = (?:\d+ \* )?([A-Z_]{3,})\b", page)) == {"ANYTHING", "UNIQUE"}  # exported sentinels
     assert '= "2d"' in section("python-api.md", "`redrive.Policy`")
     assert not re.findall(r"`Redrive\.(accept|tell|hurry)`", page)
 

@@ -41,7 +41,7 @@ SECTIONS: Final = {
     "Monitor and troubleshoot": {
         "status": CommandEntry("status", "Show overall health, delivery counts, queues and workers."),
         "failures": CommandEntry("failures", "List current failures by handler, destination or tenant, and by cause."),
-        "show": CommandEntry("show", "Show a delivery, event, replay, destination or sweep, with its history."),
+        "show": CommandEntry("show", "Show a delivery, event, batch, replay, destination or sweep, with its history."),
         "why": CommandEntry("why", "Explain why deliveries are not running."),
         "delivery": CommandEntry("delivery", "List, retry, resend, hold or cancel deliveries."),
         "doctor": CommandEntry("doctor", "Find endless retry loops and suggest fixes."),

@@ -72,6 +72,7 @@ def test_stored_integer_enum_values_are_stable() -> None:
         "NONE": 0,
         "DESTINATION_DISABLED": 1,
         "OPERATOR": 2,
+        "BLOCKED": 3,
     }
     assert {flag.name: flag.value for flag in Flag} == {
         "LATE": 1,

@@ -64,7 +64,7 @@ class _Member(NamedTuple):
         return OrderViolation(self.id, rule, f"{kind} {self.name!r}: {message}")
 
 
-class _Attempt(NamedTuple):
+class _KeyAttempt(NamedTuple):
     started_at: int
     ended_at: int
     seq: int
@@ -78,13 +78,15 @@ def check_keys(tx: Tx, after: int, chunk: int, times: ClockHistory) -> tuple[int
     if last is None:
         return None, []
     members: dict[int, dict[int, _Member]] = defaultdict(dict)
-    attempts: dict[int, list[_Attempt]] = defaultdict(list)
+    attempts: dict[int, list[_KeyAttempt]] = defaultdict(list)
     for member in map(_Member._make, tx.rows(sql("verify_order_members"), (after, last))):
         members[member.key_id][member.seq] = member
         if member.started_at is not None:
-            attempts[member.key_id].append(_Attempt(member.started_at, _STILL_RUNNING, member.seq, member.generation))
+            attempts[member.key_id].append(
+                _KeyAttempt(member.started_at, _STILL_RUNNING, member.seq, member.generation)
+            )
     for key_id, *attempt in tx.rows(sql("verify_order_attempts"), (after, last)):
-        attempts[key_id].append(_Attempt(*attempt))
+        attempts[key_id].append(_KeyAttempt(*attempt))
     woken_ids = {row[0] for row in tx.rows(sql("verify_order_wakeups"), (after, last))}
     is_sqlite = tx.dialect == "sqlite"
     violations: list[OrderViolation] = []
@@ -126,10 +128,10 @@ def _check_turn(members: Sequence[_Member], *, is_woken: bool) -> Iterator[Order
 
 
 def _check_overlap(
-    members: Mapping[int, _Member], history: Sequence[_Attempt], slack_us: int
+    members: Mapping[int, _Member], history: Sequence[_KeyAttempt], slack_us: int
 ) -> Iterator[OrderViolation]:
     """Check that each attempt started after the previous one was recorded."""
-    previous: _Attempt | None = None
+    previous: _KeyAttempt | None = None
     for attempt in history:
         if previous is not None and previous.seq != attempt.seq:
             margin_us = 0 if attempt.ended_at <= previous.ended_at else slack_us
@@ -141,7 +143,7 @@ def _check_overlap(
             previous = attempt
 
 
-def _check_retries(members: Mapping[int, _Member], history: Sequence[_Attempt]) -> Iterator[OrderViolation]:
+def _check_retries(members: Mapping[int, _Member], history: Sequence[_KeyAttempt]) -> Iterator[OrderViolation]:
     """Check that no delivery ran between two attempts of an earlier one, unless the second was a replay."""
     last_starts = {(attempt.seq, attempt.generation): attempt.started_at for attempt in history}
     retrying: dict[tuple[int, int], int] = {}
@@ -155,7 +157,7 @@ def _check_retries(members: Mapping[int, _Member], history: Sequence[_Attempt]) 
 
 
 def _check_accepted_order(
-    members: Mapping[int, _Member], history: Sequence[_Attempt], *, has_one_writer: bool
+    members: Mapping[int, _Member], history: Sequence[_KeyAttempt], *, has_one_writer: bool
 ) -> Iterator[OrderViolation]:
     """Check that deliveries started in the order accepted.
 
