@@ -129,9 +129,9 @@ def sweep_with_racing_holds(shop: Shop, kinds: dict[str, str], table: str, kills
     return held
 
 
+@pytest.mark.full
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize(("notes", "kills"), [(800, 1), pytest.param(8000, 4, marks=pytest.mark.full)])
-@pytest.mark.full_except("postgres-800-1")
 def test_legal_holds_on_nested_rows_are_respected_while_sweep_workers_are_killed(
     shop: Shop, notes: int, kills: int
 ) -> None:

@@ -51,6 +51,7 @@ def test_simulation_html_report_is_self_contained_and_escapes_text() -> None:
         assert f">{result['policy']}</text>" in page
 
 
+@pytest.mark.full
 def test_html_report_collapses_a_long_scenario() -> None:
     Path("long.toml").write_text("".join(f"[[arrivals]]\ncount = 1\nat = {at}\n" for at in range(200)))
     ok("simulate", "long.toml", "--fleet", "warm", "--html", "report.html")

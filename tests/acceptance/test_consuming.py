@@ -78,8 +78,8 @@ def gauges() -> dict[str, list[float]]:
     return {name[len(prefix) :]: list(metrics[name].samples.values()) for name in metrics if name.startswith(prefix)}
 
 
+@pytest.mark.full
 @pytest.mark.promise("consume-loses-nothing")
-@pytest.mark.full_except("rabbitmq-postgres", "redis-stream-sqlite")
 def test_poison_messages_are_dead_lettered_and_block_nothing(source: Source, url: str) -> None:
     first, last = {"order": {"id": 1}, "shop": "acme"}, {"order": {"id": 2}, "shop": 7}
     poison = [

@@ -105,8 +105,8 @@ def busy_worker_indexes(ledger: str, running: list[subprocess.Popen[str]]) -> li
     return [index for index, process in enumerate(running) if process.pid in pids]
 
 
+@pytest.mark.full
 @pytest.mark.promise("concurrency-never-one-over")
-@pytest.mark.full_except("sqlite")
 def test_concurrency_limit_holds_while_workers_are_killed_and_stopped(ledger: str, tmp_path: Path) -> None:
     rng = random.Random(20260821)
 

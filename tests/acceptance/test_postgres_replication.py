@@ -156,6 +156,7 @@ def test_commit_without_a_response_succeeds_only_if_the_new_primary_has_it(fate:
         assert standby.value("SELECT count(*) FROM redrive.maintenance") == (fate == "replicated")
 
 
+@pytest.mark.full
 def test_check_fails_while_commits_wait_for_an_absent_standby(pair: Pair) -> None:
     primary, _ = pair
     configured = primary.value("SHOW synchronous_standby_names")

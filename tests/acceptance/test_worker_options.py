@@ -133,7 +133,7 @@ logging.root.handlers[0].addFilter(ContextFilter())
     assert [line for line in lines if job.delivery_id in line] == [f"<{job.delivery_id}> library warning"]
 
 
-@pytest.mark.full_except("worker")
+@pytest.mark.full
 @pytest.mark.parametrize("words", ["worker", "worker --processes 2", "up --console off"], ids=["worker", "many", "up"])
 def test_reload_shuts_down_gracefully_and_survives_a_syntax_error(app, tmp_path, words):
     log, source = tmp_path / "log", tmp_path / "shop.py"

@@ -54,6 +54,7 @@ def test_non_persistent_messages_survive_a_broker_crash_once_replayed_or_dead_le
             assert b"poison" in {item.message.body for item in client.take(dead, dead=True)}
 
 
+@pytest.mark.full
 def test_check_warns_about_rabbitmq_queues_that_are_not_durable(rabbitmq_url: str) -> None:
     with closing(Rabbit(rabbitmq_url)) as rabbit:
         assert states(rabbit.table()) == ["ok"]

@@ -244,6 +244,7 @@ def test_legal_hold_on_a_parent_row_keeps_its_archived_children(swept: Swept) ->
         assert archived_rows(app, sweep) == {("note", 1), ("note", 2), ("note", 3)}
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("archive", [{}, {"archive": "30d"}], ids=["immediate", "archived"])
 def test_after_delete_jobs_run_for_child_rows_deleted_with_their_parent(swept: Swept, archive: dict[str, str]) -> None:
     swept.make()

@@ -55,7 +55,7 @@ def kept_by_hold_on_note_1(app, swept, sweep):
     return ids
 
 
-@pytest.mark.full_except("postgres")
+@pytest.mark.full
 @pytest.mark.parametrize("swept_tables", [["files", "notes"], ["files", "lines"], ["files", "lines", "notes"]], ids=str)
 def test_legal_hold_placed_after_archiving_protects_descendants_in_every_archive(records, swept_tables):
     with records.app(**POLICIES) as app:
@@ -169,8 +169,8 @@ def test_restore_does_not_set_a_foreign_key_on_a_new_row_with_a_reused_key(recor
         assert sorted(db.exec_driver_sql("SELECT id, author FROM line")) == [(10, None), (20, 8)]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("policy", ["lines", "authors"])
-@pytest.mark.full_except("sqlite-lines", "postgres-authors")
 def test_restoring_tenantless_rows_that_are_related_to_a_tenants_rows_requires_allow_cross_tenant(records, policy):
     before = contents(records)
     with records.app(**POLICIES) as app:

@@ -96,6 +96,7 @@ def test_retry_tuning_recommends_enough_attempts_to_cover_transient_failures(dep
     assert (longer["outage"]["survives"], longer["recommendation"]["max_attempts"]) == (False, 13)
 
 
+@pytest.mark.full
 @on_sqlite
 @pytest.mark.promise("tune-keeps-recoveries")
 def test_real_workers_lose_no_recovery_under_the_recommended_policy(deployment, tmp_path):
@@ -126,6 +127,7 @@ def test_retry_tuning_makes_no_recommendation_from_permanent_failures(deployment
     )
 
 
+@pytest.mark.full
 @pytest.mark.promise("tune-admits-uncertainty")
 def test_retry_tuning_counts_one_long_outage_as_a_single_incident(deployment):
     run_jobs(deployment, [[1]] * 33, replace(STEADY, max_attempts=40), down_for=32 * STEP)

@@ -182,6 +182,7 @@ def test_worker_reconnects_after_losing_its_listen_connection(server: PostgresSe
 # The way to it.
 
 
+@pytest.mark.full
 @pytest.mark.promise("postgres-chaos")
 def test_another_worker_takes_over_when_a_network_partition_outlasts_the_lease(
     server: PostgresServer, make_rig: MakeRig

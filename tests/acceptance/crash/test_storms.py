@@ -42,6 +42,7 @@ def storm(rig: Rig, rng: random.Random, signals: int, longest_s: float) -> None:
         worker.wait()
 
 
+@pytest.mark.full
 @pytest.mark.promise("duplicates-bounded", "lost-none", "verify-after-kill")
 @pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 def test_all_deliveries_complete_despite_random_worker_kills(make_rig: MakeRig) -> None:
