@@ -214,13 +214,12 @@ def main() -> int:
     parser.add_argument("--dead", type=int, default=100_000)
     parser.add_argument("--failing", type=int, default=60_000, help="deliveries in backoff")
     parser.add_argument("--tenants", type=int, default=10_000, help="tenants, each with one destination")
+    parser.add_argument("--unavailable", type=int, default=300, help="destinations that return 503")
     parser.add_argument("--scale", type=float, default=1.0, help="multiply every size by this, for a smoke run")
     parser.add_argument("--only", help="time only the pages whose URL contains this text")
     parser.add_argument("--data", type=Path, help="folder in which to save the filled database, or to reuse it from")
     args = parser.parse_args()
-    sizes = console_fill.Sizes(
-        *(math.ceil(size * args.scale) for size in (args.deliveries, args.dead, args.failing, args.tenants))
-    )
+    sizes = console_fill.Sizes(*(math.ceil(getattr(args, name) * args.scale) for name in console_fill.Sizes._fields))
     if min(sizes) < 1 or sizes.deliveries <= sizes.dead + sizes.failing:
         parser.error("every size must be positive, and --deliveries must exceed --dead plus --failing")
     with tempfile.TemporaryDirectory() as folder, benchmark_server(Path(folder)) as server:

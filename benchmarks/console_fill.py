@@ -117,6 +117,8 @@ class Sizes(NamedTuple):
     dead: int
     failing: int
     tenants: int
+    unavailable: int
+    """Number of destinations that return 503."""
 
 
 @dataclass(frozen=True)
@@ -144,14 +146,14 @@ NOT_FOUND: Final = Ending(Disposition.DEAD, "permanent", "http_4xx", 1, 404)
 def fill(app: Redrive, sizes: Sizes) -> str:
     """Fill a ledger that ``growth_fill.prepare`` created, and return the ID of its busiest destination.
 
-    In backoff: ``mail`` raises for a fifth of the tenants, and 3% of the destinations return 503.
-    Dead letters: ``bill`` is rejected for a tenth of the tenants, and another 3% of the destinations return 404.
+    In backoff: ``mail`` raises for a fifth of the tenants, and some destinations return 503.
+    Dead letters: ``bill`` is rejected for a tenth of the tenants, and 3% of the destinations return 404.
     """
     tenants = [f"tenant-{number:05}" for number in range(sizes.tenants)]
     bank = app.destinations.add("bank", DestinationSettings("https://example.com/hooks")).destination_id
     busiest, webhooks = ("webhook", "default", bank), _add_destinations(app.url, bank, tenants)
     jobs = [(HANDLERS[(n + k * 17) % len(HANDLERS)], tenant, "") for n, tenant in enumerate(tenants) for k in range(3)]
-    unavailable, missing = webhooks[::33], webhooks[-1::-33]
+    unavailable, missing = webhooks[:: max(1, len(webhooks) // sizes.unavailable)], webhooks[-1::-33]
     broken = {*unavailable, *missing}
     working = [flow for flow in (*webhooks, *jobs) if flow not in broken and flow[0] not in ("bill", "mail")]
     delivered = sizes.deliveries - sizes.dead - sizes.failing

@@ -26,7 +26,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.units import DAY
-from redrive.errors import Forbidden
+from redrive.errors import Forbidden, LedgerUnavailable
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.audit_descriptions import REFUSED
 
@@ -390,3 +390,19 @@ def test_pagination_continues_after_the_cursor_row_is_purged(
         }
         assert responses[delivered[1]].status_code == 422
         assert responses[delivered[1]].text == responses[missing_id].text, "whether it was there is not told"
+
+
+@pytest.mark.parametrize("tenants", [None, ["acme"]])
+def test_only_unrestricted_users_see_the_database_address_in_an_outage(
+    access_rig: ApiRig, monkeypatch: pytest.MonkeyPatch, tenants: list[str] | None
+) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise LedgerUnavailable("cannot connect to db.internal:5432")
+
+    caller = access_rig.person("ada", Role.OPERATOR, tenants)
+    browser = access_rig.night.browser("bob", Role.OPERATOR, tenants)
+    monkeypatch.setattr("redrive.ledger.queries.search.prefer_index_scans", fail)
+    page = browser.get("/deliveries")
+    assert page.status_code == 503
+    for text in (page.text, str(caller.get("/deliveries", 503))):
+        assert ("db.internal" in text) == (tenants is None)

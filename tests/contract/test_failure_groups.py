@@ -242,6 +242,18 @@ def test_tenant_whose_hanging_jobs_fill_every_slot_is_stuck(rig: ConsoleRig, job
     assert [(group.name, group.stuck_reason) for group in groups(rig)] == [("acme", "hanging")]
 
 
+def test_why_predicts_no_drain_while_hanging_jobs_fill_every_slot(rig: ConsoleRig) -> None:
+    enqueue(rig, 10)
+    rig.desk.reserve(10, lease_us=10 * MINUTE)
+    enqueue(rig, 2, tenant="zoe")
+    assert rig.app.insight.why().goes_on
+    wait(rig, MINUTE)
+    overall, other_tenant = rig.app.insight.why(), rig.app.insight.why(tenant="zoe")
+    assert [(why.goes_on, why.also[0].code) for why in (overall, other_tenant)] == [(False, "hanging")] * 2
+    assert "acme" in overall.also[0].text
+    assert "acme" not in repr(other_tenant)
+
+
 def test_tenant_with_a_few_long_jobs_is_stuck_only_while_a_worker_has_free_slots(rig: ConsoleRig) -> None:
     enqueue(rig, 5, tenant="zoe")
     rig.desk.reserve(5, lease_us=10 * MINUTE)

@@ -344,3 +344,13 @@ def test_only_a_standalone_comment_marks_a_migration_as_breaking() -> None:
     assert BREAKING.breaking
     assert not ADDING.breaking
     assert not SchemaMigration(3, "x", "-- this is not breaking anything\nSELECT '-- breaking';\n").breaking
+
+
+def test_ledger_can_share_a_file_with_a_django_json_field(tmp_path: Path) -> None:
+    path = tmp_path / "ledger.db"
+    with closing(sqlite3.connect(path, isolation_level=None)) as conn:
+        conn.execute("CREATE TABLE shop_order (data text CHECK (JSON_VALID(data) OR data IS NULL))")
+        conn.execute("INSERT INTO shop_order VALUES ('{}')")
+    assert len(create(f"sqlite:///{path}", ENVIRONMENT)) == len(migrate.migrations())
+    with closing(connect(path)) as conn:
+        assert conn.execute("PRAGMA integrity_check").fetchall() == [("ok",)]

@@ -120,5 +120,5 @@ def _read_rows(text: str, filename: str) -> Iterator[_IdRow]:
 
 
 def _invalid_id(filename: str, line: int, value: str) -> InvalidInput:
-    shown = value if len(value) <= 40 else f"{value[:40]}..."
-    return InvalidInput(f"{filename}, line {line}: {shown!r} is not a delivery ID", param="id", hint=_HINT)
+    excerpt = value if len(value) <= 40 else f"{value[:40]}..."
+    return InvalidInput(f"{filename}, line {line}: {excerpt!r} is not a delivery ID", param="id", hint=_HINT)

@@ -45,7 +45,7 @@ class FailureRow(NamedTuple):
     recovery_note: str
     """The reason to recover now, if there is one."""
     hint: str
-    """What to check at the receiver, if the cause suggests something."""
+    """The receiver setting to check, if the cause suggests one."""
     bars: Sequence[tuple[str, str]]
     pause_url: str | None
     pause_reason: str

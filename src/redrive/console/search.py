@@ -76,8 +76,8 @@ class Search:
     keys: tuple[SearchKey, ...]
     example: str
     text_help: str | None = None
-    """What other words are matched against, through the ``q`` parameter. If None, they are rejected."""
-    kept: tuple[str, ...] = ()
+    """Description of the fields that other words search, through the ``q`` parameter. If None, they are rejected."""
+    extra_params: tuple[str, ...] = ()
     """Parameters that have no chip and survive a search, such as the selected tab."""
     infers_keys: bool = False
     """Whether a bare word such as ``KeyError`` or a handler's name becomes the corresponding filter."""
@@ -97,7 +97,9 @@ class Search:
             try:
                 return page(visit) if text is None else self._redirect(visit, list(split_terms(text)))
             except (InvalidInput, NotFound) as exc:
-                if text is None and exc.param not in self.params(visit).keys() - self.kept:  # not caused by a chip
+                if (
+                    text is None and exc.param not in self.params(visit).keys() - self.extra_params
+                ):  # not caused by a chip
                     raise
                 box = self.box(visit)._replace(text=text or "", error=exc)
                 response = visit.page("search-error.html", self.nav, self.title, search_box=box)
@@ -108,7 +110,7 @@ class Search:
 
     def params(self, visit: UserContext) -> dict[str, str]:
         """Return the request's filters and searched text, for use in links."""
-        names = [*([TEXT_PARAM] if self.text_help else []), *(key.param for key in self.keys), *self.kept]
+        names = [*([TEXT_PARAM] if self.text_help else []), *(key.param for key in self.keys), *self.extra_params]
         params = {name: text for name in names if (text := visit.param(name)) is not None}
         if "tenant" in params and visit.tenant is not None:
             params["tenant"] = visit.tenant
@@ -118,7 +120,7 @@ class Search:
         """Describe the search box. ``seen_values`` maps key names to values on the page, which become suggestions."""
         path, params = _page_path(visit), self.params(visit)
         # A restricted user always views one tenant, so that filter cannot be removed.
-        fixed = (*self.kept, *(() if visit.actor.tenants is None else ("tenant",)))
+        fixed = (*self.extra_params, *(() if visit.actor.tenants is None else ("tenant",)))
         chips = []
         for name, text in params.items():
             if name not in fixed:

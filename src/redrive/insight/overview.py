@@ -31,7 +31,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.records import NONE, Count, PauseView
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import fleet, load
-from redrive.ledger.stats.failures import recent_successes
+from redrive.ledger.stats.failures import latest_success_at
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables import redrives
 from redrive.ledger.tx import Tx
@@ -216,8 +216,8 @@ class _Snapshot(DestinationSurvey):
             if health.answers and health.answers.succeeded_at
         ]
         skipped = self.count_skipped()
-        if skipped or len(ranked) > sample_size:
-            success_times += [success.at for success in recent_successes(self.tx, self.tenant)]
+        if (skipped or len(ranked) > sample_size) and (success_at := latest_success_at(self.tx, self.tenant)):
+            success_times.append(success_at)
         live_workers = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.MAX_WORKERS))
         heartbeat_times = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.MAX_WORKERS))]
         global_pause = next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None)

@@ -40,6 +40,7 @@ from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats import fairness, load
 from redrive.ledger.stats.fairness import FleetStatistics
 from redrive.ledger.stats.load import MAX_SCANNED, WINDOW_US, Live, Load, LoadMeter, WaitCondition
+from redrive.ledger.stats.stuck_tenants import StuckTenant, find_slot_holder
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
@@ -383,6 +384,9 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
         StateReason("overload", f"{capacity.describe_overload(overload)}: {capacity.format_remedies(overload)}")
         for overload in overloads
     ]
+    slot_holder = find_slot_holder(tx, now) if has_due else None
+    if slot_holder is not None:
+        other_reasons.insert(0, _hanging_reason(slot_holder, gate))
     return StatusExplanation(
         kind=gate.kind.label,
         target=gate.name,
@@ -400,11 +404,20 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
         load=scope_load,
         goes_on=has_due
         and not overloads
+        and slot_holder is None
         and main_reason.code in _PROGRESSING_CODES
         and (main_reason.over is None or main_reason.over in scope_keys)
         and not _partly_blocked(load_meter, gate, scopes),
         remedies=capacity.remedies(scope_load) if scope_load is not None and scope_load.over else (),
     )
+
+
+def _hanging_reason(holder: StuckTenant, gate: Gate) -> StateReason:
+    """Report hanging attempts. Their tenant is named only in its own explanation, and in that of the whole system."""
+    is_named = gate in (Gate(GateKind.ALL), Gate(GateKind.TENANT, holder.tenant))
+    owner = f" of tenant {holder.tenant}" if is_named else ""
+    text = f"attempts{owner} that do not finish occupy most worker slots: restart the workers that run them"
+    return StateReason("hanging", text, holder.since_at)
 
 
 def _dead_letter_reason(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> StateReason | None:

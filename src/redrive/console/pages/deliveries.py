@@ -75,7 +75,7 @@ SEARCH: Final = Search(
     ),
     example="handler:mail error:KeyError since:3h",
     text_help="a handler, tenant, destination, idempotency key, event ID or event type",
-    kept=("state",),
+    extra_params=("state",),
     infers_keys=True,
 )
 _DEAD_TAB_SEARCH: Final = replace(SEARCH, keys=(SEARCH.keys[0], *DEAD_LETTER_KEYS))

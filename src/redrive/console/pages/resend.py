@@ -24,9 +24,9 @@ SEARCH: Final = Search(
     "redrives",
     filter_keys(DeliveryFilter, "tenant", "destination", "event_type", "event_id", "since", "until"),
     example="destination:orders since:3h",
-    kept=("backfill", "include"),
+    extra_params=("backfill", "include"),
 )
-_PARAMETERS: Final = ("delivery", *(key.param for key in SEARCH.keys), *SEARCH.kept)
+_PARAMETERS: Final = ("delivery", *(key.param for key in SEARCH.keys), *SEARCH.extra_params)
 _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
 

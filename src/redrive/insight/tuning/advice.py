@@ -276,9 +276,9 @@ def _build_budget(recovery: RecoveryEstimate, attempts: int, target: float) -> R
 def _describe_budget(recovery: RecoveryEstimate, budget: RecommendedBudget) -> str:
     """State the change, the recoveries that it keeps and the outage that it survives."""
     policy, recovered = recovery.policy, recovery.fates[RetryResult.RECOVERED]
-    kept = f"{recovered - budget.recoveries_lost:,} of" if budget.recoveries_lost else "all"
+    share_text = f"{recovered - budget.recoveries_lost:,} of" if budget.recoveries_lost else "all"
     effect = (
-        f"keeps {kept} {recovered:,} observed recoveries and survives an outage of "
+        f"keeps {share_text} {recovered:,} observed recoveries and survives an outage of "
         f"{format_span(longest_outage_us(budget.applied_to(policy)))}"
     )
     change = f"max_attempts from {policy.max_attempts} to {budget.max_attempts}"

@@ -49,8 +49,8 @@ from redrive.ledger.tx import Tx
 
 LIVE_DRIVES: Final = 200_000
 """Maximum number of unfinished deliveries for which a search uses their index. Above it, the scan is newest first."""
-_SMALL_DESTINATION: Final = 5_000
-"""Number of deliveries up to which it is cheap to scan all of a destination's, whatever other tenants have queued."""
+_SMALL_SCOPE: Final = 5_000
+"""Number of deliveries up to which it is cheap to scan all of a destination's or tenant's, whatever others queued."""
 LEASE_US: Final = 3_600_000_000
 """Maximum duration of a lease."""
 Start = Literal["seq", "tenant", "destination", "event", "dead", "leased", "live"]
@@ -227,6 +227,11 @@ def _plan_search(
         else:
             events.append(event.c.event_key == filters.event_key)
     access_path = access_path or preferred or _choose_access_path(tx, filters, dispositions)
+    if access_path == "live" and filters.handler is not None:
+        routes = [route for (route,) in tx.rows(sql("routes_unfinished"), (filters.handler,))]
+        if not routes:
+            return None
+        states.append(unindexed(tx, s.route).in_(routes))  # skips the lookups for other handlers' deliveries
     for name in ("tenant", "scope", "destination", "handler"):
         value = getattr(filters, name)
         if value is not None and name != access_path:
@@ -246,8 +251,10 @@ def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Dispo
     """Choose the table or index from which the delivery search scans the fewest rows."""
     only_unfinished = dispositions <= {Disposition.WAITING, Disposition.LEASED}
     has_state_index = only_unfinished or dispositions == {Disposition.DEAD}
-    if has_state_index and filters.destination is not None and _is_small(tx, filters.destination):
+    if has_state_index and filters.destination is not None and _is_small(tx, "destination", filters):
         return "destination"
+    if only_unfinished and filters.tenant is not None and _is_small(tx, "tenant", filters):
+        return "tenant"
     if dispositions == {Disposition.DEAD}:
         # Each dead delivery has exactly one dead letter that has not been replayed, and that table is small.
         return "dead"
@@ -260,10 +267,10 @@ def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Dispo
     return "tenant" if filters.tenant is not None else "seq"
 
 
-def _is_small(tx: Tx, destination: str) -> bool:
-    """Return whether a destination has at most ``_SMALL_DESTINATION`` deliveries."""
-    all_deliveries = _SearchPlan("destination", [], [], [], None, destination, None, None)
-    return _scan_boundary(tx, all_deliveries, _SMALL_DESTINATION) is None
+def _is_small(tx: Tx, scope: Literal["destination", "tenant"], filters: DeliveryFilter) -> bool:
+    """Return whether the filter's destination or tenant has at most ``_SMALL_SCOPE`` deliveries."""
+    all_deliveries = _SearchPlan(scope, [], [], [], filters.tenant, filters.destination, None, None)
+    return _scan_boundary(tx, all_deliveries, _SMALL_SCOPE) is None
 
 
 def _unary_plus(column: sa.Column[Any]) -> sa.ColumnElement[Any]:

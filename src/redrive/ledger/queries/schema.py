@@ -30,7 +30,7 @@ delivery: Final = _table(
 state: Final = _table(
     "delivery_state",
     "seq lane priority disposition hold generation attempt max_attempts deadline_at available_at fence leased_by"
-    " leased_until started_at deferrals ambiguous cancel_requested",
+    " leased_until started_at deferrals ambiguous cancel_requested route",
     "last_category",
 )
 event: Final = _table("event", "event_seq accepted_at purged_at", "event_key event_type tenant destination", "event_id")

@@ -151,8 +151,8 @@ def _scan_boundary(tx: Tx, before: int | None, max_rows: int) -> int | None:
 def count_bounded(tx: Tx, filters: DeadLetterFilter, most: int) -> Count:
     """Count matching dead letters up to ``most``. Filters that read attempts check only the newest ``most`` matches."""
     prefer_index_scans(tx)
-    cheap_filters = replace(filters, ambiguous=None, response_lost=None, error=None, location=None)
-    query = select_dead(tx, cheap_filters, dead_letter.c.seq, dead_letter.c.generation)
+    cheap_filters = replace(filters, ambiguous=None, response_lost=None, error=None, location=None, status=None)
+    query = select_dead(tx, cheap_filters, dead_letter.c.seq, dead_letter.c.generation, dead_letter.c.last_at)
     if cheap_filters == filters:
         count = tx.rows(
             *compile_statement(tx, sa.select(sa.func.count()).select_from(query.limit(most + 1).subquery()))
@@ -299,15 +299,6 @@ def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, for_count: bool = False)
         delivery_clauses.append(exists(event, event.c.event_seq == d.event_seq, event.c.event_key == filters.event_key))
     if delivery_clauses:
         clauses.append(exists(delivery, d.seq == dead.seq, *delivery_clauses))
-    if filters.status is not None:
-        attempts = attempt.c
-        last_attempt_clauses = (
-            attempts.seq == dead.seq,
-            attempts.generation == dead.generation,
-            attempts.ended_at == dead.last_at,
-            attempts.status == filters.status,
-        )
-        clauses.append(sa.exists().where(*last_attempt_clauses))
     clauses += _attempt_clauses(dead, filters)
     if filters.redrive is not None:
         clauses.append(was_replayed(filters.redrive, dead.seq, generation.c.generation == dead.generation))
@@ -330,6 +321,15 @@ def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, for_count: bool = False)
 def _attempt_clauses(columns: Any, filters: DeadLetterFilter) -> list[Clause]:
     """Build the conditions that need a lookup of each dead letter's attempts."""
     clauses = error_clauses(columns, filters)
+    if filters.status is not None:
+        attempts = attempt.c
+        last_attempt_clauses = (
+            attempts.seq == columns.seq,
+            attempts.generation == columns.generation,
+            attempts.ended_at == columns.last_at,
+            attempts.status == filters.status,
+        )
+        clauses.append(exists(attempt, *last_attempt_clauses))
     if filters.ambiguous is not None:
         outcome_unknown = in_doubt(columns.seq)
         clauses.append(outcome_unknown if filters.ambiguous else ~outcome_unknown)

@@ -1,13 +1,18 @@
 -- Recent responses and backlogs by destination, for the overview.
 
 -- name: overview_live (postgres)
--- Waiting and running counts by destination, over a capped sample of unfinished deliveries. $1 cap
+-- Waiting and running counts by destination, over a capped sample of unfinished deliveries. A flow has one
+-- destination, so one lookup per flow is enough. $1 cap
 WITH s AS MATERIALIZED (
-  SELECT s.seq, s.disposition FROM {schema}.delivery_state s WHERE disposition <= 1
+  SELECT s.seq, s.flow, s.disposition FROM {schema}.delivery_state s WHERE disposition <= 1
   ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $1::bigint
+), f AS MATERIALIZED (
+  SELECT min(seq) AS seq, count(*) FILTER (WHERE disposition = 0) AS waiting,
+         count(*) FILTER (WHERE disposition = 1) AS running
+  FROM s GROUP BY flow
 )
-SELECT d.destination, count(*) FILTER (WHERE s.disposition = 0), count(*) FILTER (WHERE s.disposition = 1)
-FROM s CROSS JOIN LATERAL (SELECT d.destination FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) d
+SELECT d.destination, sum(f.waiting)::bigint, sum(f.running)::bigint
+FROM f CROSS JOIN LATERAL (SELECT d.destination FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d
 GROUP BY d.destination
 
 -- name: overview_live (sqlite)

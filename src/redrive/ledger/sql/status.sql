@@ -23,6 +23,20 @@ SELECT count(*) FROM (
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1 LIMIT ?1
 )
 
+-- name: routes_unfinished (postgres)
+-- The routes of a handler's waiting and leased deliveries, with one lookup per route. $1 handler
+WITH s AS MATERIALIZED (
+  SELECT route, min(seq) AS seq FROM {schema}.delivery_state WHERE disposition <= 1 GROUP BY route
+)
+SELECT s.route FROM s WHERE (SELECT d.handler FROM {schema}.delivery d WHERE d.seq = s.seq) = $1::text
+
+-- name: routes_unfinished (sqlite)
+WITH s AS MATERIALIZED (
+  SELECT route, min(seq) AS seq FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1
+  GROUP BY route
+)
+SELECT s.route FROM s CROSS JOIN delivery d ON d.seq = s.seq WHERE d.handler = ?1
+
 -- name: count_ready (postgres)
 -- Waiting deliveries that are not held, up to a cap. $1 cap
 SELECT count(*) FROM (

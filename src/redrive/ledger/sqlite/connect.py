@@ -32,6 +32,8 @@ _MIGRATION_COLUMNS: Final = frozenset({"version", "name", "digest", "breaking", 
 """The columns of the table of applied migrations."""
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f]")
 MINIMUM_SQLITE: Final = (3, 38, 0)
+_SAFE_JSON_FUNCTIONS: Final = (3, 42)
+"""First version whose JSON functions work in an untrusted schema. Django checks every JSONField with one."""
 BUSY_TIMEOUT_S: Final = 10.0
 CACHE_KIB: Final = 65536
 
@@ -202,7 +204,8 @@ def connect(path: Path, *, create: bool = False, read_only: bool = False) -> sql
             conn.execute("PRAGMA temp_store = MEMORY")
             conn.execute("PRAGMA mmap_size = 0")
             conn.execute("PRAGMA wal_autocheckpoint = 0")
-            conn.execute("PRAGMA trusted_schema = OFF")
+            if sqlite3.sqlite_version_info >= _SAFE_JSON_FUNCTIONS:
+                conn.execute("PRAGMA trusted_schema = OFF")
             # Otherwise INSERT OR REPLACE would bypass the triggers that forbid DELETE.
             conn.execute("PRAGMA recursive_triggers = ON")
         except BaseException:

@@ -23,6 +23,7 @@ REPEATED_FAILURES: Final = 3
 """Number of failed attempts from which a delivery's failure counts as repeated."""
 _NEWEST: Final = 2_000
 """Number of newest deliveries that are searched for successes, and added to a truncated backlog."""
+_FIRST_SAMPLE: Final = 200
 _NEWEST_OF_DESTINATION: Final = 20
 _REPLAYS: Final = 10
 _REPLAYED: Final = 50
@@ -118,10 +119,16 @@ def destination_names(tx: Tx, destinations: Collection[str]) -> dict[str, tuple[
     return {destination: (tenant, name) for destination, tenant, name in rows}
 
 
-def recent_successes(tx: Tx, tenant: str | None) -> list[Success]:
+def latest_success_at(tx: Tx, tenant: str | None) -> int | None:
+    """Return the time of a recent success. The larger sample is read only if the newest deliveries have none."""
+    successes = recent_successes(tx, tenant, _FIRST_SAMPLE) or recent_successes(tx, tenant)
+    return max((success.at for success in successes), default=None)
+
+
+def recent_successes(tx: Tx, tenant: str | None, newest: int = _NEWEST) -> list[Success]:
     """Return the successes among the newest and the last replayed deliveries. For all tenants, add workers' reports."""
     replayed = [seq for (seq,) in tx.rows(sql("failures_replayed"), (_REPLAYS, _REPLAYED))]
-    rows = tx.rows(sql("failures_successes"), (json.dumps(_newest_seqs(tx, tenant) + replayed),))
+    rows = tx.rows(sql("failures_successes"), (json.dumps(_newest_seqs(tx, tenant, newest) + replayed),))
     successes = [success for success in map(Success._make, rows) if tenant in (None, success.tenant)]
     if tenant is None:
         successes += [
@@ -161,7 +168,7 @@ def worker_version(tx: Tx, worker: int) -> str | None:
     return rows[0][0] if rows else None
 
 
-def _newest_seqs(tx: Tx, tenant: str | None) -> list[int]:
+def _newest_seqs(tx: Tx, tenant: str | None, count: int = _NEWEST) -> list[int]:
     if tenant is None:
-        return [seq for (seq,) in tx.rows(sql("failures_newest"), (_NEWEST,))]
-    return [seq for (seq,) in tx.rows(sql("failures_newest_tenant"), (_NEWEST, tenant))]
+        return [seq for (seq,) in tx.rows(sql("failures_newest"), (count,))]
+    return [seq for (seq,) in tx.rows(sql("failures_newest_tenant"), (count, tenant))]

@@ -113,6 +113,15 @@ def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTe
     return stuck
 
 
+def find_slot_holder(tx: Tx, now: int) -> StuckTenant | None:
+    """Return the tenant whose hanging attempts leave the workers without a free slot, if there is one."""
+    workers = [worker for worker in fleet.list_workers(tx, now) if not worker.stale]
+    if any(worker.leases < worker.slots for worker in workers):
+        return None
+    suspects = [suspect for suspect in find_suspects(tx, now, None, 0) if _fills_workers(suspect, workers)]
+    return next(iter(confirm_stuck(tx, now, suspects)), None) if suspects else None
+
+
 def _fills_workers(suspect: Suspect, workers: Sequence[ListedWorker]) -> bool:
     """Return whether the workers have no free slot, and the suspect's long-running attempts use most of the slots."""
     slots = sum(worker.slots for worker in workers)
