@@ -2,8 +2,8 @@
 
 Each measurement has a new ledger, a producer process and a worker process. The batch's drain ends when its callback
 has run, so it includes the polling delay. Rates are medians of alternating runs. Memory counts as flat if the peak of
-the producer and of the worker is at most 1.25 times their peak for a batch of a fifth of the size, apart from the
-size of SQLite's page cache, which is bounded but not yet full in the smaller run.
+the producer and of the worker is at most 1.25 times their peak for a batch of a fifth of the size. These two runs
+limit SQLite's page cache to 2 MB, because the default of 64 MB would not yet be full in the smaller one.
 """
 
 from __future__ import annotations
@@ -23,11 +23,12 @@ from pathlib import Path
 from common import ledger_url, run_on_uvloop
 
 from redrive import Context, JobSpec, Redrive, WorkerSettings
-from redrive.ledger.sqlite.connect import CACHE_KIB
+from redrive.ledger.sqlite import connect
 
 COUNT = 100_000
 MIN_RATIO = 0.7
 MAX_GROWTH = 1.25
+SMALL_CACHE_KIB = 2048
 
 
 def peak_mb() -> float:
@@ -38,6 +39,8 @@ def peak_mb() -> float:
 
 
 def run_role(role: str, kind: str, url: str, count: int) -> dict[str, float]:
+    if kind == "memory":
+        vars(connect)["CACHE_KIB"] = SMALL_CACHE_KIB
     app, stop, times = Redrive(url, worker=WorkerSettings(slots=500)), asyncio.Event(), [0.0, 0.0]
     run_count = 0
 
@@ -94,19 +97,16 @@ def compare(database: str, count: int, runs: int, folder: Path) -> bool:
         for run in range(runs):
             for kind in sorted(samples, reverse=bool(run % 2)):
                 samples[kind].append(measure(kind, new_url(f"{kind}-{run}"), count))
-        small = measure("batch", new_url("small"), max(1, count // 5))
+        large, small = (measure("memory", new_url(f"memory-{size}"), size) for size in (count, max(1, count // 5)))
     plain, batch = (
         {name: statistics.median(sample[name] for sample in samples[kind]) for name in small} for kind in samples
     )
     ratio = batch["work_rate"] / plain["work_rate"]
-    growth = max(batch[name] / small[name] for name in ("enqueue_mb", "work_mb"))
-    cache_mb = CACHE_KIB / 1024 if database == "sqlite" else 0
-    is_flat = all(batch[name] <= MAX_GROWTH * small[name] + cache_mb for name in ("enqueue_mb", "work_mb"))
-    for name, figures in (("plain", plain), ("batch", batch), ("batch/5", small)):
+    growth = max(large[name] / small[name] for name in ("enqueue_mb", "work_mb"))
+    for name, figures in (("plain", plain), ("batch", batch), ("memory", large), ("a fifth", small)):
         print(f"{database:9}{name:8}" + "".join(f"  {key} {value:9,.0f}" for key, value in figures.items()))
-    print(f"{database:9}drain {ratio:.2f}x (at least {MIN_RATIO}), memory {growth:.2f}x", end=" ")
-    print(f"(at most {MAX_GROWTH}x plus {cache_mb:.0f} MB of page cache)")
-    return ratio >= MIN_RATIO and is_flat
+    print(f"{database:9}drain {ratio:.2f}x (at least {MIN_RATIO}), memory {growth:.2f}x (at most {MAX_GROWTH})")
+    return ratio >= MIN_RATIO and growth <= MAX_GROWTH
 
 
 def main() -> int:
