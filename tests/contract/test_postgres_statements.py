@@ -421,7 +421,7 @@ def test_searches_use_the_expected_index_whatever_the_planner_statistics(
     _, conn = shape
     pending = DeliveryFilter(held=True, destination="d1")
     assert leading_index(explain_query(conn, lambda tx: delivery_statement(tx, pending, None, 50))) == DESTINATION
-    monkeypatch.setattr("redrive.ledger.queries.builder._is_small", lambda tx, destination: False)
+    monkeypatch.setattr("redrive.ledger.queries.builder._is_small", lambda *_: False)
     for filters, index in SEARCHES:
         for before in (None, 1000):
             plan_nodes = explain_query(conn, lambda tx, f=filters, b=before: delivery_statement(tx, f, b, 50))
