@@ -95,7 +95,7 @@ class RehearsalReport:
         suite = ET.SubElement(
             root,
             "testsuite",
-            name="redrive ledger rehearse",
+            name="redrive rehearse",
             tests=str(len(self.results)),
             failures=str(self.count(RehearsalStatus.FAILED)),
             errors="0",
