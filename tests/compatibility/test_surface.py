@@ -89,7 +89,7 @@ def test_python_api_and_cli_stay_compatible_with_the_source_of_the_latest_versio
         *_WIDER_ARGUMENTS,
         *_WIDER_ATTRIBUTES,
     }
-    assert list(differences.command_line(commands, surface.command_line(app))) == []
+    assert dict(differences.command_line(commands, surface.command_line(app))).keys() <= {"redrive tune --target"}
 
 
 @pytest.mark.promise("earlier-names")

@@ -6,9 +6,11 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Any
 
+from redrive.client.destinations import _tenant_param
 from redrive.client.http import format_path
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.ledger.queries.search import Page
 from redrive.scheduling.schedules import OccurrenceView
 from redrive.scheduling.tenant_schedules import TenantSchedules, TenantScheduleView
@@ -23,10 +25,10 @@ class RemoteTenantSchedules(RemoteService):
     resume = remote(TenantSchedules.resume)
     delete = remote(TenantSchedules.delete)
 
-    def payload(self, name: str, *, tenant: str | None = None, actor: str = "") -> dict[str, Any]:
+    def payload(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "") -> dict[str, Any]:
         """Return the payload of a tenant's schedule."""
         path = format_path("/tenant-schedules/{schedule}/payload", schedule=name)
-        return dict(self._http.acting_as(actor).get(path, tenant=tenant)["payload"])
+        return dict(self._http.acting_as(actor).get(path, tenant=_tenant_param(tenant))["payload"])
 
     def list(
         self, *, tenant: str | None = None, after: str | None = None, limit: int = 100, actor: str = ""
@@ -39,7 +41,7 @@ class RemoteTenantSchedules(RemoteService):
         self,
         name: str,
         *,
-        tenant: str | None = None,
+        tenant: str = DEFAULT_TENANT,
         decision: str | None = None,
         limit: int = 100,
         before: datetime | None = None,
@@ -48,5 +50,7 @@ class RemoteTenantSchedules(RemoteService):
         """Return the past due times of a tenant's schedule and their outcomes, newest first."""
         path = format_path("/tenant-schedules/{schedule}/runs", schedule=name)
         after = None if before is None else before.isoformat()
-        page = self._http.acting_as(actor).get(path, tenant=tenant, decision=decision, limit=limit, after=after)
+        page = self._http.acting_as(actor).get(
+            path, tenant=_tenant_param(tenant), decision=decision, limit=limit, after=after
+        )
         return [decode_record(OccurrenceView, item) for item in page["items"]]
