@@ -92,9 +92,10 @@ class RedisServer(BrokerServer):
     """Redis with an append-only file."""
 
     url_format = "redis://127.0.0.1:{}/0"
+    extra_options: Sequence[str] = ()
 
     def start(self) -> None:
-        options = ["--bind", "127.0.0.1", "--port", self.port, "--appendonly", "yes", "--save", ""]
+        options = ["--bind", "127.0.0.1", "--port", self.port, "--appendonly", "yes", "--save", "", *self.extra_options]
         if self.tls:
             options += ["--tls-port", self.tls_port, "--tls-auth-clients", "no"]
             options += ["--tls-cert-file", self.tls[0], "--tls-key-file", self.tls[1]]
@@ -131,8 +132,14 @@ class RabbitServer(BrokerServer):
             "RUNNING_UNDER_SYSTEMD": "true",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1} +S 1:1 +sbwt none",
         }
+        self._control = [str(Path(program).with_name("rabbitmqctl")), "--silent"], environment
         self._spawn(["epmd"], mapper, environment)
         self._spawn([program], self.tls_port if self.tls else self.port, environment)
+
+    def control(self, *arguments: str) -> str:
+        """Run ``rabbitmqctl`` on this server and return its output."""
+        command, environment = self._control
+        return subprocess.check_output([*command, *arguments], env=os.environ | environment, text=True, timeout=120)
 
 
 class MotoServer(BrokerServer):

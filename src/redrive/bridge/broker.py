@@ -32,6 +32,28 @@ class QueueMissing(BrokerError):
         super().__init__(message, Category.REJECTED, hint=f"create it with `redrive queue setup {name}`")
 
 
+class BrokerBlocked(BrokerError):
+    """The broker accepts no messages until it has more memory or disk space."""
+
+    def __init__(self, name: str, cause: str) -> None:
+        super().__init__(
+            f"queue {name}: the broker accepts no messages ({cause})",
+            Category.THROTTLED,
+            hint="free memory or disk space on the broker; messages wait without using attempts",
+        )
+
+
+class Unroutable(BrokerError):
+    """No queue is bound to receive a message from its exchange."""
+
+    def __init__(self, name: str, exchange: str) -> None:
+        super().__init__(
+            f"queue {name}: exchange {exchange} has no binding for a message's routing key",
+            Category.REJECTED,
+            hint=f'bind a queue, or set unroutable to "retry", "dead" or "discard" in [queues.{name}]',
+        )
+
+
 class StartUndecided(BrokerError):
     """redrive's Redis consumer group does not exist, and the configuration gives no usable position for it."""
 
@@ -64,6 +86,7 @@ class ReceivedMessage:
         redelivered: Whether the broker has handed this message to a consumer before.
         receipt: The adapter's handle for acknowledging the message.
         attributes: Broker metadata that is not part of the message, such as SQS system attributes.
+        route: The exchange and routing key of a message that reached a RabbitMQ queue through an exchange.
     """
 
     message: QueueMessage
@@ -71,6 +94,7 @@ class ReceivedMessage:
     redelivered: bool = False
     receipt: Any = field(default=None, repr=False)
     attributes: Mapping[str, Any] = field(default_factory=dict)
+    route: tuple[str, str] | None = None
 
 
 class QueueDepth(NamedTuple):

@@ -12,6 +12,7 @@ from redrive import tracing
 from redrive.bridge.backpressure import backpressure
 from redrive.bridge.broker import Broker, ReceivedMessage
 from redrive.bridge.settings import QueueSettings
+from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
 from redrive.domain.delivery import AcceptResult, NewDelivery
 from redrive.domain.identity import to_text
 from redrive.domain.ports import Handler
@@ -99,8 +100,9 @@ class Consumer:
     async def _is_blocked(self) -> bool:
         """Return whether a pause, a full backlog or shutdown prevents receiving. Disconnect if a block persists."""
         handler, now = self._handler, self._ledger.estimate()
+        limit, ordered = self._queue.max_backlog, self._queue.keeps_group_order
         reason = await self._ledger.read(
-            lambda tx: backpressure(tx, now, handler.name, handler.envelope_versions, self._queue.max_backlog)
+            lambda tx: backpressure(tx, now, handler.name, handler.envelope_versions, limit, ordered=ordered)
         )
         if reason is None:
             self._unblocked_at = time.monotonic()
@@ -121,12 +123,18 @@ class Consumer:
 
     async def _commit(self) -> None:
         """Enqueue and acknowledge the batch. A key conflict rolls it back, leaving the other messages uncommitted."""
-        batch, started_ns = self._uncommitted, time.time_ns()
+        batch, started_ns = await self._with_first_envelopes(self._uncommitted), time.time_ns()
+        deliveries = [delivery for _, delivery in batch]
+        is_ordered = self._queue.keeps_group_order and any(delivery.ordering for delivery in deliveries)
         # Queue depth limits do not apply on this path, because one full tenant would block the whole queue.
-        request = EnqueueRequest(ENGINES_PATH, f"queue:{self._queue.name}", [delivery for _, delivery in batch])
+        request = EnqueueRequest(ENGINES_PATH, f"queue:{self._queue.name}", deliveries, is_ordered=is_ordered)
         results = await self._ledger.submit_async(request, {})
         self.found_messages = True
         conflicts, remaining = [], []
+        if any(result.decided is AcceptResult.CONFLICT for result in results):
+            self._uncommitted = await self._with_first_envelopes(batch)
+            if self._uncommitted != batch:  # another worker has just stored a notification with the same message
+                return
         for (received, delivery), result in zip(batch, results, strict=True):
             if result.decided is AcceptResult.CONFLICT:
                 reason = f"{to_text('dlv', delivery.delivery_id)} has the same key and a different payload"
@@ -141,6 +149,18 @@ class Consumer:
         await self._broker.ack([received for received, _ in batch])
         if tracing.active is not None:
             tracing.active.accepted([(self._handler.name, result) for result in results], started_ns)
+
+    async def _with_first_envelopes(
+        self, batch: list[tuple[ReceivedMessage, NewDelivery]]
+    ) -> list[tuple[ReceivedMessage, NewDelivery]]:
+        """Make SNS notifications that have the same key and message duplicates, although their envelopes differ."""
+        if self._queue.kind != "sqs" or self._queue.key is None or self._queue.unwrap_sns:
+            return batch
+        deliveries = [delivery for _, delivery in batch]
+        if not any(map(is_envelope_job, deliveries)):
+            return batch
+        adopted = await self._ledger.read(lambda tx: adopt_first_envelopes(tx, deliveries))
+        return [(received, delivery) for (received, _), delivery in zip(batch, adopted, strict=True)]
 
     async def _reject(self, poison: list[tuple[ReceivedMessage, str]]) -> None:
         queue = self._queue

@@ -8,12 +8,26 @@ from urllib.parse import unquote, urlsplit
 
 from redrive.bridge.settings import QueueSettings
 from redrive.errors import InvalidInput
+from redrive.webhooks.secrets import SecretUnavailable, looks_like_ref, parse_ref, resolve
 
 
-def definitions(queue: QueueSettings) -> dict[str, Any]:
-    """Return the equivalent of ``Broker.setup``: RabbitMQ definitions, a CloudFormation template or Redis commands."""
+def available_url(queue: QueueSettings) -> str | None:
+    """Return the queue's URL, or None if it refers to a secret that this process cannot read."""
+    if looks_like_ref(queue.url):
+        try:
+            resolve(parse_ref(queue.url, "url"))
+        except SecretUnavailable:
+            return None
+    return queue.resolve_url()
+
+
+def definitions(queue: QueueSettings, *, vhost: str | None = None) -> dict[str, Any]:
+    """Return the equivalent of ``Broker.setup``: RabbitMQ definitions, a CloudFormation template or Redis commands.
+
+    ``vhost`` is RabbitMQ's virtual host. It defaults to the one in the queue's URL, or to ``/`` if that is unavailable.
+    """
     if queue.kind == "rabbitmq":
-        return _rabbitmq_definitions(queue)
+        return _rabbitmq_definitions(queue, vhost or unquote(urlsplit(available_url(queue) or "").path[1:]) or "/")
     if queue.kind == "sqs":
         return _cloudformation_template(queue)
     if queue.start not in (None, "beginning", "end"):
@@ -32,7 +46,7 @@ def iam_policy(queue: QueueSettings) -> dict[str, Any]:
     """Return the IAM policy for using an SQS queue as configured. It does not allow creating queues."""
     if queue.kind != "sqs":
         raise InvalidInput(f"IAM policies apply only to SQS, and {queue.name} is a {queue.kind} queue", param="iam")
-    url = urlsplit(queue.resolve_url())
+    url = urlsplit(available_url(queue) or "")
     account = url.path.strip("/").partition("/")[0] or "*"
     host = (url.hostname or "").split(".")
     region = queue.region or (host[1] if host[0] == "sqs" and "amazonaws" in host else "*")
@@ -51,8 +65,7 @@ def iam_policy(queue: QueueSettings) -> dict[str, Any]:
     return {"Version": "2012-10-17", "Statement": statements}
 
 
-def _rabbitmq_definitions(queue: QueueSettings) -> dict[str, Any]:
-    vhost = unquote(urlsplit(queue.resolve_url()).path[1:]) or "/"
+def _rabbitmq_definitions(queue: QueueSettings, vhost: str) -> dict[str, Any]:
     common = {"vhost": vhost, "durable": True, "auto_delete": False, "arguments": {}}
     queues, exchanges, bindings = [], [], []
     if queue.dead:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from redrive.bridge.adapters import open_broker
-from redrive.bridge.backpressure import backpressure
+from redrive.bridge.backpressure import backpressure, is_publishing_blocked
 from redrive.bridge.broker import BrokerError, Hazard, QueueDepth, QueueMissing, StartUndecided
 from redrive.bridge.settings import QueueSettings
 from redrive.errors import RedriveError
@@ -33,8 +35,8 @@ class QueueStatus(Record):
         consume: The handler that runs the queue's messages, if any.
         messages: Number of messages waiting in the broker, or None if unknown.
         dead_messages: Number of messages in the broker's dead-letter queue, or None if unknown.
-        state: ``unavailable``, ``missing``, ``no_worker``, ``paused``, ``backlog``, ``import_stopped``,
-            ``dead_messages`` or ``ok``.
+        state: ``unavailable``, ``missing``, ``blocked``, ``no_worker``, ``paused``, ``backlog``,
+            ``import_stopped``, ``dead_messages`` or ``ok``.
         problem: A description of any state other than ``ok``.
         advice: How to resolve the problem.
     """
@@ -70,15 +72,27 @@ def statuses(ledger: Ledger, queues: Collection[QueueSettings]) -> list[QueueSta
     """Query the brokers and the ledger. Blocks. A broker failure is a state, not an exception."""
     probes, now = list(zip(queues, _probe_all(queues, _STATUS_TIMEOUT_S), strict=True)), ledger.estimate()
     return ledger.read_sync(
-        lambda tx: [_with_consumer(tx, now, queue, _with_import(tx, status)) for queue, status in probes]
+        lambda tx: [
+            _with_block(tx, now, _with_consumer(tx, now, queue, _with_import(tx, status))) for queue, status in probes
+        ]
     )
 
 
-def check(queues: Collection[QueueSettings], handlers: Collection[str] | None) -> Iterator[CheckResult]:
-    """Check each queue's broker and settings. ``handlers`` is None if no application is configured."""
+def check(
+    queues: Collection[QueueSettings], handlers: Collection[str] | None, *, ledger: Ledger | None = None
+) -> Iterator[CheckResult]:
+    """Check each queue's broker and settings. ``handlers`` is None if no application is configured.
+
+    Only publishing reveals that a broker accepts no messages, so that is read from the workers' records in ``ledger``.
+    """
     for queue, status in zip(queues, _probe_all(queues), strict=True):
         name = f"queue {queue.name}"
-        yield ok(name, status.depth) if status.is_up else failed(name, status.problem, status.advice)
+        current = status
+        if ledger is not None:
+            with contextlib.suppress(RedriveError):  # other checks report an unreadable ledger
+                current = ledger.read_sync(partial(_with_block, now=ledger.estimate(), status=status))
+        is_usable = current.is_up and current.state != "blocked"
+        yield ok(name, current.depth) if is_usable else failed(name, current.problem, current.advice)
         for hazard in _query_hazards(queue) if status.is_up else ():
             yield warning(f"{name} durability", hazard.problem, hazard.advice)
         if queue.consume is None:
@@ -139,6 +153,15 @@ async def _query_depth(queue: QueueSettings) -> QueueDepth:
         await broker.close()
 
 
+def _with_block(tx: Tx, now: int, status: QueueStatus) -> QueueStatus:
+    """Report a broker that has just refused the workers' messages for lack of memory or disk space."""
+    if not status.is_up or not is_publishing_blocked(tx, now, status.name):
+        return status
+    problem = "the broker accepts no messages, because it is short of memory or disk space"
+    advice = "free memory or disk space on the broker; messages wait without using attempts"
+    return replace(status, state="blocked", problem=problem, advice=advice)
+
+
 def _with_import(tx: Tx, status: QueueStatus) -> QueueStatus:
     """Add the reason that workers have stopped importing a queue's dead letters, if there is one."""
     import_state = foreign_letters.queues(tx).get(status.name)
@@ -157,7 +180,7 @@ def _with_consumer(tx: Tx, now: int, queue: QueueSettings, status: QueueStatus) 
         return status
     routes = {route for worker in fleet.list_workers(tx, now) if not worker.stale for route in worker.routes}
     versions = [version for name, version in routes if name == handler]
-    state: str | None = backpressure(tx, now, handler, versions, queue.max_backlog)
+    state: str | None = backpressure(tx, now, handler, versions, queue.max_backlog, ordered=queue.keeps_group_order)
     if state == "paused":
         problem, advice = f"handler {handler} is paused", "end the pause with redrive resume"
     elif state == "backlog":

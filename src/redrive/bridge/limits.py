@@ -22,6 +22,7 @@ STREAM_BODY: Final = "body"
 _MAX_BYTES: Final = {"sqs": SQS_BYTES, "rabbitmq": 16 * 2**20, "redis-stream": 512 * 2**20, "bullmq": 512 * 2**20}
 _AMQP_HEADER_BYTES: Final = 32_768
 _NOT_XML: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
+_SURROGATE: Final = re.compile("[\ud800-\udfff]")
 _SQS_NAME: Final = re.compile(r"(?!aws\.|amazon\.)(?=.{1,256}\Z)[\w-]+(?:\.[\w-]+)*", re.ASCII | re.IGNORECASE)
 _SQS_GROUP: Final = re.compile("[!-~]{1,128}")
 _BULLMQ_OPTIONS: Final[Mapping[str, tuple[type, ...]]] = {
@@ -43,6 +44,8 @@ def check_message(settings: QueueSettings, message: QueueMessage) -> None:
     _check_size(settings, len(message.body))
     if message.group is not None and settings.kind != "sqs":
         raise PayloadInvalid(f"group applies only to SQS, and {settings.name} is {settings.kind}", param="group")
+    if message.routing_key is not None:
+        _check_routing_key(settings, message.routing_key)
     for name in message.headers:
         _require(isinstance(name, str) and name, "header names must be non-empty strings")
         _require(name != ID_HEADER, f"the header {ID_HEADER} is reserved for the delivery ID")
@@ -57,6 +60,11 @@ def check_message(settings: QueueSettings, message: QueueMessage) -> None:
         for name, value in message.headers.items():
             _require(name != STREAM_BODY, f"the stream field {STREAM_BODY} is reserved for the message body")
             _require(isinstance(value, str | bytes) or _is_number(value), f"{name!r} must be text, bytes or a number")
+
+
+def is_sqs_group(value: object) -> bool:
+    """Return whether a value is a valid SQS message group ID."""
+    return isinstance(value, str) and _SQS_GROUP.fullmatch(value) is not None
 
 
 def sqs_attribute(value: Any) -> tuple[str, str | bytes]:
@@ -83,6 +91,22 @@ def _check_size(settings: QueueSettings, size: int) -> None:
         )
 
 
+def _check_routing_key(settings: QueueSettings, routing_key: object) -> None:
+    if settings.kind != "rabbitmq":
+        problem = f"routing_key applies only to RabbitMQ, and {settings.name} is {settings.kind}"
+        raise PayloadInvalid(problem, param="routing_key", hint="send the value in headers instead")
+    if not settings.exchange:
+        problem = f"routing_key requires an exchange, and queue {settings.name} has none"
+        raise PayloadInvalid(problem, param="routing_key", hint=f"set exchange in [queues.{settings.name}]")
+    if not is_short_string(routing_key):
+        raise PayloadInvalid("routing_key must be text of at most 255 bytes", param="routing_key")
+
+
+def is_short_string(value: object) -> bool:
+    """Return whether a value is text that fits an AMQP short string."""
+    return isinstance(value, str) and not _SURROGATE.search(value) and len(value.encode()) <= 255
+
+
 def _check_sqs(message: QueueMessage) -> None:
     if not message.body or _NOT_XML.search(message.body.decode(errors="surrogateescape")):
         raise PayloadInvalid(
@@ -90,7 +114,7 @@ def _check_sqs(message: QueueMessage) -> None:
             param="body",
             hint="encode binary data as base64",
         )
-    if message.group is not None and not (isinstance(message.group, str) and _SQS_GROUP.fullmatch(message.group)):
+    if message.group is not None and not is_sqs_group(message.group):
         raise PayloadInvalid("group must be 1 to 128 ASCII letters, digits or punctuation marks", param="group")
     _require(len(message.headers) <= SQS_ATTRIBUTES, f"SQS allows at most {SQS_ATTRIBUTES} headers")
     for name, value in message.headers.items():

@@ -2,17 +2,33 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
-from redrive.bridge.limits import check_message
+from redrive.bridge.limits import check_message, is_sqs_group
 from redrive.bridge.message import CONTENT_TYPE, QueueMessage, decode, encode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import NewDelivery
-from redrive.domain.envelope import payload_hash
+from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.payload import canonical_json
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
+
+ROUTED_VERSION: Final = 2
+"""The envelope version of a message with a routing key or an expiration. Workers before 0.6.0 would not publish those,
+and do not claim this version."""
+
+
+def envelope_versions(settings: QueueSettings) -> frozenset[int]:
+    """Return the envelope versions of the messages that can be sent to a queue."""
+    return frozenset({CURRENT_VERSION, ROUTED_VERSION} if settings.kind == "rabbitmq" else {CURRENT_VERSION})
+
+
+def group_of_sequence(tenant: str, sequence: str) -> str:
+    """Return the SQS message group in which consumers receive a tenant's sequence in order."""
+    name = sequence if tenant == "default" else f"{tenant}:{sequence}"
+    return name if is_sqs_group(name) else hashlib.sha256(name.encode()).hexdigest()
 
 
 def build_message(body: Any, headers: Mapping[str, Any] | None, group: str | None) -> QueueMessage:
@@ -48,6 +64,10 @@ def with_message(delivery: NewDelivery, message: QueueMessage, max_payload_bytes
             hint="raise max_payload_bytes, or send a reference to the data",
         )
     content_type, payload = ("application/json", message.body) if is_plain_json else (CONTENT_TYPE, encode(message))
+    is_routed = message.origin is None and (message.routing_key is not None or "expiration" in message.properties)
     return delivery._replace(
-        payload=payload, content_type=content_type, payload_hash=payload_hash(content_type, payload)
+        payload=payload,
+        content_type=content_type,
+        payload_hash=payload_hash(content_type, payload),
+        envelope_version=ROUTED_VERSION if is_routed else delivery.envelope_version,
     )

@@ -13,6 +13,7 @@ from redrive.domain.options import boolean, errors_at, integer_in, one_of, optio
 from redrive.domain.policy import JOBS, OnUnknown, Policy, policy_from_table
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import ConfigError, InvalidInput
+from redrive.queues.url import SINGLE_REDIS_HINT, unsupported_redis_topology
 from redrive.webhooks.secrets import SecretUnavailable, looks_like_ref, parse_ref, resolve
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ class BrokerKind(NamedTuple):
 
 
 _COMMON_OPTIONS: Final = frozenset({"kind", "url", "queue", "ca_file", "timeout", "policy", "max_message"})
-_CONSUME_OPTIONS: Final = frozenset({"dead", "consume", "key", "tenant", "max_backlog"})
+_CONSUME_OPTIONS: Final = frozenset({"dead", "consume", "key", "tenant", "max_backlog", "body", "store_headers"})
 _IMPORT_OPTIONS: Final = frozenset({"import", "idempotent", "watch"})
 _DEAD_LETTER_QUEUE: Final = _CONSUME_OPTIONS | _IMPORT_OPTIONS | {"default_origin"}
 _CLIENT_CERTIFICATE: Final = frozenset({"cert_file", "key_file"})
@@ -36,9 +37,9 @@ KINDS: Final = {
     "rabbitmq": BrokerKind(
         "rabbitmq",
         ("amqp", "amqps"),
-        _DEAD_LETTER_QUEUE | _CLIENT_CERTIFICATE | {"exchange", "routing_key", "bindings"},
+        _DEAD_LETTER_QUEUE | _CLIENT_CERTIFICATE | {"exchange", "routing_key", "bindings", "unroutable"},
     ),
-    "sqs": BrokerKind("sqs", ("https", "http"), _DEAD_LETTER_QUEUE | {"region"}),
+    "sqs": BrokerKind("sqs", ("https", "http"), _DEAD_LETTER_QUEUE | {"region", "ordered", "unwrap_sns"}),
     "redis-stream": BrokerKind(
         "redis", ("redis", "rediss"), _CONSUME_OPTIONS | _CLIENT_CERTIFICATE | {"group", "reclaim", "start"}
     ),
@@ -180,6 +181,27 @@ class QueueSettings:
         "Where a new consumer group starts: ``beginning``, ``end``, or ``group:NAME`` for the position of another "
         "group. Required if another group has read the stream.",
     )
+    unroutable: str | None = option(
+        None,
+        one_of(("retry", "dead", "discard")),
+        "Action for a message that no queue is bound to receive from ``exchange``: ``retry``, ``dead`` or ``discard``.",
+        default_text="``dead`` if ``send`` set the routing key, otherwise ``retry``",
+    )
+    ordered: bool = option(
+        True, boolean, "Whether each message group of a FIFO queue is sent and consumed as a sequence."
+    )
+    body: str = option(
+        "json", one_of(("json", "bytes")), "The form in which the handler receives a body: ``json`` or ``bytes``."
+    )
+    unwrap_sns: bool = option(
+        False, boolean, "Whether the handler receives the message inside an SNS notification instead of the envelope."
+    )
+    store_headers: str = option(
+        "auto",
+        one_of(("auto", "always", "never")),
+        "When to store a consumed message's headers, properties and routing key for ``ctx.message``: ``always``, "
+        "``never``, or ``auto`` for all but plain messages.",
+    )
 
     @property
     def handler(self) -> str:
@@ -190,6 +212,11 @@ class QueueSettings:
     def is_fifo(self) -> bool:
         """Whether this is an SQS FIFO queue."""
         return self.kind == "sqs" and self.queue.endswith(".fifo")
+
+    @property
+    def keeps_group_order(self) -> bool:
+        """Whether each message group is sent and consumed as a sequence."""
+        return self.ordered and self.is_fifo
 
     @property
     def dead_queue(self) -> str:
@@ -264,6 +291,10 @@ def _parse_queue(name: str, table: Any) -> QueueSettings:
 def _check_combination(settings: QueueSettings) -> None:
     if settings.routing_key and not settings.exchange:
         raise InvalidInput("routing_key requires exchange")
+    if settings.unroutable and not settings.exchange:
+        raise InvalidInput("unroutable requires exchange", hint="a message for a missing queue is always retried")
+    if (settings.unwrap_sns or settings.body != "json") and not settings.consume:
+        raise InvalidInput("body and unwrap_sns require consume", hint="name the handler that runs the messages")
     if settings.key_file and not settings.cert_file:
         raise InvalidInput("key_file requires cert_file")
     if settings.consume and not settings.dead:
@@ -294,6 +325,8 @@ def _check_url(settings: QueueSettings, url: str) -> None:
     if not url and settings.kind == "sqs":
         return
     schemes = KINDS[settings.kind].schemes
+    if "redis" in schemes and (topology := unsupported_redis_topology(url)):
+        raise InvalidInput(f"url is for {topology}, which redrive does not support", hint=SINGLE_REDIS_HINT)
     try:
         parts = urlsplit(url)
         # An @ after the host means that an unescaped password was cut short and would be read as the host.

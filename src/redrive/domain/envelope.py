@@ -19,6 +19,8 @@ Decoder = Callable[[bytes], Any]
 
 CURRENT_VERSION: Final = 1
 """The default envelope version: UTF-8 JSON for jobs, the raw body for webhooks."""
+RAW_BYTES: Final = "application/octet-stream"
+"""The content type of a job payload that the default decoder passes to the handler as bytes."""
 
 
 class Undecodable(Exception):
@@ -83,6 +85,8 @@ class Decoders:
             raise Undecodable(f"envelope version {version} is not known to this worker")
         if payload_hash(content_type, body) != expected_hash:
             raise Undecodable("the stored payload does not match its hash")
+        if content_type == RAW_BYTES and decoder is decode_json:
+            return body
         try:
             return decoder(body)
         except MemoryError:

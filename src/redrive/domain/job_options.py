@@ -1,4 +1,7 @@
-"""The options that are stored with a job only if it uses them: its pool, timeout, retried exceptions and metadata."""
+"""The options that are stored with a job only if it uses them: its pool, timeout, retried exceptions and metadata.
+
+The headers of a consumed broker message are stored here too, so that they take no part in deduplication.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +18,7 @@ from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 MAX_METADATA_BYTES: Final = 4096
 MAX_RETRY_ON: Final = 50
 _MAX_CLASS_NAME: Final = 200
+_MAX_CACHED_CHARS: Final = 16_384
 _MAIN: Final = "__main__."
 
 RetryOn = type[BaseException] | str | Sequence[type[BaseException] | str]
@@ -36,6 +40,8 @@ class JobOptions(NamedTuple):
     retry_on: tuple[str, ...] | None = None
     metadata: str | None = None
     """A JSON object."""
+    message: str | None = None
+    """A consumed message's headers and properties, from :func:`redrive.domain.message.encode_metadata`."""
 
     @property
     def named_pool(self) -> str | None:
@@ -125,13 +131,22 @@ def encode_options(options: JobOptions, priority: int) -> str:
     return json.dumps({**fields, "priority": priority}, ensure_ascii=False, separators=(",", ":"))
 
 
-@lru_cache(maxsize=1024)
 def decode_options(text: str) -> tuple[JobOptions, int]:
     """Return the options and priority that :func:`encode_options` stored. Unknown fields are ignored."""
+    return (_parse_cached if len(text) <= _MAX_CACHED_CHARS else _parse_options)(text)
+
+
+def _parse_options(text: str) -> tuple[JobOptions, int]:
     fields = json.loads(text)
     retry_on = fields.get("retry_on")
     retried = None if retry_on is None else tuple(retry_on)
-    return JobOptions(fields.get("pool"), fields.get("timeout_us"), retried, fields.get("metadata")), fields["priority"]
+    options = JobOptions(
+        fields.get("pool"), fields.get("timeout_us"), retried, fields.get("metadata"), fields.get("message")
+    )
+    return options, fields["priority"]
+
+
+_parse_cached = lru_cache(maxsize=1024)(_parse_options)
 
 
 def options_of(text: str | None) -> JobOptions:

@@ -41,6 +41,7 @@ class QueueMessage:
         origin: Set on imported dead letters only. ``queue`` names the queue to return the message to, and is empty
             if that is unknown. RabbitMQ adds ``routing_key``, and BullMQ adds ``job_id``, ``timestamp`` and
             ``finished_on``.
+        routing_key: The RabbitMQ routing key of a new message, in place of the queue's configured one.
     """
 
     body: bytes = field(repr=False)
@@ -48,6 +49,43 @@ class QueueMessage:
     group: str | None = None
     properties: Mapping[str, Any] = field(default_factory=dict, repr=False)
     origin: Mapping[str, Any] | None = None
+    routing_key: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class MessageMetadata:
+    """The parts of a consumed broker message other than its body. Handlers read it as ``ctx.message``.
+
+    Attributes:
+        headers: AMQP headers, SQS and SNS message attributes, or further Redis stream fields.
+        properties: ``message_id`` and the other AMQP properties, such as ``correlation_id``. An SNS notification
+            has ``topic_arn``, ``subject`` and ``timestamp``.
+        exchange: The RabbitMQ exchange, or None if the message was published directly to the queue.
+        routing_key: The routing key with which the message was published to ``exchange``.
+        group: The SQS message group ID.
+        truncated: Whether ``headers`` is empty because the headers exceeded the payload size limit.
+    """
+
+    headers: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    properties: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    exchange: str | None = None
+    routing_key: str | None = None
+    group: str | None = None
+    truncated: bool = False
+
+
+def encode_metadata(fields: Mapping[str, Any]) -> str:
+    """Encode fields of :class:`MessageMetadata` as JSON, without losing the types of header values."""
+    try:
+        return json.dumps(_tag(fields), separators=(",", ":"))
+    except (ValueError, RecursionError):
+        raise PayloadInvalid("a header is nested too deeply", param="headers") from None
+
+
+def decode_metadata(text: str | None) -> MessageMetadata:
+    """Restore the result of :func:`encode_metadata`. Fields that a later release has added are ignored."""
+    fields = _DECODER.decode(text or "{}")
+    return MessageMetadata(**{name: fields[name] for name in MessageMetadata.__match_args__ if name in fields})
 
 
 def encode(message: QueueMessage) -> bytes:
@@ -63,6 +101,8 @@ def encode(message: QueueMessage) -> bytes:
                 document[name] = _tag(value)
         if message.origin is not None:
             document["origin"] = _tag(message.origin)
+        if message.routing_key is not None:
+            document["routing_key"] = message.routing_key
         return json.dumps(document, ensure_ascii=False, sort_keys=True, separators=(",", ":")).encode()
     except (ValueError, RecursionError):
         raise PayloadInvalid("a header is not valid Unicode or is nested too deeply", param="headers") from None

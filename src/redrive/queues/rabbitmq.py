@@ -81,6 +81,8 @@ class RabbitMqTickets:
             if self._session is None or self._session.failure.done():
                 self._session = _Session()
                 await self._session.open(self._parameters)
+            if self._session.is_blocked:
+                raise ConnectionError("the broker blocks publishers because of a memory or disk alarm")
             return self._session
 
 
@@ -91,6 +93,8 @@ class _Session:
         self.channel: Any = None
         self.failure: asyncio.Future[Exception] = asyncio.Future()
         self.closed = asyncio.Event()
+        self.is_blocked = False
+        """Whether the broker has stopped reading this connection. It would not notice a close, so none is sent."""
         self._connection: Any = None
 
     async def open(self, parameters: Any) -> None:
@@ -100,6 +104,8 @@ class _Session:
 
         def connect(callback: Callable[[Any], None]) -> None:
             self._connection = AsyncioConnection(parameters, callback, on_close, on_close, asyncio.get_running_loop())
+            self._connection.add_on_connection_blocked_callback(lambda *_: setattr(self, "is_blocked", True))
+            self._connection.add_on_connection_unblocked_callback(lambda *_: setattr(self, "is_blocked", False))
 
         await self._call(connect)
         self.channel = await self._call(lambda callback: self._connection.channel(on_open_callback=callback))
@@ -133,7 +139,8 @@ class _Session:
         try:
             await self.wait(response)
         except asyncio.CancelledError:  # later requests would queue behind the unanswered one
-            self.fail(ConnectionError("an earlier request got no response"))
+            if not self.is_blocked:
+                self.fail(ConnectionError("an earlier request got no response"))
             raise
         return response.result()
 

@@ -9,6 +9,7 @@ from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 
 from redrive.domain.ports import TICKET, NotATicket
+from redrive.queues.redis_failover import reconnect_after_failover
 
 
 class RedisTickets:
@@ -22,6 +23,7 @@ class RedisTickets:
         client = Redis.from_url(url, socket_timeout=None, retry=Retry(NoBackoff(), 1), **tls)
         pool = client.connection_pool
         pool.connection_class(**pool.connection_kwargs)  # validates the URL's options without connecting
+        reconnect_after_failover(pool)
         self._client: Any = client
         self._key = queue
 

@@ -20,6 +20,20 @@ _URL_FORMS_HINT: Final = (
     "use database, redis://HOST/0, amqp://USER:PASSWORD@HOST/VHOST or https://sqs.REGION.amazonaws.com/ACCOUNT/QUEUE, "
     "and percent-encode special characters in the password"
 )
+SINGLE_REDIS_HINT: Final = "use the redis:// or rediss:// URL of one primary, or of a name or proxy that follows it"
+
+
+def unsupported_redis_topology(url: str) -> str | None:
+    """Return the name of the multi-node Redis deployment that a URL describes, or None if it describes one server."""
+    scheme, separator, rest = url.lower().partition("://")
+    if not separator:
+        return None
+    for topology in ("Sentinel", "Cluster"):
+        if topology.lower() in scheme:
+            return f"Redis {topology}"
+    hosts = rest.partition("?")[0].rpartition("@")[2]
+    has_several_hosts = scheme.startswith(("redis", "valkey")) and re.search("[,;]", hosts)
+    return "Redis Cluster or Sentinel" if has_several_hosts else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +52,8 @@ class BrokerUrl:
     @classmethod
     def parse(cls, text: str) -> BrokerUrl:
         """Parse a broker URL. Raise :class:`ConfigError`, which never quotes the URL, if it is invalid."""
+        if topology := unsupported_redis_topology(text):
+            raise _invalid_url_error(f"is a URL for {topology}, which redrive does not support", SINGLE_REDIS_HINT)
         try:
             parts = urlsplit(text)
             is_valid = parts.scheme in _KINDS and parts.hostname and parts.port != 0

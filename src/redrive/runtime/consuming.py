@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.consumer import Consumer
-from redrive.bridge.incoming import read_job
+from redrive.bridge.incoming import MessageReader
 from redrive.producer.job_spec import JobSpec, prepare_job
 
 if TYPE_CHECKING:
@@ -57,10 +57,12 @@ class Consumers:
 
     def _create_consumer(self, app: Application, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:
         ledger, max_bytes = app.ledger, app.max_payload_bytes
+        reader = MessageReader(queue, max_bytes)
 
         def prepare_delivery(received: ReceivedMessage) -> NewDelivery:
-            spec = JobSpec(handler.name, *read_job(queue, received, max_bytes))
-            return prepare_job(spec, handler, False, max_bytes, ledger.estimate)
+            job = reader.read(received)
+            spec = JobSpec(handler.name, job.payload, job.key, job.tenant)
+            return job.complete(prepare_job(spec, handler, False, max_bytes, ledger.estimate))
 
         broker = open_broker(queue)
         return Consumer(

@@ -9,6 +9,8 @@ from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
+from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.envelope import RAW_BYTES, Decoders, decode_json
 from redrive.domain.identity import Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.policy import Policy
@@ -42,7 +44,7 @@ class QueueRegistry(HandlerRegistry):
         Args:
             queues: Each queue's options by name, as in the ``[queues]`` table of ``redrive.toml``.
         """
-        from redrive.bridge.sending import admit_job
+        from redrive.bridge.sending import admit_job, envelope_versions
         from redrive.bridge.settings import parse_queues
 
         for name, settings in parse_queues(queues).items():
@@ -50,6 +52,9 @@ class QueueRegistry(HandlerRegistry):
                 del self._handlers[settings.handler]
             register_built_in(self, settings.handler, settings.policy, _publish)
             self._handlers[settings.handler].admit = partial(admit_job, settings)
+            self._handlers[settings.handler].decoders = Decoders(
+                dict.fromkeys(envelope_versions(settings), decode_json)
+            )
             self.queues = MappingProxyType({**self.queues, name: settings})
 
     def send(
@@ -69,17 +74,21 @@ class QueueRegistry(HandlerRegistry):
         connection: Any = None,
         sequence: OrderKey | None = None,
         on_dead: OnDead = "continue",
+        routing_key: str | None = None,
+        properties: Mapping[str, Any] | None = None,
     ) -> Job:
         """Store a message for a worker to publish. This call never contacts the broker.
 
-        Sending is idempotent: the same key and message return the existing delivery. Order requires ``sequence``.
+        Sending is idempotent: the same key and message return the existing delivery. Order requires ``sequence``, or
+        ``group`` on an SQS FIFO queue.
 
         Args:
             queue: Name of a configured queue.
             body: Bytes and strings are sent unchanged; other values are encoded as JSON.
             key: Idempotency key, unique per queue and tenant. Pass ``UNIQUE`` to skip deduplication.
             headers: AMQP headers, SQS message attributes, further stream fields, or a BullMQ job's name and options.
-            group: SQS message group ID. On a FIFO queue, each message has its own group by default.
+            group: SQS message group ID. On a FIFO queue, ``group`` and ``sequence`` default to each other, and a
+                message with neither has its own group.
             tenant: Tenant that owns the message, used for fair scheduling, limits and access control.
             scope: Label for filtering deliveries within the tenant.
             delay: Time until the message is published: seconds, a timedelta or a string such as ``"15m"``.
@@ -92,6 +101,9 @@ class QueueRegistry(HandlerRegistry):
                 time, in the order accepted.
             on_dead: ``continue`` lets the sequence continue if this message becomes a dead letter. ``block`` stops it
                 until the dead letter is replayed or discarded.
+            routing_key: RabbitMQ routing key, in place of the configured one. The queue must have an ``exchange``.
+            properties: RabbitMQ properties: ``content_type``, ``content_encoding``, ``correlation_id``, ``reply_to``,
+                ``message_id``, ``type``, ``app_id``, ``timestamp``, ``priority`` and ``expiration``.
 
         Returns:
             The delivery ID, and whether this call created the delivery.
@@ -106,31 +118,47 @@ class QueueRegistry(HandlerRegistry):
         spec = JobSpec(
             queue, body, key, tenant, scope, "", delay, at, priority, policy, sequence=sequence, on_dead=on_dead
         )
-        request = self._message_request(spec, headers, group, connection)
+        request = self._message_request(spec, connection, headers, group, routing_key, properties)
         return to_jobs(request.items, self._submit(request, connection))[0]
 
     async def send_async(self, queue: str, body: Any, *, connection: Any = None, **arguments: Any) -> Job:
         """Send a message without blocking the event loop. Takes the same arguments as :meth:`send`."""
-        headers, group = arguments.pop("headers", None), arguments.pop("group", None)
-        request = self._message_request(JobSpec(queue, body, **arguments), headers, group, connection)
+        parts = {name: arguments.pop(name, None) for name in ("headers", "group", "routing_key", "properties")}
+        request = self._message_request(JobSpec(queue, body, **arguments), connection, **parts)
         return to_jobs(request.items, await self._submit_async(request, connection))[0]
 
     def _message_request(
-        self, spec: JobSpec, headers: Mapping[str, Any] | None, group: str | None, connection: Any
+        self,
+        spec: JobSpec,
+        connection: Any,
+        headers: Mapping[str, Any] | None,
+        group: str | None,
+        routing_key: str | None,
+        properties: Mapping[str, Any] | None,
     ) -> EnqueueRequest:
         """Build the write for a message. ``spec`` has the queue's name as its handler and the body as its payload."""
-        from redrive.bridge.limits import check_message
-        from redrive.bridge.sending import build_message, with_message
+        from redrive.bridge.limits import check_message, is_sqs_group
+        from redrive.bridge.properties import check_properties
+        from redrive.bridge.sending import build_message, group_of_sequence, with_message
 
         if (settings := self.queues.get(spec.handler)) is None:
             hint = f"add it to Redrive(queues=...); configured queues: {', '.join(sorted(self.queues)) or 'none'}"
             raise UnknownHandler(f"this application has no queue {spec.handler!r}", param="queue", hint=hint)
+        if settings.keeps_group_order and spec.sequence is None and is_sqs_group(group):
+            # Unlike an explicit sequence, a group does not require a tenant inside a tenant's job.
+            spec = replace(spec, sequence=group, tenant="default" if spec.tenant is DEFAULT_TENANT else spec.tenant)
         request = self._job_request([replace(spec, handler=settings.handler, payload=None)], False, connection)
+        (delivery,) = request.items
+        if settings.is_fifo and group is None and delivery.ordering and delivery.ordering.sequence:
+            group = group_of_sequence(delivery.tenant, delivery.ordering.sequence)
 
         def prepare() -> NewDelivery:
             message = build_message(spec.payload, headers, group)
+            if routing_key is not None or properties is not None:
+                all_properties = {**message.properties, **check_properties(settings, properties)}
+                message = replace(message, routing_key=routing_key, properties=all_properties)
             check_message(settings, message)
-            return with_message(request.items[0], message, self.max_payload_bytes)
+            return with_message(delivery, message, self.max_payload_bytes)
 
         return replace(request, items=[self.rejections.count_error(prepare)])
 
@@ -143,5 +171,11 @@ class QueueRegistry(HandlerRegistry):
                 f"{view.id} is a broker message whose headers, encoding or origin a corrected payload would lose",
                 param="payload",
                 hint="send a new message with app.send(), then discard this dead letter",
+            )
+        if view.event_type is None and view.content_type == RAW_BYTES:
+            raise InvalidInput(
+                f"the handler of {view.id} receives bytes, which a corrected JSON payload cannot represent",
+                param="payload",
+                hint="publish a corrected message to the broker, then discard this dead letter",
             )
         return super().correction(view, payload, policy)

@@ -11,6 +11,7 @@ from typing import Any, Final, Protocol
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.identity import attempt_id, to_text
 from redrive.domain.job_options import metadata_of, options_of
+from redrive.domain.message import MessageMetadata, decode_metadata
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.pools import DEFAULT_POOL
 from redrive.domain.ports import LeaseGuard
@@ -127,6 +128,11 @@ class Context:
     def metadata(self) -> dict[str, Any]:
         """A copy of the metadata that the job was enqueued with. Empty if it has none."""
         return metadata_of(self._lease.options)
+
+    @property
+    def message(self) -> MessageMetadata:
+        """A copy of a consumed broker message's headers, properties and routing key. Empty if none were stored."""
+        return decode_metadata(options_of(self._lease.options).message)
 
     @property
     def generation(self) -> int:

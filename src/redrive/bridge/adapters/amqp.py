@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import re
+import time
 from collections import deque
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -16,10 +18,10 @@ from pika.adapters.asyncio_connection import AsyncioConnection
 from pika.exceptions import AMQPError, ChannelClosedByBroker, StreamLostError
 
 from redrive.bridge.adapters.failures import INVALID, BrokerErrorFactory
-from redrive.bridge.broker import BrokerError, QueueMissing
+from redrive.bridge.broker import BrokerError, QueueMissing, Unroutable
 from redrive.bridge.message import ID_HEADER
 from redrive.bridge.settings import QueueSettings
-from redrive.domain.outcome import DELIVERED, Category, Outcome
+from redrive.domain.outcome import DELIVERED, Category, Outcome, OutcomeKind
 from redrive.errors import ConfigError
 
 _ACCESS_REFUSED: Final = 403
@@ -28,6 +30,8 @@ _CLOSE_TIMEOUT_S: Final = 2.0
 _REFILL_S: Final = 0.25
 """Seconds without a delivery after which a batch of redelivered messages is considered complete."""
 _SIZE_LIMIT: Final = re.compile(r"larger than (?:configured )?max size (\d+)")
+UNROUTABLE: Final = Outcome(OutcomeKind.RETRYABLE, Category.REJECTED, error=Unroutable.__name__)
+"""The outcome of a message that an exchange returned, before the queue's ``unroutable`` option is applied."""
 
 
 def _resolve(future: asyncio.Future[Any], value: Any) -> None:
@@ -49,7 +53,9 @@ def _connection_parameters(settings: QueueSettings) -> pika.URLParameters:
         raise ConfigError(f"queues.{settings.name}: url has an invalid user or query option", param="queues") from None
     parameters.virtual_host = parameters.virtual_host or "/"  # Celery writes the default as amqp://HOST//
     parameters.connection_attempts = 1
-    parameters.socket_timeout = parameters.stack_timeout = parameters.blocked_connection_timeout = settings.timeout
+    parameters.socket_timeout = parameters.stack_timeout = settings.timeout
+    # The broker does not read a blocked connection, so it would not notice a close until the alarm ends.
+    parameters.blocked_connection_timeout = None
     # pika disconnects on a larger message, which would then block the queue.
     parameters.max_inbound_message_body_size = parameters.MAX_INBOUND_MESSAGE_BODY_SIZE_LIMIT
     if parameters.ssl_options is not None:
@@ -67,6 +73,18 @@ class AmqpConnection:
         self._raw: Any = None
         self._opened: asyncio.Future[BaseException | None]
         self._closed: asyncio.Future[None]
+        self._unblocked_at: float | None = -math.inf
+        """The monotonic time at which the broker last unblocked this connection, or None while it is blocked."""
+
+    def is_blocked(self, within_s: float = 0.0) -> bool:
+        """Return whether a memory or disk alarm blocks this connection, or did so in the last ``within_s`` seconds."""
+        if self._raw is None or not self._raw.is_open:
+            return False
+        return self._unblocked_at is None or time.monotonic() < self._unblocked_at + within_s
+
+    def blocked_error(self) -> BrokerError:
+        """Build the error for a request on a blocked connection."""
+        return self.failures.blocked("RabbitMQ has a memory or disk alarm")
 
     async def channel(self, subject: str) -> AmqpChannel:
         """Open a channel. ``subject`` names its queue or exchange in errors."""
@@ -108,6 +126,9 @@ class AmqpConnection:
             _resolve(closed, None)
 
         self._raw = AsyncioConnection(parameters, lambda _: _resolve(opened, None), on_close, on_close, loop)
+        self._unblocked_at = -math.inf
+        self._raw.add_on_connection_blocked_callback(lambda *_: setattr(self, "_unblocked_at", None))
+        self._raw.add_on_connection_unblocked_callback(lambda *_: setattr(self, "_unblocked_at", time.monotonic()))
 
     async def close(self) -> None:
         """Close the connection, waiting briefly for the broker to process the last acknowledgements."""
@@ -126,6 +147,7 @@ class _Unconfirmed:
     future: asyncio.Future[Outcome]
     id: object
     body: bytes
+    exchange: str
     returned: bool = False
 
 
@@ -135,6 +157,7 @@ class AmqpChannel:
     def __init__(self, connection: AmqpConnection, raw: Any, subject: str) -> None:
         """Start opening a channel on the pika connection ``raw``. ``subject`` names its queue or exchange in errors."""
         self._settings, self._failures, self._subject = connection.settings, connection.failures, subject
+        self._connection = connection
         self._loop = asyncio.get_running_loop()
         self._reply: asyncio.Future[Any] = self._loop.create_future()
         """Resolved by the broker's response to the current request."""
@@ -166,6 +189,9 @@ class AmqpChannel:
         """Wait for the response to the current request."""
         try:
             await self.wait([self._reply])
+            if not self._reply.done():
+                self._fail(self._connection.blocked_error())
+                self.raw.close()
         except asyncio.CancelledError:
             with contextlib.suppress(AMQPError):
                 self.raw.close()  # a late response would be mistaken for that of the next request
@@ -175,13 +201,29 @@ class AmqpChannel:
         return self._reply.result()
 
     async def wait(self, futures: list[asyncio.Future[Any]]) -> None:
-        """Wait for this channel's futures. After the timeout, resolve them as failed and abandon the connection."""
-        timer = self._loop.call_later(self._settings.timeout, self._on_timeout)
+        """Wait for this channel's futures. After the timeout, resolve them as failed and abandon the connection.
+
+        If the broker has blocked the connection, keep it and leave the futures pending instead.
+        """
+        timeout_s, woken = self._settings.timeout, self._loop.create_future()
+        pending = deque(futures)
+
+        def await_next(_: object = None) -> None:
+            while pending and pending[0].done():
+                pending.popleft()
+            if pending:
+                pending[0].add_done_callback(await_next)
+            else:
+                _resolve(woken, None)
+
+        timer = self._loop.call_later(timeout_s, _resolve, woken, None)
         try:
-            for future in futures:
-                await future
+            await_next()
+            await woken
         finally:
             timer.cancel()
+        if not all(future.done() for future in pending) and not self._connection.is_blocked(within_s=timeout_s):
+            self._on_timeout()
 
     async def consume(self, queue: str, limit: int, wait_s: float) -> list[tuple[Any, ...]]:
         """Return up to ``limit`` deliveries, each as (channel, method, properties, body)."""
@@ -221,7 +263,8 @@ class AmqpChannel:
             future.set_result(INVALID)
         else:
             self._publish_count += 1
-            self._unconfirmed[self._publish_count] = _Unconfirmed(future, properties["headers"].get(ID_HEADER), body)
+            delivery_id = properties["headers"].get(ID_HEADER)
+            self._unconfirmed[self._publish_count] = _Unconfirmed(future, delivery_id, body, exchange)
         return future
 
     def on_confirm(self, frame: Any) -> None:
@@ -231,7 +274,9 @@ class AmqpChannel:
             if (message := self._unconfirmed.pop(tag, None)) is None:
                 continue
             outcome = DELIVERED
-            if message.returned:
+            if message.returned and message.exchange and message.exchange == self._settings.exchange:
+                outcome = UNROUTABLE
+            elif message.returned:
                 outcome = self._failures.outcome(self._queue_missing_error())
             elif isinstance(frame.method, pika.spec.Basic.Nack):
                 outcome = self._failures.outcome(self._failures.error(Category.REJECTED, "nack"))

@@ -6,12 +6,15 @@ import logging
 import time
 from typing import Final
 
-from redrive.bridge.broker import BrokerError
-from redrive.domain.outcome import Category, Outcome, OutcomeKind
+from redrive.bridge.broker import BrokerBlocked, BrokerError
+from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
+from redrive.domain.units import SECOND
 
 _log = logging.getLogger("redrive.bridge")
 LOG_INTERVAL_S: Final = 30.0
 INVALID: Final = Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
+BLOCKED_RETRY_US: Final = 5 * SECOND
+"""Interval between publish attempts while a broker accepts no messages."""
 _EXPLANATIONS: Final = {
     Category.CONNECT: ("cannot connect to the broker", "check url, and that the broker is running"),
     Category.TLS: ("the TLS handshake failed", "check the host name and port; set ca_file for a private authority"),
@@ -24,6 +27,18 @@ _EXPLANATIONS: Final = {
 }
 _AMBIGUOUS: Final = frozenset({Category.HTTP_5XX, Category.TIMEOUT_SENT, Category.CONNECTION_LOST})
 _UNSENT: Final = {Category.TIMEOUT_SENT: Category.TIMEOUT_UNSENT, Category.CONNECTION_LOST: Category.CONNECT}
+
+
+def blocked_outcome(kind: OutcomeKind) -> Outcome:
+    """Return an outcome that uses no attempt. If it is retryable, all workers also stop publishing to the queue."""
+    return Outcome(
+        kind,
+        Category.THROTTLED,
+        retry_after_us=BLOCKED_RETRY_US,
+        flags=Flag.TOLD_TO_WAIT | Flag.SNOOZED,
+        block_destination=True,
+        error=BrokerBlocked.__name__,
+    )
 
 
 class BrokerErrorFactory:
@@ -40,6 +55,14 @@ class BrokerErrorFactory:
         problem, hint = _EXPLANATIONS[category]
         return BrokerError(f"queue {self._name}: {problem} ({code})", category, hint=hint)
 
+    def blocked(self, cause: str) -> BrokerBlocked:
+        """Build the error for a broker that is short of memory or disk space."""
+        return BrokerBlocked(self._name, cause)
+
+    def unsupported(self, problem: str, hint: str) -> BrokerError:
+        """Build the error for a server that redrive cannot use."""
+        return BrokerError(f"queue {self._name}: {problem}", Category.POLICY, hint=hint)
+
     def log(self, error: BrokerError) -> None:
         """Log an error, unless it was logged within the last :data:`LOG_INTERVAL_S` seconds."""
         now = time.monotonic()
@@ -50,6 +73,8 @@ class BrokerErrorFactory:
     def outcome(self, error: BrokerError, *, written: bool = False) -> Outcome:
         """Log a failed publish and return its outcome. ``written`` means that the message may have left the client."""
         self.log(error)
+        if isinstance(error, BrokerBlocked):
+            return blocked_outcome(OutcomeKind.RETRYABLE)
         if written and error.category in _AMBIGUOUS:
             return Outcome(OutcomeKind.UNKNOWN, error.category)
         return Outcome(OutcomeKind.RETRYABLE, _UNSENT.get(error.category, error.category), error=type(error).__name__)

@@ -7,13 +7,15 @@ import contextlib
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from pika.data import LongLong
 from pika.exceptions import AMQPError
 
-from redrive.bridge.adapters.amqp import AmqpChannel, AmqpConnection
+from redrive.bridge.adapters.amqp import UNROUTABLE, AmqpChannel, AmqpConnection
+from redrive.bridge.adapters.failures import blocked_outcome
 from redrive.bridge.broker import (
     BATCH_BYTES,
     BrokerError,
@@ -22,11 +24,12 @@ from redrive.bridge.broker import (
     QueueDepth,
     QueueMissing,
     ReceivedMessage,
+    Unroutable,
 )
 from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.origin import RETURN_EXCHANGE, Topology, locate_origin
-from redrive.domain.outcome import DELIVERED, Outcome
+from redrive.domain.outcome import DELIVERED, NO_OP, Outcome, OutcomeKind
 from redrive.process.dry_run import current_dry_run
 
 _PROPERTIES: Final = (
@@ -42,6 +45,8 @@ _UNSENT_HEADERS: Final = frozenset(
 _PERSISTENT: Final = 2
 _MAX_PREFETCH: Final = 2000
 _REJECT_RETRY_S: Final = 5.0
+_LATE_CONFIRM_S: Final = 60.0
+"""Seconds for which a confirm that arrived after an alarm awaits its message's retry, which another worker may run."""
 
 
 class RabbitMqAdapter:
@@ -50,6 +55,10 @@ class RabbitMqAdapter:
     def __init__(self, settings: QueueSettings) -> None:
         self._settings = settings
         self._connection = AmqpConnection(settings)
+        self._publisher = AmqpConnection(settings)
+        """A separate connection, because an alarm blocks one that publishes, and consuming must continue."""
+        self._stalled: dict[object, asyncio.Future[Outcome]] = {}
+        """The confirms of messages that were written to a connection as it became blocked, by delivery ID."""
         self._return_exchange = RETURN_EXCHANGE + settings.queue
         """The exchange through which replayed dead letters reach only this queue."""
         self._channels: dict[tuple[str, bool], AmqpChannel] = {}
@@ -71,9 +80,23 @@ class RabbitMqAdapter:
                     properties = _publish_properties(message, {ID_HEADER: delivery_id})
                     if message.origin is None:
                         properties = {"message_id": delivery_id, **properties}
+                        if "expiration" in message.properties:
+                            properties["expiration"] = message.properties["expiration"]
                     messages[index] = (routes[index][1], message.body, properties)
             outcomes.update(zip(messages, await self._send(exchange, list(messages.values())), strict=True))
-        return [outcomes[index] for index in range(len(batch))]
+        return [
+            self._unroutable_outcome(item.message) if outcomes[index] is UNROUTABLE else outcomes[index]
+            for index, item in enumerate(batch)
+        ]
+
+    def _unroutable_outcome(self, message: QueueMessage) -> Outcome:
+        """Apply the ``unroutable`` option. By default, only the queue's own route is expected to appear later."""
+        settings = self._settings
+        action = settings.unroutable or ("retry" if message.routing_key is None else "dead")
+        if action == "discard":
+            return NO_OP
+        self._publisher.failures.log(Unroutable(settings.name, settings.exchange))
+        return UNROUTABLE if action == "retry" else replace(UNROUTABLE, kind=OutcomeKind.PERMANENT)
 
     def _route(self, message: QueueMessage) -> tuple[str, str]:
         """Choose the exchange and routing key for a message.
@@ -83,32 +106,58 @@ class RabbitMqAdapter:
         """
         settings = self._settings
         if message.origin is None:
-            return (settings.exchange, settings.routing_key) if settings.exchange else ("", settings.queue)
+            routing_key = settings.routing_key if message.routing_key is None else message.routing_key
+            return (settings.exchange, routing_key) if settings.exchange else ("", settings.queue)
         key = message.origin.get("routing_key", settings.queue)
         return "" if key == settings.queue else self._return_exchange, key
 
     async def _send(self, exchange: str, messages: Sequence[tuple[str, bytes, dict[str, Any]]]) -> list[Outcome]:
         """Publish ``(routing key, body, properties)`` messages, and return their outcomes once the broker confirms."""
         subject = f"exchange {exchange} or its binding" if exchange else messages[0][0]
+        publisher = self._publisher
         try:
+            if publisher.is_blocked():
+                raise publisher.blocked_error()
             # The exchange for replayed dead letters is auto-deleted, so declare and bind it before each use.
             if exchange == self._return_exchange:
-                async with self._connection.temporary(f"{self._settings.queue} via {exchange}") as channel:
+                async with publisher.temporary(f"{self._settings.queue} via {exchange}") as channel:
                     await channel.call("exchange_declare", exchange, "fanout", durable=True, auto_delete=True)
                     await channel.call("queue_bind", self._settings.queue, exchange)
             channel = await self._get_channel(subject, publishing=True)
         except BrokerError as error:
-            return [self._connection.failures.outcome(error)] * len(messages)
-        confirms = [channel.publish(exchange, *message) for message in messages]
+            return [publisher.failures.outcome(error)] * len(messages)
+        confirms = [
+            (self._stalled and self._late_confirm(properties)) or channel.publish(exchange, key, body, properties)
+            for key, body, properties in messages
+        ]
         await channel.wait(confirms)
-        return [confirm.result() for confirm in confirms]
+        outcomes = []
+        for (_, _, properties), confirm in zip(messages, confirms, strict=True):
+            outcomes.append(confirm.result() if confirm.done() else self._stall(properties, confirm))
+        return outcomes
+
+    def _stall(self, properties: Mapping[str, Any], confirm: asyncio.Future[Outcome]) -> Outcome:
+        """Give up waiting for a message that the broker will read when its alarm ends, and remember its confirm."""
+        self._publisher.failures.log(self._publisher.blocked_error())
+        headers = properties["headers"]
+        if ID_HEADER in headers and "x-first-death-queue" not in headers:  # a poison message's ID may not be unique
+            delivery_id = headers[ID_HEADER]
+            self._stalled[delivery_id] = confirm
+            forget = partial(self._stalled.pop, delivery_id, None)
+            confirm.add_done_callback(lambda _: confirm.get_loop().call_later(_LATE_CONFIRM_S, forget))
+        return blocked_outcome(OutcomeKind.UNKNOWN)
+
+    def _late_confirm(self, properties: Mapping[str, Any]) -> asyncio.Future[Outcome] | None:
+        """Return the confirm of an earlier attempt that the broker accepted after an alarm, to avoid a duplicate."""
+        confirm = self._stalled.pop(properties["headers"].get(ID_HEADER), None)
+        return confirm if confirm is not None and confirm.done() and confirm.result() == DELIVERED else None
 
     async def _get_channel(self, subject: str, *, publishing: bool = False) -> AmqpChannel:
         """Return a cached channel, or open one. ``subject`` is its queue or exchange, as named in error messages."""
         async with self._channel_lock:
             channel = self._channels.get((subject, publishing))
             if channel is None or not channel.raw.is_open:
-                channel = await self._connection.channel(subject)
+                channel = await (self._publisher if publishing else self._connection).channel(subject)
                 if publishing:
                     await channel.call("confirm_delivery", channel.on_confirm)
                 self._channels[subject, publishing] = channel
@@ -153,7 +202,8 @@ class RabbitMqAdapter:
             if isinstance(amqp_properties.message_id, bytes)
             else amqp_properties.message_id
         )
-        return ReceivedMessage(message, message_id, method.redelivered, (channel, method.delivery_tag))
+        route = (method.exchange, method.routing_key) if method.exchange else None
+        return ReceivedMessage(message, message_id, method.redelivered, (channel, method.delivery_tag), route=route)
 
     async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         """Send one cumulative ack per channel, unless it would cover a message outside the batch."""
@@ -248,7 +298,7 @@ class RabbitMqAdapter:
         return [f"{kind} {name}"]
 
     async def close(self) -> None:
-        await self._connection.close()
+        await asyncio.gather(self._connection.close(), self._publisher.close())
 
 
 def _publish_properties(message: QueueMessage, extra_headers: Mapping[str, str]) -> dict[str, Any]:

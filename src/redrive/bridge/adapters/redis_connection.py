@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from redis import exceptions
@@ -18,6 +18,12 @@ from redrive.bridge.broker import BrokerError, Hazard
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import Category
 from redrive.errors import ConfigError
+from redrive.queues.redis_failover import is_replica_error, reconnect_after_failover
+from redrive.queues.url import SINGLE_REDIS_HINT
+
+_CLUSTER_ERRORS: Final = (exceptions.AskError, exceptions.ClusterDownError, exceptions.ClusterCrossSlotError)
+_CLUSTER_TEXT: Final = re.compile(r"^(?:MOVED|ASK|CLUSTERDOWN|CROSSSLOT) |in cluster mode|in a cluster node")
+_SENTINEL_TEXT: Final = re.compile("unknown command .(?:xadd|xlen|xautoclaim|exists|hget|select).", re.IGNORECASE)
 
 
 def create_client(settings: QueueSettings, **options: Any) -> Any:
@@ -35,6 +41,7 @@ def create_client(settings: QueueSettings, **options: Any) -> Any:
         client.connection_pool.make_connection()  # validates the options without connecting
     except (TypeError, ValueError, exceptions.RedisError):
         raise ConfigError(f"queues.{settings.name}: url has an invalid query option", param="queues") from None
+    reconnect_after_failover(client.connection_pool)
     return client
 
 
@@ -56,7 +63,16 @@ def translate(failures: BrokerErrorFactory, error: Exception) -> BrokerError:
     code = type(error).__name__
     if isinstance(error, exceptions.AuthenticationError | exceptions.NoPermissionError):
         return failures.error(Category.CREDENTIAL_REFUSED, code)
+    if isinstance(error, _CLUSTER_ERRORS) or _CLUSTER_TEXT.search(str(error)):
+        return failures.unsupported("url names a Redis Cluster node, which redrive does not support", SINGLE_REDIS_HINT)
     if isinstance(error, exceptions.ResponseError):
+        if command := _SENTINEL_TEXT.search(str(error)):
+            problem = f"the server reports an {command[0]}; url may name a Sentinel, which redrive does not support"
+            return failures.unsupported(problem, SINGLE_REDIS_HINT)
+        if "used memory > 'maxmemory'" in str(error):
+            return failures.blocked("Redis has reached maxmemory")
+        if is_replica_error(error):
+            return failures.error(Category.CONNECT, "the server is a read-only replica")
         code_match = re.search("WRONGTYPE|NOGROUP|MISCONF|NOREPLICAS", str(error))
         return failures.error(Category.REJECTED, code_match[0] if code_match else code)
     if isinstance(error, exceptions.TimeoutError):

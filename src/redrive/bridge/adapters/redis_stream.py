@@ -2,22 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
+import logging
 import secrets
+import time
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from redis.exceptions import RedisError, ResponseError
 
 from redrive.bridge.adapters.failures import BrokerErrorFactory
 from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate, translate_errors
+from redrive.bridge.adapters.redis_scripts import COUNT_TRIMMED, DELETE_CONSUMERS
 from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage, StartUndecided
 from redrive.bridge.limits import STREAM_BODY
 from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, Outcome
 from redrive.process.dry_run import current_dry_run
+
+_PRUNE_INTERVAL_S: Final = 60.0
+"""Seconds between deletions of the consumers that crashed workers left in the group."""
+_LEAVE_TIMEOUT_S: Final = 1.0
+_TRIM_ADVICE: Final = "raise MAXLEN, or trim with MINID only up to the oldest entry that a group still needs"
+_log = logging.getLogger("redrive.bridge")
 
 
 class RedisStreamAdapter:
@@ -32,6 +42,8 @@ class RedisStreamAdapter:
         """For each stream, the cursor of the scan for entries that a consumer left unacknowledged."""
         self._last_read: dict[str, bytes] = {}
         """For each stream, the ID of the newest entry read. A lost consumer group is recreated at this position."""
+        self._prune_at: dict[str, float] = {}
+        """For each stream whose group this consumer has joined, the monotonic time at which to delete idle ones."""
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         entries = [{**item.message.headers, STREAM_BODY: item.message.body, ID_HEADER: item.id} for item in batch]
@@ -69,15 +81,41 @@ class RedisStreamAdapter:
     async def _read_entries(self, stream: str, limit: int, wait_s: float) -> list[ReceivedMessage]:
         """Take over entries that a consumer left unacknowledged, or else read new ones."""
         settings, start = self._settings, self._reclaim_from.get(stream, b"0-0")
-        self._reclaim_from[stream], abandoned_entries, *_ = await self._client.xautoclaim(
+        self._reclaim_from[stream], abandoned_entries, *deleted = await self._client.xautoclaim(
             stream, settings.group, self._consumer, int(settings.reclaim * 1000), start, limit
         )
+        if deleted and deleted[0]:  # reported from Redis 7
+            _log.error(
+                "queue %s: %d entries were deleted from stream %s before a worker acknowledged them, and may be lost;"
+                " %s",
+                *(settings.name, len(deleted[0]), stream, _TRIM_ADVICE),
+            )
+        if time.monotonic() >= self._prune_at.get(stream, 0.0):
+            self._prune_at[stream] = time.monotonic() + _PRUNE_INTERVAL_S
+            await self._delete_consumers(stream, "")
         if batch := [_to_received(stream, entry_id, fields, True) for entry_id, fields in abandoned_entries if fields]:
             return batch
         block_ms = int(min(wait_s, settings.timeout / 2) * 1000) or None  # 0 would block forever
+        if trimmed := await self._count_trimmed(stream, reset=True):
+            _log.error("queue %s: %s; %s", settings.name, _describe_trimmed(stream, trimmed), _TRIM_ADVICE)
         reply = await self._client.xreadgroup(settings.group, self._consumer, {stream: ">"}, limit, block_ms)
         self._last_read.update((stream, entries[-1][0]) for _, entries in reply if entries)
         return [_to_received(stream, entry_id, fields, False) for _, entries in reply for entry_id, fields in entries]
+
+    async def _count_trimmed(self, stream: str, *, reset: bool) -> int:
+        """Count the entries that were deleted before the group read them. ``reset`` restarts the count."""
+        return int(await self._run_script(COUNT_TRIMMED, stream, int(reset)) or 0)
+
+    async def _delete_consumers(self, stream: str, name: str) -> None:
+        """Delete the consumer ``name`` and redrive's idle consumers, except those with unacknowledged entries."""
+        await self._run_script(DELETE_CONSUMERS, stream, name, int(self._settings.reclaim * 1000))
+
+    async def _run_script(self, script: str, stream: str, *arguments: object) -> Any:
+        """Run a script on redrive's group. Return None if it is refused, because consuming works without scripts."""
+        try:
+            return await self._client.eval(script, 1, stream, self._settings.group, *arguments)
+        except ResponseError:
+            return None
 
     async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         """Acknowledge messages, logging any failure. Each message's ``receipt`` is its (stream, entry fields)."""
@@ -120,7 +158,11 @@ class RedisStreamAdapter:
         return []
 
     async def hazards(self) -> list[Hazard]:
-        return await persistence_hazards(self._client, self._failures)
+        hazards, stream = await persistence_hazards(self._client, self._failures), self._settings.queue
+        with translate_errors(self._failures):
+            if self._settings.consume and (trimmed := await self._count_trimmed(stream, reset=False)):
+                hazards.append(Hazard(_describe_trimmed(stream, trimmed), _TRIM_ADVICE))
+        return hazards
 
     async def setup(self) -> list[str]:
         settings = self._settings
@@ -144,6 +186,8 @@ class RedisStreamAdapter:
             if "BUSYGROUP" not in str(error):
                 raise
             return False
+        if stream not in self._last_read:  # entries that were trimmed before a new group's start are not lost to it
+            await self._count_trimmed(stream, reset=True)
         return True
 
     async def _list_groups(self, stream: str) -> dict[str, Any]:
@@ -179,9 +223,17 @@ class RedisStreamAdapter:
         return bytes(groups[source_group]["last-delivered-id"])
 
     async def close(self) -> None:
-        # The consumer stays in its group: deleting it would discard entries from a read that is still in flight.
+        joined_streams, self._prune_at = self._prune_at, {}
+        with contextlib.suppress(RedisError, OSError):
+            async with asyncio.timeout(_LEAVE_TIMEOUT_S):
+                for stream in joined_streams:
+                    await self._delete_consumers(stream, self._consumer)
         with contextlib.suppress(RedisError, OSError):
             await self._client.aclose()
+
+
+def _describe_trimmed(stream: str, count: int) -> str:
+    return f"{count:,} entries were trimmed or deleted from stream {stream} before redrive read them"
 
 
 def _to_received(stream: str, entry_id: bytes, fields: dict[bytes, bytes], redelivered: bool) -> ReceivedMessage:

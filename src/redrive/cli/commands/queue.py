@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from redrive.bridge.adapters import open_broker
-from redrive.bridge.definitions import definitions, iam_policy
+from redrive.bridge.definitions import available_url, definitions, iam_policy
 from redrive.bridge.settings import QueueSettings
 from redrive.cli.command import command
 from redrive.cli.session import CliSession
@@ -26,9 +26,15 @@ Definitions = Annotated[
     ),
 ]
 Iam = Annotated[bool, typer.Option("--iam", help="Print the IAM policy for an SQS queue, and create nothing")]
+Vhost = Annotated[
+    str | None,
+    typer.Option("--vhost", help="RabbitMQ virtual host for --definitions (default: from url, or /)", metavar="NAME"),
+]
 
 
-def setup(session: CliSession, name: Name, show_definitions: Definitions = False, iam: Iam = False) -> int | None:
+def setup(
+    session: CliSession, name: Name, show_definitions: Definitions = False, iam: Iam = False, vhost: Vhost = None
+) -> int | None:
     """Create a queue and its dead-letter queue on the broker.
 
     Idempotent: only the missing parts are created.
@@ -38,8 +44,13 @@ def setup(session: CliSession, name: Name, show_definitions: Definitions = False
     if show_definitions and iam:
         raise InvalidInput("--definitions and --iam cannot be used together", param="iam")
     queue, output = _find_queue(session, name), session.out
+    if vhost is not None and not (show_definitions and queue.kind == "rabbitmq"):
+        raise InvalidInput("--vhost requires --definitions and a RabbitMQ queue", param="vhost")
     if show_definitions or iam:
-        document = iam_policy(queue) if iam else definitions(queue)
+        document = iam_policy(queue) if iam else definitions(queue, vhost=vhost)
+        if (iam or (queue.kind == "rabbitmq" and vhost is None)) and available_url(queue) is None:
+            assumption = "the policy covers any account" if iam else "the virtual host is /; change it with --vhost"
+            output.warn(f"the url of queue {name} is not available here, so {assumption}")
         if not output.is_table:
             output.document(document)
         elif "commands" not in document:

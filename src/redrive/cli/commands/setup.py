@@ -221,7 +221,8 @@ def check(session: CliSession) -> int | None:
     if app.queues:
         from redrive.bridge import health
 
-        findings += health.check(app.queues.values(), app.job_handlers if session.settings.app else None)
+        handlers = app.job_handlers if session.settings.app else None
+        findings += health.check(app.queues.values(), handlers, ledger=app.ledger if has_schema else None)
     is_healthy = all(check_result.state != "failed" for check_result in findings)
     if not session.out.is_table:
         session.out.document({"ok": is_healthy, "checks": [check_result._asdict() for check_result in findings]})

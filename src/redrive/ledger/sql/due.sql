@@ -50,6 +50,20 @@ SELECT count(*) FROM (
   WHERE disposition = 0 AND hold = 0 AND route = ?1 LIMIT ?2
 )
 
+-- name: route_blocked (postgres)
+-- Deliveries of one route that await their turn in a lock or sequence, up to a cap. $1 route $2 cap
+SELECT count(*) FROM (
+  SELECT 1 FROM {schema}.delivery_state
+  WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND hold + 0 = 3 AND route = $1::bigint
+  ORDER BY route, share, flow LIMIT $2::bigint
+) AS blocked
+
+-- name: route_blocked (sqlite)
+SELECT count(*) FROM (
+  SELECT 1 FROM delivery_state INDEXED BY delivery_state_aside
+  WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND hold + 0 = 3 AND route = ?1 LIMIT ?2
+)
+
 -- name: route_due (postgres)
 -- Due deliveries of one route and priority, up to a cap, and when the oldest became due.
 -- $1 route $2 priority $3 now $4 cap
