@@ -93,7 +93,7 @@ def test_handler_sees_the_route_headers_properties_and_raw_body(request: pytest.
 
 
 @pytest.mark.parametrize("kind", FIXTURES)
-@pytest.mark.full_except("redis-stream")
+@pytest.mark.full
 def test_duplicate_with_other_headers_is_deduplicated_and_headers_stay_private(
     request: pytest.FixtureRequest, app: Redrive, kind: str
 ) -> None:
@@ -110,7 +110,7 @@ def test_duplicate_with_other_headers_is_deduplicated_and_headers_stay_private(
 
 
 @pytest.mark.parametrize(("mode", "stored"), [("auto", [2]), ("always", [1, 2]), ("never", [])])
-@pytest.mark.full_except("auto-stored0")
+@pytest.mark.full
 def test_store_headers_selects_the_messages_whose_headers_are_stored(
     request: pytest.FixtureRequest, app: Redrive, mode: str, stored: list[int]
 ) -> None:
@@ -123,6 +123,7 @@ def test_store_headers_selects_the_messages_whose_headers_are_stored(
         assert ledger.execute("SELECT count(*) FROM job_options").fetchone() == (len(stored),)
 
 
+@pytest.mark.full
 def test_oversized_headers_are_omitted_and_reported(request: pytest.FixtureRequest, app: Redrive) -> None:
     source = Source("redis-stream", request)
     app.add_queues(source.create())
@@ -132,6 +133,7 @@ def test_oversized_headers_are_omitted_and_reported(request: pytest.FixtureReque
     assert (payload, message.headers, message.truncated, "max_payload" in log.getvalue()) == (1, {}, True, True)
 
 
+@pytest.mark.full
 def test_raw_body_goes_to_the_handlers_decoder_and_cannot_be_corrected(
     request: pytest.FixtureRequest, app: Redrive
 ) -> None:
@@ -151,6 +153,7 @@ def test_raw_body_goes_to_the_handlers_decoder_and_cannot_be_corrected(
         app.dead_letters.correct(delivery_id, {}, reason="test")
 
 
+@pytest.mark.full
 @both_ledgers
 def test_order_published_twice_through_sns_runs_once_with_its_envelope(
     request: pytest.FixtureRequest, app: Redrive

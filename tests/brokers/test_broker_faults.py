@@ -22,7 +22,7 @@ from tests.services.brokers import RabbitServer, RedisServer
 from tests.services.needs import required
 from tests.services.process import free_port
 
-from redrive import ConfigError, Redrive, RedriveError
+from redrive import ConfigError, Policy, Redrive, RedriveError
 from redrive.bridge.broker import BrokerError
 from redrive.bridge.message import QueueMessage
 from redrive.queues.broker import TicketBroker
@@ -93,7 +93,7 @@ def redis_failover() -> Iterator[tuple[str, Any]]:
         yield url, fail_over
 
 
-@pytest.mark.parametrize("kind", ["redis-stream", "bullmq"])
+@pytest.mark.parametrize("kind", ["redis-stream", pytest.param("bullmq", marks=pytest.mark.full)])
 def test_publishing_follows_a_redis_failover(request: pytest.FixtureRequest, kind: str) -> None:
     with redis_failover() as (url, fail_over), connect(new_queue(request, kind, url=url)) as client:
         assert client.send(MESSAGE) == OK
@@ -103,6 +103,7 @@ def test_publishing_follows_a_redis_failover(request: pytest.FixtureRequest, kin
         assert primary.dbsize() > 0
 
 
+@pytest.mark.full
 def test_consuming_and_tickets_follow_a_redis_failover(request: pytest.FixtureRequest) -> None:
     with redis_failover() as (url, fail_over), asyncio.Runner() as runner:
         table, tickets = new_queue(request, "redis-stream", url=url), TicketBroker(url, "testing")
@@ -154,19 +155,26 @@ def test_rabbitmq_memory_alarm_uses_no_attempts_and_leaks_no_connection(
         server.control("set_vm_memory_high_watermark", "0.0000001")
         until(lambda: "memory" in server.control("eval", "rabbit_alarm:get_alarms()."))
         jobs = [app.send("orders", number, key=number) for number in range(5)]
+        held = app.send("orders", "held", key="held", policy=Policy(on_unknown="hold"))
         tickets = TicketBroker(server.url, "testing")
+
+        def sends_ticket() -> bool:
+            with contextlib.suppress(RedriveError):
+                runner.run(tickets.send(1))
+                return True
+            return False
+
         with running_worker(app):
-            for _ in range(4):
-                with contextlib.suppress(RedriveError):
-                    runner.run(tickets.send(1))
+            assert [sends_ticket() for _ in range(4)] == [True, False, False, False]
             until(lambda: len(app.operations.attempts(jobs[0].delivery_id)) >= 4)
             assert_reported_as_blocked()
             assert server.control("list_connections", "state").split().count("blocked") == 2  # outbox and tickets
             server.control("set_vm_memory_high_watermark", "0.9")
             until(lambda: delivered(app) == 5)
-            runner.run(tickets.send(1))
+        assert until(sends_ticket)
         runner.run(tickets.close())
-        assert app.queue_status()[0].messages == 5
+        assert app.queue_status()[0].messages == 6
+        assert app.operations.show(held.delivery_id).disposition == "dead"  # its outcome was unknown
         assert {app.operations.show(job.delivery_id).attempt for job in jobs} == {1}
         monkeypatch.setattr("redrive.bridge.backpressure._RETRY_MARGIN_US", 0)
         assert app.queue_status()[0].state == "ok"
@@ -254,6 +262,7 @@ class Sentinel(RedisServer):
         self._spawn([required("Redis"), config, "--sentinel"], self.port)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("server_class", "topology"), [(ClusterNode, "Cluster"), (Sentinel, "Sentinel")])
 def test_plain_url_of_a_cluster_node_or_sentinel_gets_an_explanation(
     request: pytest.FixtureRequest, server_class: type[RedisServer], topology: str

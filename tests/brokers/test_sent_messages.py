@@ -46,7 +46,7 @@ def drain(table: dict[str, Any], count: int) -> list[Any]:
 
 def replay_all(app: Redrive) -> None:
     pacing = Pacing(rate=Rate(1000, 1_000_000))
-    app.plans.create(Selection(handler="queue.orders"), reason="fixed", start=True, attended=True, pacing=pacing)
+    app.plans.create(Selection(), reason="fixed", start=True, attended=True, pacing=pacing)
     app.run(until_idle=True)
 
 
@@ -57,7 +57,7 @@ def stored(app: Redrive, delivery_id: str) -> Any:
 @pytest.mark.promise("send-group-order")
 @pytest.mark.parametrize(
     ("app", "count"),
-    [("sqlite", 12), *(pytest.param(ledger, 60, marks=pytest.mark.full) for ledger in ("sqlite", "postgres"))],
+    [("sqlite", 6), *(pytest.param(ledger, 60, marks=pytest.mark.full) for ledger in ("sqlite", "postgres"))],
     indirect=["app"],
 )
 def test_fifo_group_arrives_in_order_despite_retries_and_lost_responses(
@@ -188,7 +188,7 @@ def test_routing_key_or_property_that_the_broker_cannot_carry_is_refused(table: 
     ("options", "routing_key", "disposition", "attempts"),
     [
         ({}, "no.subscriber", "dead", 1),
-        ({"unroutable": "discard"}, None, "no_op", 1),
+        pytest.param({"unroutable": "discard"}, None, "no_op", 1, marks=pytest.mark.full),
         pytest.param({}, None, "dead", 5, marks=pytest.mark.full),
         pytest.param({"unroutable": "dead"}, None, "dead", 1, marks=pytest.mark.full),
         pytest.param({"unroutable": "retry"}, "no.subscriber", "dead", 5, marks=pytest.mark.full),
@@ -223,5 +223,5 @@ def test_failed_replay_of_a_queue_does_not_suggest_a_destination_test(
     app.run(until_idle=True)
     replay_all(app)
     with pytest.raises(Conflict) as caught:
-        app.plans.create(Selection(handler="queue.orders"), reason="again", start=True)
+        app.plans.create(Selection(), reason="again", start=True)
     assert (caught.value.param, "destination test" in str(caught.value.hint)) == ("attended", False)

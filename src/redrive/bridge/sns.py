@@ -41,10 +41,11 @@ def unwrap(document: object) -> Notification | None:
     attributes, headers = document.get("MessageAttributes"), {}
     for name, attribute in attributes.items() if isinstance(attributes, dict) else ():
         if isinstance(attribute, dict):
-            headers[name] = attribute.get("Value")
+            value: Any = attribute.get("Value")
             if attribute.get("Type") == "Binary":
                 with contextlib.suppress(ValueError, TypeError):
-                    headers[name] = base64.b64decode(headers[name], validate=True)
+                    value = base64.b64decode(value, validate=True)
+            headers[name] = value
     properties = {name: document[key] for name, key in _PROPERTIES.items() if isinstance(document.get(key), str)}
     return Notification(document["Message"].encode(), headers, properties)
 

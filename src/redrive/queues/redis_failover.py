@@ -33,9 +33,12 @@ def reconnect_after_failover(pool: Any) -> None:
         async def read_response(self, *arguments: Any, **options: Any) -> Any:
             nonlocal failovers
             try:
-                return await super().read_response(*arguments, **options)
+                reply = await super().read_response(*arguments, **options)
             except ResponseError as error:
                 failovers += is_replica_error(error)
                 raise
+            if isinstance(reply, list):  # a transaction returns its commands' errors
+                failovers += any(isinstance(item, ResponseError) and is_replica_error(item) for item in reply)
+            return reply
 
     pool.connection_class = FailoverConnection
