@@ -15,9 +15,10 @@ from redrive.bridge.broker import OutgoingMessage
 from redrive.bridge.letters.source import DeadLetterSource, is_importable
 from redrive.bridge.limits import check_message
 from redrive.bridge.message import QueueMessage, decode
+from redrive.bridge.sending import envelope_versions
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import Lease
-from redrive.domain.envelope import CURRENT_VERSION, Decoders, Undecodable
+from redrive.domain.envelope import Decoders, Undecodable
 from redrive.domain.identity import to_text
 from redrive.domain.origin import locate_origin
 from redrive.domain.outcome import CONFIRM_FAILED, Category, Outcome, OutcomeKind
@@ -43,10 +44,9 @@ class _Attempt(NamedTuple):
 class Outbox:
     """One worker's publisher for one queue. Implements :class:`~redrive.domain.ports.Handler`."""
 
-    envelope_versions = frozenset({CURRENT_VERSION})
-
     def __init__(self, settings: QueueSettings, outboxes: Mapping[str, Outbox], ledger: Ledger | None = None) -> None:
         self.name = settings.handler
+        self.envelope_versions = envelope_versions(settings)
         self._settings = settings
         self._outboxes = outboxes
         """The publishers of all queues, by handler name. A replayed message may have to go to another queue."""
@@ -61,7 +61,7 @@ class Outbox:
     async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
         """Publish a leased delivery's message and return the outcome. A replayed one returns to its original queue."""
         delivery_id = to_text("dlv", lease.delivery_id)
-        decoders = Decoders({CURRENT_VERSION: lambda payload: decode(payload, lease.content_type)})
+        decoders = Decoders({lease.envelope_version: lambda payload: decode(payload, lease.content_type)})
         try:
             message = decoders.decode(lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash)
             if message.origin is None:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any
 
 from redrive.access.lookup import can_view_replay, shares_replay
+from redrive.domain.handlers import WEBHOOK
 from redrive.errors import Conflict, Forbidden
 from redrive.ledger.tables import redrives
 from redrive.worker.context import HANDLER
@@ -31,17 +33,22 @@ def check_person() -> None:
         )
 
 
-def check_fixed(returning: int, unmended: Callable[[], Sequence[str]]) -> None:
+def can_be_tested(baselines: Iterable[Sequence[Any]]) -> bool:
+    """Return whether a replay's ``FailureBaseline`` rows include a webhook destination, which accepts test events."""
+    return any(WEBHOOK in failed_in for *_, failed_in in baselines)
+
+
+def check_fixed(returning: int, unmended: Callable[[], Sequence[str]], *, testable: bool = True) -> None:
     """Raise :class:`Conflict` if deliveries failed in an earlier replay and there is no evidence of a fix.
 
     This stops a script from replaying the same failures repeatedly. ``returning`` is the number of such deliveries. If
-    there are any, ``unmended`` is called to list the unchanged destinations.
+    there are any, ``unmended`` is called to list the unchanged destinations. ``testable`` suggests a test event.
     """
     if returning and (unchanged := unmended()):
         raise Conflict(
             f"{returning:,} of these deliveries failed again in an earlier replay, and there is no evidence that "
             f"{', '.join(unchanged)} has changed since",
             param="attended",
-            hint="confirm the replay at a terminal or in the console, or verify the fix first with: "
-            "redrive destination test NAME",
+            hint="confirm the replay at a terminal or in the console"
+            + (", or verify the fix first with: redrive destination test NAME" if testable else ""),
         )

@@ -31,7 +31,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
 from redrive.ledger.tx import Row, Tx
 from redrive.recovery import resend, rules
-from redrive.recovery.access import check_fixed, check_person
+from redrive.recovery.access import can_be_tested, check_fixed, check_person
 from redrive.recovery.preview import (
     PlanPreview,
     Selection,
@@ -200,7 +200,8 @@ class Plans:
         preview = seen or self.preview(selection, actor=actor)
         check_plan(self._rules, selection, preview, pacing, actor)
         if start and not attended:
-            check_fixed(preview.returning, lambda: preview.without_change(restart_counts=False))
+            testable = can_be_tested(preview.died)
+            check_fixed(preview.returning, lambda: preview.without_change(restart_counts=False), testable=testable)
         redrive_id = to_text("rdr", secrets.token_bytes(16))
 
         def begin(tx: Tx, now: int) -> int:
@@ -500,7 +501,9 @@ def check_plan(
         raise Conflict(
             f"no evidence that {', '.join(unchanged)} has changed since these deliveries failed ({', '.join(causes)})",
             param="selection",
-            hint="change the destination, deploy the handler, or run redrive destination test first",
+            hint="change the destination, deploy the handler, or run redrive destination test first"
+            if can_be_tested(preview.died)
+            else "deploy a fix first, or ask an admin to change the recovery rules",
         )
 
 

@@ -30,7 +30,7 @@ from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 from redrive.recovery import bulk
-from redrive.recovery.access import check_fixed, check_person
+from redrive.recovery.access import can_be_tested, check_fixed, check_person
 from redrive.recovery.blocks import NOTHING_LIFTED, PAUSED, LiftedBlocks, RecoveryBlock, find_blocks
 from redrive.recovery.bulk_report import BulkReport
 from redrive.recovery.bulk_selection import batches, describe, to_waiting_filter
@@ -212,7 +212,8 @@ class Recoveries:
         if replay.selected:
             check_plan(self._rules, selection, replay, pacing, actor)
             if not attended:
-                check_fixed(replay.returning, lambda: replay.without_change(restart_counts=False))
+                testable = can_be_tested(replay.died)
+                check_fixed(replay.returning, lambda: replay.without_change(restart_counts=False), testable=testable)
 
     def _apply(
         self, selection: Selection, preview: RecoveryPreview, pacing: Pacing, reason: str, attended: bool, actor: str

@@ -30,7 +30,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
-from redrive.recovery.access import check_fixed, check_person
+from redrive.recovery.access import can_be_tested, check_fixed, check_person
 from redrive.recovery.evidence import unchanged_destinations
 from redrive.recovery.obstacles import Obstacle, Scanner, describe
 from redrive.recovery.plans import audit_facts, begin_release
@@ -361,7 +361,8 @@ class Releases:
         def query(tx: Tx) -> None:
             view = lookup.resolve_replay(tx, actor, redrive_id)
             if not view.state.is_final:
-                check_fixed(view.shown.get("returning", 0), lambda: unchanged_destinations(tx, now, view))
+                returning, testable = view.shown.get("returning", 0), can_be_tested(view.shown.get("died", ()))
+                check_fixed(returning, lambda: unchanged_destinations(tx, now, view), testable=testable)
 
         if not attended:
             self._ledger.read_sync(query)

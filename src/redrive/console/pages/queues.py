@@ -13,6 +13,7 @@ from redrive.domain.actor import Role, require_permission
 _BADGES: Final = {
     "unavailable": Badge("dead", "bad", "unavailable"),
     "missing": Badge("dead", "bad", "missing"),
+    "blocked": Badge("dead", "bad", "broker full"),
     "no_worker": Badge("warn", "warn", "no worker"),
     "paused": Badge("pause", "warn", "paused"),
     "backlog": Badge("warn", "warn", "backpressure"),
