@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from redrive.cleanup.sweeps import Sweeps
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Limit
+    from redrive.domain.message_copy import ConfiguredQueue
     from redrive.domain.schedule import Schedule
     from redrive.endpoints.service import Endpoints
     from redrive.insight.failures.service import Failures
@@ -340,7 +341,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
         """API to plan and approve replays of dead letters."""
         from redrive.recovery.plans import Plans
 
-        return Plans(self.ledger, self.recovery)
+        return Plans(self.ledger, self.recovery, queues=self._describe_queues)
 
     @property
     def releases(self) -> Releases:
@@ -358,10 +359,15 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
 
     @property
     def dead_letters(self) -> DeadLetters:
-        """API to discard dead letters or resend them with a corrected payload."""
+        """API to discard or export dead letters, or resend them with a corrected payload."""
         from redrive.recovery.dead_letters import DeadLetters
 
-        return DeadLetters(self.ledger, self.correction, self.recovery)
+        return DeadLetters(self.ledger, self.correction, self.recovery, queues=self._describe_queues)
+
+    def _describe_queues(self) -> Mapping[str, ConfiguredQueue]:
+        from redrive.bridge.letters.source import describe_queues
+
+        return describe_queues(self.queues)
 
     @property
     def cleanup_policies(self) -> CleanupPolicies:

@@ -37,6 +37,7 @@ DATABASE_ONLY_COMMANDS: Final = {
     "tune": (),
     "purge": (),
     "dead import": ("orders",),
+    "dead peek": ("orders",),
     "backup": ("copy.db",),
     "ledger copy": ("--to", "postgresql:///unused"),
     "ledger reopen": ("--reason", "postponed"),
@@ -204,6 +205,7 @@ def check_deliveries(remote: RemoteCli) -> list[str]:
 def check_recovery(remote: RemoteCli, dead: list[str]) -> None:
     assert "1 delivery would be replayed" in remote("replay", "--status", "404").out, "and not all that are dead"
     remote.same("dead", "errors")
+    assert remote("dead", "export", "--file", "dead.jsonl", "-o", "json").json["count"] == len(dead)
     remote("dead", "approve-discard", "--status", "404", "--reason", "agreed", "--yes")
     selection = ("--destination", "lost", "--reason", "mended", "-o", "json")
     remote("plan", "rules", "--approve-over", "0", "--reason", "be careful")

@@ -212,7 +212,11 @@ def test_bullmq_adds_reads_and_retries_jobs_of_a_node_worker(request: pytest.Fix
         second = client.take(1, dead=True)[0].message
         assert client.send(first, second) == ["no_op/nothing_to_do", OK]
         assert node_worker(table, 1, version=version) == expected
-        assert client.send(second) == ["permanent/gone"]
+        assert client.send(replace(second, origin={**second.origin, "in_flow": True})) == ["permanent/gone"]
+        assert client.send(replace(second, origin={**second.origin, "job_id": "999"})) == ["permanent/gone"]
+        assert client.send(second, second) == [OK, "no_op/nothing_to_do"]
+        assert client.send(replace(second, origin={**second.origin, "timestamp": 1})) == ["permanent/gone"]
+        assert node_worker(table, 1, version=version) == expected
 
 
 def test_bullmq_paging_survives_ties_removals_and_clock_skew(request: pytest.FixtureRequest) -> None:

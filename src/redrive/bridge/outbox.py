@@ -12,13 +12,14 @@ from typing import Any, Final, NamedTuple
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.adapters.failures import INVALID
 from redrive.bridge.broker import OutgoingMessage
-from redrive.bridge.letters.source import DeadLetterSource, is_importable
+from redrive.bridge.letters.source import DeadLetterSource, check_body, copy_versions, is_importable
 from redrive.bridge.limits import check_message
 from redrive.bridge.message import QueueMessage, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import Lease
 from redrive.domain.envelope import CURRENT_VERSION, Decoders, Undecodable
 from redrive.domain.identity import to_text
+from redrive.domain.message_copy import COPY_VERSION
 from redrive.domain.origin import locate_origin
 from redrive.domain.outcome import CONFIRM_FAILED, Category, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
@@ -43,10 +44,9 @@ class _Attempt(NamedTuple):
 class Outbox:
     """One worker's publisher for one queue. Implements :class:`~redrive.domain.ports.Handler`."""
 
-    envelope_versions = frozenset({CURRENT_VERSION})
-
     def __init__(self, settings: QueueSettings, outboxes: Mapping[str, Outbox], ledger: Ledger | None = None) -> None:
         self.name = settings.handler
+        self.envelope_versions = copy_versions(settings) | {CURRENT_VERSION}
         self._settings = settings
         self._outboxes = outboxes
         """The publishers of all queues, by handler name. A replayed message may have to go to another queue."""
@@ -61,11 +61,13 @@ class Outbox:
     async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
         """Publish a leased delivery's message and return the outcome. A replayed one returns to its original queue."""
         delivery_id = to_text("dlv", lease.delivery_id)
-        decoders = Decoders({CURRENT_VERSION: lambda payload: decode(payload, lease.content_type)})
+        decoders = Decoders({lease.envelope_version: lambda payload: decode(payload, lease.content_type)})
         try:
             message = decoders.decode(lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash)
             if message.origin is None:
                 check_message(self._settings, message)  # SQL producers do not know the broker's limits
+            elif lease.envelope_version == COPY_VERSION:
+                check_body(self._settings, message.body)
         except (Undecodable, InvalidInput) as error:
             _log.error("%s: %s", delivery_id, error)
             return INVALID if isinstance(error, InvalidInput) else Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)

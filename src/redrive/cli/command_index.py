@@ -48,7 +48,9 @@ SECTIONS: Final = {
     },
     "Recover from failures": {
         "recover": CommandEntry("recover", "Retry waiting deliveries and replay dead letters after a fix."),
-        "dead": CommandEntry("dead_import", "List, import, discard or correct dead letters (failed deliveries)."),
+        "dead": CommandEntry(
+            "dead_import", "List, import, export, discard or correct dead letters (failed deliveries)."
+        ),
         "replay": CommandEntry("replay", "Send dead letters again at a controlled rate."),
     },
     "Control traffic": {

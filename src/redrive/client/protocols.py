@@ -273,8 +273,9 @@ class BulkProtocol(Protocol):
 
 
 class DeadLettersProtocol(Protocol):
-    """Discarding and correcting dead letters."""
+    """Discarding, correcting and exporting dead letters."""
 
+    def export(self, filters: DeadLetterFilter | None = ..., *, actor: str = ...) -> Iterator[dict[str, Any]]: ...
     def preview(self, selection: Selection, *, actor: str = ...) -> DiscardPreview: ...
     def approve_discard(
         self, selection: Selection, *, reason: str, actor: str, seen: DiscardPreview | None = ...

@@ -9,7 +9,7 @@ from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService
 from redrive.domain.gates import Rate
 from redrive.ledger.times import format_iso
-from redrive.recovery.preview import Selection
+from redrive.recovery.preview import Selection, refuse_target
 from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
 
 
@@ -55,6 +55,7 @@ class RemoteRecoveries(RemoteService):
 def _request_body(
     selection: Selection, rate: Rate | str | None, resume: bool, attended: bool, selected_at: int | None
 ) -> dict[str, Any]:
+    refuse_target(selection)
     return {
         **dead_query(selection.filter),
         "doubts_settled": selection.doubts_settled,

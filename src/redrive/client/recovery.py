@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, replace
 from typing import Any, Final
 
@@ -17,9 +17,11 @@ from redrive.domain.etags import threshold_etag
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_iso
 from redrive.recovery.dead_letters import DiscardPreview
+from redrive.recovery.export import ExportPage, iter_export
 from redrive.recovery.plans import Pacing, Plans, ReplayItem
 from redrive.recovery.preview import PlanPreview, Selection
 from redrive.recovery.releases import Releases
@@ -49,6 +51,7 @@ def _selection_params(selection: Selection | Resend) -> dict[str, Any]:
         **_filter_params(selection),
         "doubts_settled": selection.doubts_settled,
         "generations": selection.generations,
+        "to": selection.to,
     }
 
 
@@ -222,6 +225,21 @@ class RemoteDeadLetters(RemoteService):
                 format_path("/deliveries/{delivery}/correct", delivery=delivery_id), request_body
             )["delivery"]
         )
+
+    def export(self, filters: DeadLetterFilter | None = None, *, actor: str = "") -> Iterator[dict[str, Any]]:
+        """Yield dead letters with their payloads as JSON objects, newest first, holding one page in memory."""
+        return iter_export(lambda after: self.export_page(filters, after=after, actor=actor))
+
+    def export_page(
+        self, filters: DeadLetterFilter | None = None, *, after: str | None = None, actor: str = ""
+    ) -> ExportPage:
+        """Return one page of :meth:`export`. The server records it in the audit log."""
+        filters = filters or DeadLetterFilter()
+        if filters.deliveries is not None and not filters.deliveries:
+            return ExportPage((), None)
+        body = {**dead_query(filters), "state": filters.state and filters.state.value, "after": after}
+        page = self._http.acting_as(actor).post("/dead-letters/export", body, repeat=True)
+        return ExportPage(tuple(page["items"]), page["next"])
 
     def discard(
         self,

@@ -109,8 +109,10 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
     ExclusionReason.TASK_EXPIRED: ("Expired task, which Celery would discard", "Send the task again if still needed"),
     ExclusionReason.UNKNOWN_ORIGIN: (
         "Failed in an unknown or unconfigured queue",
-        "Update [queues], then import again",
+        "Update [queues] and import again, or choose a target queue",
     ),
+    ExclusionReason.NOT_IMPORTED: ("Not imported from a broker", "Replay them without a target queue"),
+    ExclusionReason.TOO_LARGE: ("Larger than the target queue allows", "Choose another queue"),
 }
 SKIP_LABELS: Final[Mapping[str, str]] = {
     "took_effect": "already took effect",

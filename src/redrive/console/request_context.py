@@ -336,6 +336,8 @@ class UserContext(RequestContext):
 
     def describe_destinations(self, view: RedriveView) -> str:
         """Describe a replay's destinations: ``accounting``, ``3 destinations``."""
+        if view.copies_messages:
+            return self.name_or_count(view.shown["destinations"])
         # view.shown is the plan's stored preview, in which "again" counts a group's deliveries to replay.
         return self.name_or_count(group["destination"] for group in view.shown.get("groups", ()) if group["again"])
 

@@ -52,6 +52,10 @@ class ExclusionReason(enum.StrEnum):
     """The URL of a backfill's destination has received the event through another destination, or is about to."""
     PAYLOAD_DELETED = "payload_deleted"
     """Ledger retention has deleted the payload of the event to resend."""
+    NOT_IMPORTED = "not_imported"
+    """The dead letter was not imported from a broker, so it cannot be replayed to another queue."""
+    TOO_LARGE = "too_large"
+    """The message's body exceeds the size limit of the queue to which it would be replayed."""
 
 
 class ReplayEligibility(NamedTuple):

@@ -1,10 +1,10 @@
-"""Closing dead letters without a replay, by discarding them, marking them as applied or correcting the payload."""
+"""Handling dead letters without a replay: discarding them, correcting a payload, and exporting them."""
 
 from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import zip_longest
@@ -24,14 +24,19 @@ from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
 from redrive.ledger.lifecycle.enrolment import with_ordering_of
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import ledger_now, sql
-from redrive.ledger.tables import foreign_letters
+from redrive.ledger.tables import message_copies
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.tables.redrives import lock_dead_letters
 from redrive.ledger.tx import Tx
+from redrive.recovery import export
+from redrive.recovery.copy_plans import FindQueues
+from redrive.recovery.export import ExportPage
+from redrive.recovery.message_correction import enqueue_corrected_message
 from redrive.recovery.preview import (
     Selection,
     check_names,
@@ -71,12 +76,15 @@ class DiscardPreview:
 
 
 class DeadLetters:
-    """Discard or correct dead letters. Available as ``app.dead_letters``.
+    """Discard, correct or export dead letters. Available as ``app.dead_letters``.
 
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
 
-    def __init__(self, ledger: Ledger, work_of: WorkOf, rules: RecoveryRules | None = None) -> None:
+    def __init__(
+        self, ledger: Ledger, work_of: WorkOf, rules: RecoveryRules | None = None, *, queues: FindQueues = dict
+    ) -> None:
+        self._queues = queues
         self._rules = rules or RecoveryRules()
         self._ledger = ledger
         self._build_correction = work_of
@@ -212,7 +220,8 @@ class DeadLetters:
 
         Args:
             delivery_id: ID of the dead-lettered delivery.
-            payload: Corrected payload.
+            payload: Corrected payload. For an imported message, the new body: bytes and strings are sent unchanged, and
+                other values as JSON.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
             doubts_settled: Proceed even if an attempt may have taken effect. Check with the receiver first.
@@ -230,14 +239,7 @@ class DeadLetters:
 
         def write(tx: Tx, now: int) -> str:
             (number,) = _preview(tx, selection, actor).numbers
-            seq = timeline.resolve_seq(tx, delivery_id)
-            if foreign_letters.find(tx, [seq]):
-                raise Conflict(
-                    "an imported message cannot be corrected",
-                    param="id",
-                    hint="replay it unchanged, or discard it and send a new message",
-                )
-            view = timeline.load_delivery(tx, seq)
+            view = timeline.load_delivery(tx, timeline.resolve_seq(tx, delivery_id))
             require_work_permission(actor, view.handler)  # a new payload needs the same permission as a new job
             applied = view.effect == EffectVerdict.APPLIED
             if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
@@ -258,7 +260,39 @@ class DeadLetters:
 
         return self._ledger.transact_sync(write, "enqueue")
 
+    def export(self, filters: DeadLetterFilter | None = None, *, actor: str = "library") -> Iterator[dict[str, Any]]:
+        """Yield dead letters with their payloads as JSON objects, newest first, holding one page in memory.
+
+        Args:
+            filters: Conditions to match. None matches all open dead letters.
+            actor: User to authorize and record in the audit log. Requires the operator role.
+        """
+        return export.iter_export(lambda after: self.export_page(filters, after=after, actor=actor))
+
+    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE)
+    def export_page(
+        self, filters: DeadLetterFilter | None = None, *, after: str | None = None, actor: str = "library"
+    ) -> ExportPage:
+        """Return one page of :meth:`export`, after recording it in the audit log.
+
+        Args:
+            filters: Conditions to match. None matches all open dead letters.
+            after: ``next`` of the previous page.
+            actor: User to authorize and record in the audit log. Requires the operator role.
+        """
+        check_label(actor, "actor")
+        filters = filters or DeadLetterFilter()
+        page = self._ledger.read_sync(lambda tx: export.read_page(tx, filters, after, actor))
+        if page.items:
+            facts = json.dumps(export.audit_facts(filters, page))
+            self._ledger.transact_sync(
+                lambda tx, now: append_audit(tx, now, actor, "dead.exported", "dead letters", None, None, facts)
+            )
+        return page
+
     def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any) -> str:
+        if original := message_copies.find_original(tx, view.id):
+            return enqueue_corrected_message(tx, now, self._ledger, original, payload, self._queues())
         request = self._build_correction(view, payload, load_policy(tx, int(view.policy_version)))
         seq = timeline.resolve_seq(tx, view.id)
         results: Sequence[EnqueueResult]

@@ -167,7 +167,7 @@ class Scanner:
         The scan starts after the item number ``reached``, or after a later one if earlier scans found only blocked
         items up to there.
         """
-        statement = sql("resend_next" if view.is_resend else "redrive_next")
+        statement = sql(f"{view.statement_prefix}_next")
 
         def read_page(after: int, size: int) -> list[ReleaseCandidate]:
             return [ReleaseCandidate(*row) for row in tx.rows(statement, (view.number, after, size))]

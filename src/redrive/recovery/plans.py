@@ -30,8 +30,10 @@ from redrive.ledger.tables import redrives, resends
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
 from redrive.ledger.tx import Row, Tx
-from redrive.recovery import resend, rules
+from redrive.recovery import copy_plans, resend, rules
 from redrive.recovery.access import check_fixed, check_person
+from redrive.recovery.copy_plans import CopyPlanPreview, FindQueues
+from redrive.recovery.copy_release import check_workers
 from redrive.recovery.preview import (
     PlanPreview,
     Selection,
@@ -99,7 +101,7 @@ class ReplayItem(Record):
     event: str | None = None
     """The ``evt_`` ID of a webhook's event."""
     original: str | None = None
-    """In a resend other than a backfill, the ID of the delivery that is sent again."""
+    """In a resend other than a backfill, or a replay to another queue, the ID of the delivery that is sent again."""
     tenant: str | None = None
     """The delivery's tenant, or None if ledger retention has deleted a replayed delivery."""
     event_id: str | None = None
@@ -112,8 +114,9 @@ class Plans:
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
 
-    def __init__(self, ledger: Ledger, rules: RecoveryRules | None = None) -> None:
+    def __init__(self, ledger: Ledger, rules: RecoveryRules | None = None, *, queues: FindQueues = dict) -> None:
         self._ledger = ledger
+        self._queues = queues
         self._rules = rules or RecoveryRules()
 
     @operation(Role.VIEWER, "view the replay rules")
@@ -146,17 +149,23 @@ class Plans:
         """Preview which dead letters a replay would include and exclude, without changing anything.
 
         Args:
-            selection: Dead letters to match, or a ``Resend`` of events.
+            selection: Dead letters to match, or a ``Resend`` of events or imported messages.
             actor: User whose permissions apply.
             unpaused: Preview as if nothing were paused.
 
         Raises:
             NotFound: The selection names an unknown delivery, destination, handler or tenant.
+            InvalidInput: The queue named by ``to`` is not configured, cannot be watched or cannot carry the messages.
         """
         if isinstance(selection, Resend):
+            if self._ledger.read_sync(lambda tx: copy_plans.selects_messages(tx, selection, actor)):
+                return copy_plans.preview_resend(self._ledger, selection, actor, unpaused=unpaused)
             now = self._ledger.estimate()
             return self._ledger.read_sync(lambda tx: resend.build_preview(tx, now, selection, actor, unpaused=unpaused))
-        preview = build_preview(self._ledger, selection, actor, unpaused=unpaused)
+        if selection.to is None:
+            preview = build_preview(self._ledger, selection, actor, unpaused=unpaused)
+        else:
+            preview = copy_plans.preview_move(self._ledger, selection, self._queues(), actor, unpaused=unpaused)
         if not preview.left_out and not preview.selected:
             self._ledger.read_sync(lambda tx: check_names(tx, selection, actor))
         return preview
@@ -178,7 +187,7 @@ class Plans:
         The plan needs approval if it exceeds ``approve_over``, or if an operator's selection covers several tenants.
 
         Args:
-            selection: Dead letters to replay, or a ``Resend`` of events.
+            selection: Dead letters to replay, or a ``Resend`` of events or imported messages.
             reason: Explanation for the audit log.
             actor: User to authorize and record as the author.
             pacing: Rate and safety settings. Defaults to ``Pacing()``.
@@ -202,13 +211,20 @@ class Plans:
         if start and not attended:
             check_fixed(preview.returning, lambda: preview.without_change(restart_counts=False))
         redrive_id = to_text("rdr", secrets.token_bytes(16))
+        target = None if preview.to is None else copy_plans.resolve_target(self._queues(), preview.to)
+        stored_selection = selection.as_dict()
+        if isinstance(preview, CopyPlanPreview):  # without the key resend, which older releases would act on
+            stored_selection = {name: value for name, value in stored_selection.items() if name != "resend"}
+            stored_selection["copies"] = True
+            if start:
+                self._ledger.read_sync(lambda tx: check_workers(tx, self._ledger.estimate()))
 
         def begin(tx: Tx, now: int) -> int:
             tx.run(sql("redrive_abandon"), (now - _ABANDONED_AFTER_US,))
             needs_approval = rules.effective_rules(tx, self._rules).needs_approval(
                 preview.selected, len(preview.tenants), role_of(actor)
             )
-            selection_json = json.dumps(selection.as_dict())
+            selection_json = json.dumps(stored_selection)
             plan_columns = (
                 redrive_id,
                 now,
@@ -233,15 +249,19 @@ class Plans:
             chunk = slice(first, first + _CHUNK_SIZE)
             if isinstance(preview, ResendPlanPreview):
                 store_items = partial(resend.store_items, number=number, copies=preview.copies[chunk], after=first)
+            elif isinstance(preview, CopyPlanPreview):
+                store_items = partial(copy_plans.store_items, number=number, copies=preview.copies[chunk], after=first)
             else:
                 store_items = partial(_store_items, number=number, letters=preview.letters[chunk])
             self._ledger.transact_sync(store_items, "operator")
 
         def finish(tx: Tx, now: int) -> RedriveView:
+            if isinstance(preview, CopyPlanPreview):
+                copy_plans.finish_plan(tx, now, number, preview, target)
             preview_json = json.dumps({**preview.as_dict(), "died": preview.died})
             tx.run(sql("redrive_planned"), (number, preview.digest, preview.selected, preview_json))
             after = audit_facts(
-                digest=preview.digest, selected=preview.selected, rate=pacing.rate, canary=pacing.canary
+                digest=preview.digest, selected=preview.selected, rate=pacing.rate, canary=pacing.canary, to=preview.to
             )
             append_audit(tx, now, actor, "redrive.plan", redrive_id, reason, None, after)
             view = redrives.get_replay(tx, redrive_id)
@@ -314,7 +334,7 @@ class Plans:
 
         if not (offset.isascii() and offset.isdecimal() and len(offset) < 19):
             raise _invalid_cursor()
-        if view.is_resend:
+        if view.creates_deliveries:
             return self._ledger.read_sync(lambda tx: _resend_items(tx, view, int(offset), limit))
         rows = self._ledger.read_sync(query)
         items = [
@@ -352,6 +372,8 @@ class Plans:
         if (plan := self.show(redrive_id, actor=actor)).is_resend:
             now_at = self._ledger.estimate()
             return PlanDiff(*self._ledger.read_sync(lambda tx: resend.diff_plan(tx, now_at, plan, actor)))
+        if plan.copies_messages:
+            return PlanDiff(*copy_plans.diff_plan(self._ledger, plan, self._queues(), actor))
         planned_letters: set[tuple[int, int]] = set()
         ineligible_counts: Counter[str] = Counter()
         delivery_ids: list[str] = []
@@ -413,7 +435,11 @@ class Plans:
                 raise Conflict(f"{view.approver} has already approved this plan", param="id")
             tx.run(sql("redrive_approve"), (view.number, str(actor), now, reason, view.digest))
             approved_terms = audit_facts(
-                digest=view.digest, selected=view.selected, rate=view.rate, expires_at=format_iso(view.expires_at)
+                digest=view.digest,
+                selected=view.selected,
+                rate=view.rate,
+                expires_at=format_iso(view.expires_at),
+                to=view.target_queue,
             )
             append_audit(tx, now, actor, "redrive.approve", view.id, reason, None, approved_terms)
             return redrives.get_replay(tx, redrive_id)
@@ -467,14 +493,16 @@ def check_plan(
                 hint="add filters, or ask a user with access to all tenants",
             )
         raise InvalidInput("seen must be a preview of the same selection", param="seen")
-    if isinstance(selection, Resend) is not isinstance(preview, ResendPlanPreview):
+    if not _is_preview_of(selection, preview):
         raise InvalidInput("seen must be a preview of the same selection", param="seen")
     if not preview.selected:
         exclusions = ", ".join(f"{count:,} {name}" for name, count in preview.left_out.items())
         exclusions = exclusions.replace(ExclusionReason.UNDER_WAY, "in progress").replace("_", " ")
         if isinstance(selection, Resend):
             raise InvalidInput(
-                "no events to send" + (f"; excluded: {exclusions}" if exclusions else ""), param="selection"
+                f"no {'messages' if preview.copies_messages else 'events'} to send"
+                + (f"; excluded: {exclusions}" if exclusions else ""),
+                param="selection",
             )
         raise InvalidInput(
             "no dead letters to replay" + (f"; excluded: {exclusions}" if exclusions else ""),
@@ -502,6 +530,14 @@ def check_plan(
             param="selection",
             hint="change the destination, deploy the handler, or run redrive destination test first",
         )
+
+
+def _is_preview_of(selection: Selection | Resend, preview: PlanPreview) -> bool:
+    """Return whether a preview is of the same kind of plan as the selection, and has the same target queue."""
+    is_copy = isinstance(preview, CopyPlanPreview)
+    if isinstance(selection, Resend):
+        return isinstance(preview, ResendPlanPreview) or (is_copy and preview.to is None)
+    return not isinstance(preview, ResendPlanPreview) and preview.to == selection.to and is_copy is bool(selection.to)
 
 
 def _restrict_to_actor(tx: Tx, selection: Selection | Resend, actor: str) -> Selection | Resend:
@@ -534,19 +570,13 @@ def _format_id(prefix: str, raw: bytes | None) -> str | None:
 def _resend_items(tx: Tx, view: RedriveView, after: int, limit: int) -> tuple[list[ReplayItem], str | None]:
     """Return the page that follows a resend's first ``after`` items, and the next page's cursor."""
     rows = tx.rows(sql("resend_items"), (view.number, after, limit))
-    items = [
-        ReplayItem(
-            _format_id("dlv", delivery),
-            state,
-            reason,
-            at,
-            False,
-            event,
-            original,
-            *resends.origin(tx, event, destination),
-        )
-        for event, destination, original, delivery, state, reason, at in rows
-    ]
+    items = []
+    for event, destination, original, delivery, state, reason, at in rows:
+        result = (_format_id("dlv", delivery), state, reason, at)
+        if view.copies_messages:  # the event column holds the tenant
+            items.append(ReplayItem(*result, in_doubt=True, original=original, tenant=event))
+        else:
+            items.append(ReplayItem(*result, False, event, original, *resends.origin(tx, event, destination)))
     return items, f".{after + limit}" if after + limit < view.selected else None
 
 
@@ -573,8 +603,10 @@ def begin_release(tx: Tx, now: int, view: RedriveView, actor: str) -> None:
         raise Conflict(
             "the plan's items do not match its digest", param="id", hint="reject the plan and create a new one"
         )
+    if view.copies_messages:
+        check_workers(tx, now)
     tx.run(sql("redrive_start"), (view.number, now, str(actor)))
-    after = audit_facts(digest=view.digest, rate=view.pace)
+    after = audit_facts(digest=view.digest, rate=view.pace, to=view.target_queue)
     append_audit(tx, now, actor, "redrive.start", view.id, view.reason, None, after)
 
 
@@ -586,6 +618,8 @@ def _matches_digest(tx: Tx, view: RedriveView) -> bool:
     """
     if view.is_resend:
         return resend.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest
+    if view.copies_messages:
+        return copy_plans.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest
     digest_entries: list[tuple[str, int, bool]] = []
     for items in redrives.planned_items(tx, view.number, 10_000):
         for item in items:
@@ -612,5 +646,7 @@ def find_skip_reason(standing: DeadLetterStatus | None) -> str | None:
 
 
 def audit_facts(**facts: object) -> str:
-    """Serialize replay details as JSON for the audit log. Values other than integers become strings."""
-    return json.dumps({name: value if isinstance(value, int) else str(value) for name, value in facts.items()})
+    """Serialize replay details as JSON for the audit log. None is omitted, and non-integers become strings."""
+    return json.dumps(
+        {name: value if isinstance(value, int) else str(value) for name, value in facts.items() if value is not None}
+    )

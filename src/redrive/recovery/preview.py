@@ -31,7 +31,7 @@ from redrive.ledger.queries.criteria import (
 from redrive.ledger.records import DeadLetterView, DeliveryView, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
-from redrive.ledger.tables import destinations, foreign_letters, redrives
+from redrive.ledger.tables import destinations, foreign_letters, message_copies, redrives
 from redrive.ledger.tables.foreign_letters import ImportedDeadLetter
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx, int_array
@@ -61,6 +61,7 @@ class Selection:
         doubts_settled: Include deliveries that would be excluded because they may already have taken effect. Check with
             the receiver first.
         generations: Maximum total replays per delivery. Exceeding the default of 3 requires the admin role.
+        to: For a replay of imported messages, the configured queue that gets them instead of their origin.
 
     Raises:
         InvalidInput: ``deliveries`` or a filter value is empty.
@@ -70,8 +71,10 @@ class Selection:
     deliveries: tuple[str, ...] | None = None
     doubts_settled: bool = False
     generations: int = MAX_GENERATIONS
+    to: str | None = field(default=None, kw_only=True)
 
     def __post_init__(self) -> None:
+        refuse_empty({"to": self.to})
         refuse_empty({name: getattr(self.filter, name) for name in SELECTION_FIELDS})
         if self.filter.destination == NO_DESTINATION_LABEL:
             object.__setattr__(self, "filter", replace(self.filter, destination=NO_DESTINATION))
@@ -87,7 +90,7 @@ class Selection:
         }
         if self.deliveries:
             values = {"deliveries": len(self.deliveries)}
-        values |= {"doubts_settled": self.doubts_settled or None, "generations": self.generations}
+        values |= {"doubts_settled": self.doubts_settled or None, "generations": self.generations, "to": self.to}
         return {name: value for name, value in values.items() if value is not None}
 
     @classmethod
@@ -106,7 +109,8 @@ class Selection:
         if "deliveries" in stored and not named:
             return None
         options = bool(stored.get("doubts_settled")), stored.get("generations", MAX_GENERATIONS)
-        return cls(DeadLetterFilter(**filter_values), tuple(named) if "deliveries" in stored else None, *options)
+        deliveries = tuple(named) if "deliveries" in stored else None
+        return cls(DeadLetterFilter(**filter_values), deliveries, *options, to=stored.get("to"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,6 +159,10 @@ class PlanPreview(Record):
     """Baselines used for the pre-flight checks."""
     ambiguities: Mapping[str, int] = field(default_factory=dict)
     """Number of eligible deliveries for each :class:`~redrive.domain.effect.Ambiguity`."""
+    to: str | None = field(default=None, kw_only=True)
+    """The queue that gets the messages, in a replay to another queue."""
+    copies_messages: bool = field(default=False, kw_only=True)
+    """Whether imported messages are published as new deliveries: in a resend, or a replay to another queue."""
 
     def without_change(self, *, restart_counts: bool) -> list[str]:
         """Return the destinations with no evidence of a change. ``restart_counts`` accepts a worker restart as one."""
@@ -207,7 +215,13 @@ def build_preview(
         InvalidInput: More than :data:`MAX_PLAN_SIZE` dead letters are eligible.
         Forbidden: The selection names a tenant or event type outside the actor's scope.
     """
-    return ledger.read_sync(lambda tx: _PreviewBuilder(ledger, tx, selection, actor, besides, unpaused, lifted).build())
+    return ledger.read_sync(lambda tx: PreviewBuilder(ledger, tx, selection, actor, besides, unpaused, lifted).build())
+
+
+def refuse_target(selection: Selection) -> None:
+    """Raise :class:`InvalidInput` if a selection for a recovery has ``to``, which only a replay supports."""
+    if selection.to is not None:
+        raise InvalidInput("a recovery cannot send to another queue", param="to", hint="use app.plans.create")
 
 
 def restrict_selection(tx: Tx, selection: Selection, actor: str) -> Selection:
@@ -264,7 +278,7 @@ def check_names(tx: Tx, selection: Selection, actor: str) -> None:
         raise error
 
 
-class _PreviewBuilder:
+class PreviewBuilder:
     """Builds a :class:`PlanPreview` in one pass over the selected dead letters."""
 
     def __init__(
@@ -295,6 +309,8 @@ class _PreviewBuilder:
         self.workers = [worker for worker in fleet.list_workers(tx, self.now) if not worker.silent]
         self.served_routes = {route for worker in self.workers for route in worker.routes}
         self.queues = foreign_letters.queues(tx)
+        self.being_copied = message_copies.claimed(tx, self.now, besides) if self.queues else set()
+        """IDs of the imported messages that another plan resends, or replays to another queue."""
         self.imported: dict[int, ImportedDeadLetter] = {}
         """The imported dead letters of the current page, by seq."""
         self.counts: dict[tuple[str, str], Counter[str]] = {}
@@ -324,6 +340,7 @@ class _PreviewBuilder:
         self.last: DeadLetterView | None = None
 
     def build(self) -> PlanPreview:
+        """Read the selected dead letters and return the preview."""
         for page in selected_pages(self.tx, self.selection, self.actor):
             self._add_page(page)
             if len(self.dead_letters) > MAX_PLAN_SIZE:
@@ -436,7 +453,7 @@ class _PreviewBuilder:
         facts = ReplayEligibility(
             effect=dead_letter.effect,
             generation=replay_count,
-            elsewhere=elsewhere,
+            elsewhere=elsewhere or dead_letter.delivery in self.being_copied,
             disabled=destination is not None and not destination.enabled,
             paused=bool(
                 self.active_pauses.for_delivery(dead_letter.handler, dead_letter.destination, dead_letter.tenant)
@@ -449,6 +466,7 @@ class _PreviewBuilder:
         imported = self.imported.get(seq)
         if imported is not None:
             facts = self._with_import(facts, dead_letter, imported)
+        facts = self._adjust(facts, seq, dead_letter)
         exclusion = exclusion_reason(
             facts, policy, doubts_settled=self.selection.doubts_settled, most=self.selection.generations
         )
@@ -481,6 +499,10 @@ class _PreviewBuilder:
             since = self.ambiguous_counts.get(dead_letter.destination, dead_letter.first_queued_at)
             self.ambiguous_counts[dead_letter.destination] = min(since, dead_letter.first_queued_at)
 
+    def _adjust(self, facts: ReplayEligibility, seq: int, dead_letter: DeadLetterView) -> ReplayEligibility:
+        """Return the facts that decide a dead letter's eligibility. Plans that publish copies override this."""
+        return facts
+
     def _with_import(
         self, facts: ReplayEligibility, dead_letter: DeadLetterView, imported: ImportedDeadLetter
     ) -> ReplayEligibility:
@@ -488,7 +510,7 @@ class _PreviewBuilder:
         origin = foreign_letters.origin_of(self.queues, dead_letter.destination, imported.origin)
         wants_copies = self.selection.deliveries or self.selection.filter.category == Category.POSSIBLE_COPY
         obstacle = None
-        if origin is None:
+        if origin is None and self.selection.to is None:
             obstacle = ExclusionReason.UNKNOWN_ORIGIN
         elif imported.expires_at is not None and imported.expires_at <= self.now:
             obstacle = ExclusionReason.TASK_EXPIRED

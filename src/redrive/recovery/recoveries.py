@@ -40,6 +40,7 @@ from redrive.recovery.preview import (
     Selection,
     build_preview,
     check_names,
+    refuse_target,
     restrict_selection,
     selected_pages,
 )
@@ -160,6 +161,7 @@ class Recoveries:
     def _restrict(self, selection: Selection, actor: str) -> Selection:
         """Validate a selection, and confine it to the actor's scope."""
         check_label(actor, "actor")
+        refuse_target(selection)
         filters = selection.filter
         if filters.deliveries is not None or all(getattr(filters, name) is None for name in SELECTION_FIELDS):
             raise InvalidInput(

@@ -31,6 +31,7 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 from redrive.recovery.access import check_fixed, check_person
+from redrive.recovery.copy_release import check_workers
 from redrive.recovery.evidence import unchanged_destinations
 from redrive.recovery.obstacles import Obstacle, Scanner, describe
 from redrive.recovery.plans import audit_facts, begin_release
@@ -231,6 +232,8 @@ class Releases:
                     param="id",
                     hint=f"end the replay, then create a new plan: redrive replay end {view.id} --reason ...",
                 )
+            if view.copies_messages:
+                check_workers(tx, now)
             if rate is not None:
                 self._apply_rate(tx, view, rate)
             tx.run(sql("redrive_resumed"), (view.number,))
@@ -454,5 +457,5 @@ class Releases:
 
     def _step(self, redrive_id: str) -> StepResult:
         return self._ledger.transact_sync(
-            lambda tx, now: advance_replay(tx, now, redrive_id, self._scanner), "operator"
+            lambda tx, now: advance_replay(tx, now, redrive_id, self._scanner, self._ledger), "operator"
         )

@@ -44,7 +44,7 @@ class Resend:
     """A selection of events to send as new deliveries. Pass it to ``app.plans`` in place of a ``Selection``.
 
     Attributes:
-        deliveries: IDs of delivered webhooks, instead of filters.
+        deliveries: IDs of delivered webhooks, or of messages imported from a broker, instead of filters.
         tenant: Tenant that owns the events.
         destination: Destination name or ID.
         event_type: Event type, such as ``order.paid``.
@@ -280,7 +280,7 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
 def _match_from_delivery(view: DeliveryView) -> _Match:
     if view.event_id is None or view.event_type is None:
         raise InvalidInput(
-            f"{view.id} is a job, and only webhooks can be resent",
+            f"{view.id} is a job, and only webhooks and imported messages can be resent",
             param="deliveries",
             hint="enqueue the job again with a new key",
         )

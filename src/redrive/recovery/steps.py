@@ -14,17 +14,19 @@ from redrive import tracing
 from redrive.domain import gates
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.gates import GateKind, Rate
-from redrive.domain.identity import replay_id
+from redrive.domain.handlers import QUEUE_PREFIX
+from redrive.domain.identity import replay_id, to_text
 from redrive.domain.recovery import ExclusionReason, replay_budget
 from redrive.domain.release import ReplayProgress, ReplayState, exceeds_halt_threshold, releasable_count
+from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations, redrives
+from redrive.ledger.tables import destinations, message_copies, redrives
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
 from redrive.ledger.tx import Tx, int_array
-from redrive.recovery import obstacles, resend
+from redrive.recovery import copy_release, obstacles, resend
 from redrive.recovery.obstacles import ReleaseCandidate, Scanner
 from redrive.recovery.plans import audit_facts, find_skip_reason
 from redrive.recovery.sequence_order import in_sequence_order
@@ -50,14 +52,19 @@ class StepResult(NamedTuple):
     """Whether more deliveries can be queued without waiting for an outcome or a blocked destination."""
 
 
-def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> StepResult:
+def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner, ledger: Ledger | None = None) -> StepResult:
     """Record a replay's finished deliveries, queue more, and complete or halt the replay if necessary.
 
     ``reached`` is the last dead letter processed, and ``bucket_full_ns`` is the state of the rate limit's token bucket.
-    ``watched_imports`` counts imported messages that were published again and may still fail.
+    ``watched_imports`` counts imported messages that were published again and may still fail. ``ledger`` is
+    required for a plan that publishes copies of imported messages.
     """
     view = redrives.lock_replay(tx, redrive_id)
-    progress, resumed_from, reached, settled_count = redrives.record_finished_items(tx, now, view, _BATCH_SIZE)
+    progress, resumed_from, reached, settled_count, completed = redrives.record_finished_items(
+        tx, now, view, _BATCH_SIZE
+    )
+    if view.copies_messages:
+        copy_release.close_originals(tx, now, view, completed)
     since_resume = progress.since(*resumed_from)
     watched_imports = (
         tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.in_flight else 0
@@ -65,7 +72,7 @@ def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> StepR
     bucket_full_ns, pause_s, has_more = view.full_ns, POLL_INTERVAL_S if progress.remaining else _IDLE_POLL_S, False
     if view.state is ReplayState.RELEASING and progress.remaining:
         progress, reached, bucket_full_ns, pause_s, has_more = _release_more(
-            tx, now, view, progress, since_resume, reached, watched_imports, scanner
+            tx, now, view, progress, since_resume, reached, watched_imports, scanner, ledger
         )
     if (progress, reached) != (view.progress, view.reached):
         counts = (progress.released, progress.skipped, progress.delivered, progress.failed)
@@ -97,6 +104,7 @@ def _release_more(
     reached: int,
     watched_imports: int,
     scanner: Scanner,
+    ledger: Ledger | None,
 ) -> _ReleaseProgress:
     """Queue as many deliveries as the canary, the rate limit and the replay's backlog allow.
 
@@ -134,11 +142,11 @@ def _release_more(
             tx, view, reached, frozenset(block.gate for block in blocked), release_count
         )
         has_more = not is_last and allowed > len(rows)
-        if rows and not view.is_resend:
+        if rows and not view.creates_deliveries:
             rows, displaced = in_sequence_order(tx, view.number, rows)
             if displaced is not None:
                 reached, has_more = min(reached, displaced - 1), allowed > len(rows)
-        released = (resend.release if view.is_resend else _reopen)(tx, now, view, rows) if rows else 0
+        released = _release(tx, now, view, rows, ledger) if rows else 0
         bucket_full_ns = gates.spend_tokens(bucket_full_ns, interval_ns, now, released)
         skipped = progress.skipped + len(rows) - released
         progress = progress._replace(released=progress.released + released, skipped=skipped)
@@ -169,6 +177,14 @@ def _complete_or_halt(
         halt(tx, now, view, SYSTEM_ACTOR, reason)
 
 
+def _release(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate], ledger: Ledger | None) -> int:
+    """Queue a delivery for each item that is still eligible, and return the count."""
+    if view.copies_messages:
+        assert ledger is not None
+        return copy_release.release(tx, now, ledger, view, rows)
+    return (resend.release if view.is_resend else _reopen)(tx, now, view, rows)
+
+
 def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate]) -> int:
     """Requeue each dead letter that can still be replayed, with a new retry budget, and return the count."""
     states_by_item = {
@@ -181,6 +197,10 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate
         for seq, other_number, state in redrives.other_replays(tx, now, view.number, [row.seq for row in rows])
         if state == ReplayState.HALTED or (state == ReplayState.RELEASING and other_number < view.number)
     }
+    if any(row.handler.startswith(QUEUE_PREFIX) for row in rows) and (copied := message_copies.in_flight(tx)):
+        claimed_seqs |= {
+            status.seq for status in states_by_item.values() if to_text("dlv", bytes(status.delivery_id)) in copied
+        }
     destination_rows = (destinations.find(tx, destination) for destination in {row.destination for row in rows})
     removed_ids = {
         destination_row.destination_id

@@ -1,4 +1,4 @@
-"""Routes for listing, discarding and correcting dead letters."""
+"""Routes for listing, exporting, discarding and correcting dead letters."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 from redrive.ledger.records import DeadLetterCount, DeadLetterView, ErrorGroup
 from redrive.operations.operator_api import Operations
 from redrive.recovery.dead_letters import DeadLetters, DiscardPreview
+from redrive.recovery.export import ExportPage
 from redrive.recovery.preview import Selection
 
 
@@ -63,6 +64,21 @@ def count_dead_letters(caller: Caller, given: DeadLetterFilterParams) -> PageRes
 def group_dead_letters(caller: Caller, given: DeadLetterFilterParams) -> PageResponse[ErrorGroup]:
     """Group open dead letters by handler, exception class and location, the most frequent first."""
     return PageResponse(caller.app.operations.dead_letter_errors(dead_filter(caller, given), actor=caller.actor))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExportRequest(DeadLetterFilterParams):
+    """Filters and pagination for exporting dead letters."""
+
+    state: Annotated[DeadLetterState, field_doc("Filter by dead letter state.")] = DeadLetterState.OPEN
+    after: After = None
+
+
+def export_dead_letters(caller: Caller, given: ExportRequest) -> ExportPage:
+    """Get a page of dead letters with their payloads, newest first. Each page is recorded in the audit log."""
+    operations, filters = caller.app.operations, dead_filter(caller, given, given.state)
+    page = caller.app.dead_letters.export_page(filters, after=operations.decode_cursor(given.after), actor=caller.actor)
+    return ExportPage(page.items, operations.cursor(page.next))
 
 
 def selection(
@@ -161,7 +177,9 @@ class CorrectionRequest:
 
     delivery: DeliveryId
     payload: Annotated[Any, field_doc("Corrected JSON payload.")] = None
-    payload_base64: Annotated[Base64, field_doc("Base64 bytes of an event to send instead of `payload`.")] = None
+    payload_base64: Annotated[
+        Base64, field_doc("Base64 bytes of an event or imported message to send instead of `payload`.")
+    ] = None
     reason: Reason
     doubts_settled: Annotated[
         bool, field_doc("Proceed even if an attempt may have taken effect. Check with the receiver first.")
@@ -191,6 +209,7 @@ ROUTES: Final = (
     service_route("GET", "/dead-letters", list_dead_letters, Operations.dead_letters),
     service_route("GET", "/dead-letters/counts", count_dead_letters, Operations.dead_letter_counts),
     service_route("GET", "/dead-letters/errors", group_dead_letters, Operations.dead_letter_errors),
+    service_route("POST", "/dead-letters/export", export_dead_letters, DeadLetters.export_page),
     service_route("POST", "/dead-letters/discard/preview", preview_discard, DeadLetters.preview),
     service_route("POST", "/dead-letters/discard/approve", approve_discard, DeadLetters.approve_discard),
     service_route("POST", "/dead-letters/discard", discard_dead_letters, DeadLetters.discard),

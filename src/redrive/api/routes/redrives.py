@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, RedriveId
@@ -58,6 +58,14 @@ class ReplaySelectionParams(DeadLetterFilterParams):
 
     doubts_settled: DoubtsSettled = False
     generations: Generations = MAX_GENERATIONS
+    to: Annotated[
+        str | None, field_doc("Configured queue that gets the imported messages instead of their origin.")
+    ] = None
+
+
+def _replay_selection(caller: Caller, given: ReplaySelectionParams) -> Selection:
+    dead_letters = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
+    return replace(dead_letters, to=given.to)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,8 +77,7 @@ class ReplayPreview(ReplaySelectionParams):
 
 def preview_redrive(caller: Caller, given: ReplayPreview) -> PlanPreview:
     """Preview which dead letters a replay would include and exclude, without changing anything."""
-    dead_letters = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
-    return caller.app.plans.preview(dead_letters, actor=caller.actor, unpaused=given.unpaused)
+    return caller.app.plans.preview(_replay_selection(caller, given), actor=caller.actor, unpaused=given.unpaused)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,7 +107,7 @@ def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
 
     Nothing is sent until the plan is started. If `awaits_approval` is true, a second person must approve it first.
     """
-    dead_letters = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
+    dead_letters = _replay_selection(caller, given)
     pacing = Pacing(given.rate, given.canary, given.halt_percent, given.attempts)
     return caller.app.plans.create(
         dead_letters,

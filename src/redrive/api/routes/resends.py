@@ -23,7 +23,7 @@ class ResendSelection(TenantFilter):
     """The selection for a resend: delivery IDs or filters."""
 
     deliveries: Annotated[
-        tuple[DeliveryId, ...], field_doc("IDs of delivered webhooks.", minItems=1, maxItems=1000)
+        tuple[DeliveryId, ...], field_doc("IDs of delivered webhooks or imported messages.", minItems=1, maxItems=1000)
     ] = ()
     destination: Annotated[str | None, field_doc("Destination name or ID.")] = None
     event_type: Annotated[str | None, field_doc("Filter by event type.")] = None

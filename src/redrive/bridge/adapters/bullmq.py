@@ -9,12 +9,13 @@ import re
 import time
 from collections import deque
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 import bullmq
 from redis.exceptions import RedisError
 
-from redrive.bridge.adapters.failures import BrokerErrorFactory
+from redrive.bridge.adapters.failures import INVALID, BrokerErrorFactory
 from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate_errors
 from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
 from redrive.bridge.message import QueueMessage
@@ -24,6 +25,16 @@ from redrive.domain.outcome import DELIVERED, NO_OP, Category, Outcome, OutcomeK
 _SKEW_MS: Final = 60_000
 """The failed set is ordered by the workers' clocks, so a job can appear this far behind the newest one."""
 _JOB_REMOVED: Final = Outcome(OutcomeKind.PERMANENT, Category.GONE)
+_KEPT_OPTIONS: Final = (
+    "attempts",
+    "backoff",
+    "priority",
+    "lifo",
+    "removeOnComplete",
+    "removeOnFail",
+    "stackTraceLimit",
+)
+"""The options that an import stores, so that the job can be added again. A delay or schedule would not apply twice."""
 
 
 class BullMqAdapter:
@@ -51,9 +62,7 @@ class BullMqAdapter:
         except BrokerError as error:
             return [self._failures.outcome(error)] * len(batch)
         add_outcome = await self._add_jobs([item for item in batch if item.message.origin is None])
-        return [
-            add_outcome if item.message.origin is None else await self._retry_job(item.message.origin) for item in batch
-        ]
+        return [add_outcome if item.message.origin is None else await self._retry_job(item.message) for item in batch]
 
     async def _check_version(self) -> None:
         """Refuse client 3 on a queue older than BullMQ 6, where it loses jobs written while the queue is paused."""
@@ -83,13 +92,17 @@ class BullMqAdapter:
             return Outcome(OutcomeKind.UNKNOWN, error.category) if error.category is Category.REJECTED else outcome
         return DELIVERED
 
-    async def _retry_job(self, origin: Mapping[str, Any]) -> Outcome:
-        """Retry the failed job that ``origin`` identifies, unless it has been removed or retried since its import."""
+    async def _retry_job(self, message: QueueMessage) -> Outcome:
+        """Retry an imported job unless it was retried since its import, or add it if it is not in Redis."""
+        origin = message.origin or {}
         written = False  # whether the retry may have reached Redis before an error
         try:
             with translate_errors(self._failures):
                 job = await bullmq.Job.fromId(self._queue, origin["job_id"])
-                if job is None or int(job.timestamp) != origin["timestamp"]:
+                if job is None:
+                    written = True
+                    return await self._restore_job(message, origin)
+                if int(job.timestamp) != origin["timestamp"]:  # a newer job has its ID
                     return _JOB_REMOVED
                 if int(job.finishedOn or 0) != origin["finished_on"]:
                     return NO_OP
@@ -97,10 +110,29 @@ class BullMqAdapter:
                 try:
                     await job.retry()
                 except TypeError:  # the client's error for a job that has left the failed set
-                    return NO_OP if await self._client.exists(self._key(job.id)) else _JOB_REMOVED
+                    if not await self._client.exists(self._key(job.id)):
+                        return await self._restore_job(message, origin)
+                    return NO_OP
         except BrokerError as error:
             return self._failures.outcome(error, written=written)
         return DELIVERED
+
+    async def _restore_job(self, message: QueueMessage, origin: Mapping[str, Any]) -> Outcome:
+        """Add a job with the ID and creation time in ``origin``, by which an import recognises its next failure."""
+        job_id = origin["job_id"]
+        # After the queue is obliterated, BullMQ generates the same numbers again and would overwrite the job.
+        is_unissued = job_id.isdecimal() and int(job_id) > int(await self._client.get(self._key("id")) or 0)
+        if is_unissued or origin.get("in_flow"):
+            return _JOB_REMOVED
+        options = {**origin.get("options", {}), "jobId": job_id, "timestamp": origin["timestamp"]}
+        try:
+            data = json.loads(message.body)
+        except ValueError:
+            return INVALID
+        await self._queue.addBulk([{"name": message.headers.get("name"), "data": data, "opts": options}])
+        # Adding does nothing if a producer has just used the ID.
+        created_ms = await self._client.hget(self._key(job_id), "timestamp")
+        return DELIVERED if created_ms is None or int(float(created_ms)) == origin["timestamp"] else _JOB_REMOVED
 
     async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         if not dead:
@@ -127,7 +159,19 @@ class BullMqAdapter:
                     batch.append(
                         ReceivedMessage(QueueMessage((data or "{}").encode(), {"name": name}, origin=origin), job_id)
                     )
-        return batch
+        return await self._with_options(batch)
+
+    async def _with_options(self, batch: Sequence[ReceivedMessage]) -> list[ReceivedMessage]:
+        """Add to each job's ``origin`` its options, and whether it has a parent or children."""
+        pipeline = self._client.pipeline()
+        for item in batch:
+            pipeline.hmget(self._key(item.id), ["opts", "parentKey"])
+            pipeline.exists(self._key(f"{item.id}:processed"), self._key(f"{item.id}:dependencies"))
+        replies, jobs = await pipeline.execute(), []
+        for item, (options, parent), children in zip(batch, replies[::2], replies[1::2], strict=True):
+            details = {"options": _kept_options(options), "in_flow": bool(parent or children)}
+            jobs.append(replace(item, message=replace(item.message, origin={**(item.message.origin or {}), **details})))
+        return jobs
 
     async def _scan(self, limit: int) -> bool:
         """List the next page of failed jobs. At the end, rewind to allow for clock skew and return False."""
@@ -179,3 +223,12 @@ class BullMqAdapter:
     async def close(self) -> None:
         with contextlib.suppress(RedisError, OSError):
             await self._client.aclose()
+
+
+def _kept_options(stored: str | None) -> dict[str, Any]:
+    """Return the :data:`_KEPT_OPTIONS` that are set in a job's stored options."""
+    try:
+        options = json.loads(stored or "{}")
+        return {name: options[name] for name in _KEPT_OPTIONS if options.get(name) is not None}
+    except (ValueError, AttributeError):
+        return {}

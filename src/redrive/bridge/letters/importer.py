@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final, NoReturn
 
-from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters import formats
+from redrive.bridge.letters.readers import open_reader
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
 from redrive.bridge.settings import QueueSettings
@@ -41,7 +41,7 @@ class Importer:
 
     def __init__(self, ledger: Ledger, source: DeadLetterSource, actor: str) -> None:
         self._ledger, self._source, self._actor = ledger, source, actor
-        self._broker = open_broker(source.queue)
+        self._broker = open_reader(source.queue)
         self.counts = Counter[str]()
         """Running totals, under the names in :data:`redrive.bridge.letters.store.COUNTS`."""
 
@@ -53,20 +53,28 @@ class Importer:
         """Count the dead letters in the broker without reading any."""
         return (await self._broker.depth()).dead or 0
 
-    async def run(self, progress: Callable[[int], None] = lambda count: None) -> None:
-        """Import until the dead-letter queue is empty, and let workers resume a stopped import."""
+    async def run(self, progress: Callable[[int], None] = lambda count: None, *, limit: int | None = None) -> None:
+        """Import until the dead-letter queue is empty, and let workers resume a stopped import.
+
+        With ``limit``, stop as soon as that many new messages are stored. No further message is received.
+        """
         await register(self._ledger, self._source)
         await self._ledger.transact(_limit_cache, "maintenance")
-        while (drained_at := await self.read_batch()) is None:
+        drained_at = None
+        while drained_at is None:
+            remaining = BATCH_SIZE if limit is None else limit - self.counts["imported"]
+            if remaining <= 0:
+                return
+            drained_at = await self.read_batch(size=min(remaining, BATCH_SIZE))
             progress(self.counts["imported"] + self.counts["already_imported"])
         await self._ledger.transact(lambda tx, now: self._update_queues(tx, "foreign_queue_stop", None), "maintenance")
         await self.mark_drained(drained_at)
 
-    async def read_batch(self, wait_s: float = 0.0) -> int | None:
+    async def read_batch(self, wait_s: float = 0.0, *, size: int = BATCH_SIZE) -> int | None:
         """Import one batch. If the queue was empty instead, return the ledger time at which the read began."""
         topology = await self._ledger.read(lambda tx: foreign_letters.topology(tx, self._source.key))
         started_at = self._ledger.estimate()
-        if batch := await self._broker.receive(BATCH_SIZE, wait_s, dead=True):
+        if batch := await self._broker.receive(size, wait_s, dead=True):
             await self._import_batch(batch, topology)
             return None
         return started_at
@@ -172,7 +180,7 @@ async def register(ledger: Ledger, source: DeadLetterSource) -> None:
 
 async def _query_topology(source: DeadLetterSource) -> Topology:
     """Describe the dead-letter queue, asking the broker whether queues outside the configuration use it."""
-    topology, broker = source.topology(), open_broker(source.queue)
+    topology, broker = source.topology(), open_reader(source.queue)
     try:
         return replace(topology, shared=len({*topology.queues, *await broker.dead_letter_sources()}) > 1)
     finally:
@@ -181,7 +189,7 @@ async def _query_topology(source: DeadLetterSource) -> Topology:
 
 async def _inspect_queue(queue: QueueSettings) -> tuple[int, int | None]:
     """Return how many microseconds a replay waits to see if a message fails again, and the queue's depth."""
-    broker = open_broker(queue)
+    broker = open_reader(queue)
     try:
         watch_s = queue.watch or await broker.retry_window_s() or WATCH_S
         return round(watch_s * 1_000_000), (await broker.depth()).ready

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping
+from functools import partial
 from typing import NamedTuple, Self
 from urllib.parse import unquote, urlsplit
 
-from redrive.bridge.settings import QueueSettings
+from redrive.bridge.limits import check_message, max_bytes
+from redrive.bridge.settings import KINDS, QueueSettings
+from redrive.domain.message import QueueMessage
+from redrive.domain.message_copy import COPY_VERSION, MAX_CORRECTED_BODY, ConfiguredQueue
 from redrive.domain.origin import Topology
 from redrive.errors import ConfigError
 
@@ -70,6 +74,34 @@ class DeadLetterSource(NamedTuple):
 def is_importable(queue: QueueSettings) -> bool:
     """Return whether a queue has dead letters that can be imported."""
     return queue.kind == "bullmq" or (queue.kind in ("rabbitmq", "sqs") and queue.dead is not None)
+
+
+def copy_versions(queue: QueueSettings) -> frozenset[int]:
+    """Return the envelope version of copies if the queue can have imported messages, and otherwise nothing."""
+    return frozenset({COPY_VERSION} if is_importable(queue) or queue.kind not in KINDS else ())
+
+
+def check_body(queue: QueueSettings, body: bytes) -> None:
+    """Raise :class:`InvalidInput` if the broker would refuse an imported message because of its new body."""
+    if queue.kind in KINDS:  # an integration's adapter checks its own format
+        check_message(queue, QueueMessage(body))
+
+
+def describe_queues(queues: Mapping[str, QueueSettings]) -> dict[str, ConfiguredQueue]:
+    """Return the settings that replays and corrections need to know about each queue."""
+    return {
+        name: ConfiguredQueue(
+            name,
+            queue.kind,
+            queue.queue,
+            queue.is_fifo,
+            is_importable(queue),
+            queue.idempotent,
+            max_bytes(queue) if queue.kind in KINDS else MAX_CORRECTED_BODY,
+            partial(check_body, queue),
+        )
+        for name, queue in queues.items()
+    }
 
 
 def _dead_queue_name(queue: QueueSettings) -> tuple[str, str]:

@@ -32,7 +32,9 @@ from redrive.insight.explanation import last_result
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, ErrorGroup
 
-group = typer.Typer(help="List, import, discard or correct dead letters (failed deliveries).", no_args_is_help=True)
+group = typer.Typer(
+    help="List, import, export, discard or correct dead letters (failed deliveries).", no_args_is_help=True
+)
 FILTERS: Mapping[str, Any] = {
     **filter_options(DeadLetterFilter),
     "state": filter_option(DeadLetterState | None, "--state", "Filter by dead letter state (default: open)", None),

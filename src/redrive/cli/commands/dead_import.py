@@ -1,16 +1,16 @@
-"""``dead import``: move a broker's dead letters into the ledger."""
+"""``dead import`` and ``dead peek``: move a broker's dead letters into the ledger, or only view them."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.commands import dead_resolve
+from redrive.cli.commands import dead_export
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.domain.actor import Role, require_permission
@@ -20,6 +20,12 @@ if TYPE_CHECKING:
 
 Queue = Annotated[str, typer.Argument(help="Name of a queue in redrive.toml", metavar="NAME")]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the dead letters in the broker, without reading them")]
+ImportLimit = Annotated[
+    int | None,
+    typer.Option("--limit", help="Import at most this many new dead letters (default: all)", metavar="N", min=1),
+]
+PeekLimit = Annotated[int, typer.Option("--limit", help="Maximum number of messages to read", min=1, max=100)]
+_BODY_EXCERPT: Final = 80
 _NOTES: Final = {
     "failed_again": "failed again after a replay",
     "possible_copies": "may be copies from an interrupted import, so plans leave them out",
@@ -28,7 +34,7 @@ _NOTES: Final = {
 }
 
 
-def import_(session: CliSession, name: Queue, dry_run: DryRun = False) -> int | None:
+def import_(session: CliSession, name: Queue, dry_run: DryRun = False, limit: ImportLimit = None) -> int | None:
     """Import the dead letters of an SQS, RabbitMQ or BullMQ queue.
 
     Each message is deleted from the dead-letter queue once the ledger has stored it. BullMQ jobs stay in the failed
@@ -50,7 +56,8 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False) -> int | 
             depth = await importer.depth()
             if not dry_run:
                 with session.out.progress("importing") as progress:
-                    await importer.run(lambda imported: progress(imported, max(imported, depth)))
+                    total = min(depth, limit or depth)
+                    await importer.run(lambda imported: progress(imported, max(imported, total)), limit=limit)
             return {"depth": depth, **{counter: importer.counts[counter] for counter in COUNTS}}
 
     counts = asyncio.run(run())
@@ -58,8 +65,12 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False) -> int | 
         session.out.document({"queue": name, "dry_run": dry_run, **counts})
     elif dry_run:
         session.out.line(f"{name} has {plural(counts['depth'], 'dead letter')} in the broker; nothing was read")
+        if limit is not None:
+            session.out.note(f"would import at most {min(limit, counts['depth']):,} of them")
     else:
         _print_report(session, source.queue, counts)
+        if counts["imported"] == limit:
+            session.out.note(f"stopped at --limit {limit}; a replay of {name} imports any remaining dead letters too")
     return 0
 
 
@@ -81,5 +92,40 @@ def _print_report(session: CliSession, queue: QueueSettings, counts: Mapping[str
     output.note(f"preview a replay: redrive replay --destination {queue.name}")
 
 
-group = dead_resolve.group
+def peek(session: CliSession, name: Queue, limit: PeekLimit = 10, dry_run: DryRun = False) -> int | None:
+    """Show the first dead letters of an SQS, RabbitMQ or BullMQ queue, and leave them in the broker.
+
+    Refuses a queue in which reading could lose a message, such as a RabbitMQ quorum queue. JSON output includes the
+    whole messages. Each use is recorded in the audit log.
+
+    Example: redrive dead peek orders --limit 5
+    """
+    from redrive.bridge.letters.peek import peek_dead_letters
+    from redrive.bridge.letters.source import DeadLetterSource
+
+    app, output = session.app(), session.out
+    require_permission(session.actor, Role.OPERATOR, "view dead letters in a broker", None)
+    source = DeadLetterSource.of(app.queues, name)
+    depth, items = asyncio.run(peek_dead_letters(app.ledger, source, 0 if dry_run else limit, session.actor))
+    if not output.is_table:
+        output.records(items, {"queue": name, "depth": depth, "dry_run": dry_run})
+    elif dry_run:
+        output.line(f"would read {min(limit, depth):,} of {plural(depth, 'dead letter')}; nothing was read")
+    else:
+        if items:
+            output.table(("ID", "ORIGIN", "TASK", "REASON", "BODY"), map(_peek_row, items))
+        output.note(
+            f"{len(items):,} of {plural(max(depth, len(items)), 'dead letter')} shown; all are still in the broker"
+        )
+    return 0
+
+
+def _peek_row(item: Mapping[str, Any]) -> list[str]:
+    body = item["payload"]["body"] if item["payload"] else item["problem"]
+    excerpt = body[:_BODY_EXCERPT] + "..." * (len(body) > _BODY_EXCERPT) if isinstance(body, str) else "(binary)"
+    return [item.get(name) or "-" for name in ("id", "origin", "task", "category")] + [excerpt]
+
+
+group = dead_export.group
 command(group, "import", settings=("actor",))(import_)
+command(group, "peek", settings=("actor",))(peek)

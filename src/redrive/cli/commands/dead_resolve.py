@@ -16,8 +16,10 @@ from redrive.cli.commands.redrive_output import SELECTION, Ids, build_selection
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
-from redrive.cli.values import read_event
+from redrive.cli.values import read_event, read_payload
 from redrive.domain.effect import EffectVerdict
+from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
+from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import tenants_text
 from redrive.errors import Conflict
@@ -194,20 +196,29 @@ def correct(
     """Resubmit a dead letter with a corrected payload.
 
     Creates a delivery with a new ID and closes the dead letter. A corrected event is sent only to the original
-    delivery's destination.
+    delivery's destination. For a message imported from a broker, PAYLOAD is the new body, and the headers are kept.
     """
     reason = _checked_reason(reason, dry_run=dry_run)
     app = session.backend()
     dead_delivery = session.operations.show(delivery)
-    body: Any = read_event(payload, app.max_payload_bytes, dead_delivery.content_type)
-    if dead_delivery.event_type is None:
-        body = parse_json_bytes(body, unique_keys=True)
+    is_message = dead_delivery.event_type is None and dead_delivery.content_type == MESSAGE_TYPE
+    body: Any
+    if is_message:
+        body = read_payload(payload, MAX_CORRECTED_BODY, hint=None)
+    else:
+        body = read_event(payload, app.max_payload_bytes, dead_delivery.content_type)
+        body = body if dead_delivery.event_type else parse_json_bytes(body, unique_keys=True)
+
+    def submit() -> str:
+        dead_letters = session.backend().dead_letters
+        return dead_letters.correct(delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled)
+
     if dry_run:
+        if is_message:
+            check_change(submit)
         _preview_correction(session, dead_delivery, doubts_settled=doubts_settled)
         return 0
-    new_delivery_id = app.dead_letters.correct(
-        delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled
-    )
+    new_delivery_id = submit()
     if session.out.is_table:
         session.out.line(f"corrected: the new delivery is {new_delivery_id}")
     else:

@@ -13,6 +13,7 @@ from redrive.cli.commands.redrive_output import (
     EXCLUSION_LABELS,
     PACING,
     SELECTION,
+    TARGET,
     Ids,
     Mended,
     Redrive,
@@ -24,6 +25,7 @@ from redrive.cli.commands.redrive_output import (
     show_preview,
     show_resend,
     show_sample,
+    target_text,
 )
 from redrive.cli.filters import After
 from redrive.cli.output import format_time, format_utc, plural
@@ -62,7 +64,10 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
             session.out.document(preview.as_dict())
         return 0
     check_reason(reason)
-    describe_change(f"save a plan to replay {plural(preview.selected, 'delivery')}", preview=preview.as_dict())
+    describe_change(
+        f"save a plan to replay {plural(preview.selected, 'delivery')}{target_text(preview.to)}",
+        preview=preview.as_dict(),
+    )
     view = plans.create(selected, reason=reason, actor=session.actor, pacing=replay_pacing, seen=preview)
     if not session.out.is_table:
         session.out.document(replay_json(session, view))
@@ -122,7 +127,7 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
         )
         for group_row in preview["groups"]
     ]
-    if view.is_resend:
+    if view.creates_deliveries and view.target_queue is None:
         is_first_copy = view.selection["backfill"] and not view.selection.get("include_received")
         show_resend(session, preview, view.rate, backfill=is_first_copy)
     else:
@@ -176,8 +181,8 @@ def items(
         ("DELIVERY", "VERDICT", "STATE", "WHY", "WHEN"),
         [
             (
-                item.delivery or item.event or "no longer on the ledger",
-                "duplicate" if item.original else "in doubt" if item.in_doubt else "safe",
+                item.delivery or item.event or item.original or "no longer on the ledger",
+                "in doubt" if item.in_doubt else "duplicate" if item.original else "safe",
                 item.state.replace("_", " "),
                 item.why or "-",
                 "-" if item.at is None else format_time(item.at, now),
@@ -264,7 +269,7 @@ def rules(
     return 0
 
 
-command(group, "create", settings=("actor",), options={**SELECTION, **PACING}, changes=True)(create)
+command(group, "create", settings=("actor",), options={**SELECTION, **PACING, **TARGET}, changes=True)(create)
 command(group, "list", settings=("tenant",))(list_)
 command(group, "show", settings=("tenant",))(show)
 command(group, "items", settings=("tenant",))(items)

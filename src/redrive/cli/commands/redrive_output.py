@@ -49,7 +49,11 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
         "may have been imported twice: to replay them, select them with --category possible_copy"
     ),
     ExclusionReason.TASK_EXPIRED: "are expired Celery tasks, which Celery would discard",
-    ExclusionReason.UNKNOWN_ORIGIN: "failed in an unknown or unconfigured queue: update [queues], then import again",
+    ExclusionReason.UNKNOWN_ORIGIN: (
+        "failed in an unknown or unconfigured queue: update [queues] and import again, or pass --to QUEUE"
+    ),
+    ExclusionReason.NOT_IMPORTED: "were not imported from a broker: replay them without --to",
+    ExclusionReason.TOO_LARGE: "exceed the size limit of the target queue",
     ExclusionReason.DESTINATION_REMOVED: "have a destination that was removed",
     ExclusionReason.NOT_DELIVERED: "have not been delivered",
     ExclusionReason.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
@@ -121,6 +125,11 @@ PACING: Final[Mapping[str, Any]] = {
         metavar="N",
     ),
 }
+TARGET: Final[Mapping[str, Any]] = {
+    "to": _replay_option(
+        str | None, "--to", "Send imported messages to this configured queue instead of their origin", metavar="QUEUE"
+    )
+}
 Redrive = Annotated[str, typer.Argument(help="Replay ID (rdr_...)", metavar="ID")]
 Mended = Annotated[
     str | None,
@@ -156,6 +165,7 @@ def build_selection(
         read_ids(deliveries),
         options["doubts_settled"],
         MAX_GENERATIONS if options["generations"] is None else options["generations"],
+        to=options.get("to"),
     )
 
 
@@ -175,6 +185,11 @@ def is_interactive() -> bool:
     A person may replay dead letters even if no fix has been recorded since they failed, but a script may not.
     """
     return sys.stdin.isatty()
+
+
+def target_text(queue: str | None) -> str:
+    """Return the words that name the target of a replay to another queue, or nothing for other replays."""
+    return "" if queue is None else f" to queue {queue}"
 
 
 def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
@@ -198,12 +213,18 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     if found.selected and found.oldest_at is not None:
         duration = format_span(round(found.selected * 1e6 / how.rate.per_second))
         output.line(
-            f"{plural(found.selected, 'delivery')} would be replayed, the oldest dead-lettered at "
-            f"{format_utc(found.oldest_at)} ({format_ago(found.oldest_at, now)}); at {how.rate} that takes {duration}",
+            f"{plural(found.selected, 'delivery')} would be replayed{target_text(found.to)}, "
+            f"the oldest dead-lettered at {format_utc(found.oldest_at)} ({format_ago(found.oldest_at, now)}); "
+            f"at {how.rate} that takes {duration}",
             style="bold",
         )
     else:
         output.line("nothing would be replayed", style="bold")
+    if found.to is not None and found.selected:
+        output.note(
+            f"to notice failures, workers import the dead-letter queue of {found.to} during the replay, "
+            "including any messages that are already in it"
+        )
     safe_count = sum(group.in_doubt for group in found.groups if group.recognised)
     if DeadLetterCause.IMPORTED in found.causes:
         output.note(f"in doubt: {found.in_doubt - safe_count:,} may have taken effect, so they may be processed twice")
@@ -239,15 +260,22 @@ def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, 
         for group in preview["groups"]
     ]
     count_headers = ("MATCHING", "EXCLUDED", "TO SEND")
+    has_messages = preview.get("copies_messages")
     if rows:
-        output.table(("DESTINATION", "EVENT TYPE", *count_headers), rows, right=count_headers)
+        output.table(
+            ("DESTINATION", "LAST RESULT" if has_messages else "EVENT TYPE", *count_headers), rows, right=count_headers
+        )
         output.line(tenants_text(preview["tenants"]))
     duration = format_span(round(count * 1e6 / rate.per_second))
     output.line(
-        f"{plural(count, 'event')} to send; at {rate} that takes {duration}" if count else "nothing to send",
+        f"{plural(count, 'message' if has_messages else 'event')} to send; at {rate} that takes {duration}"
+        if count
+        else "nothing to send",
         style="bold",
     )
-    if count and not backfill:
+    if count and has_messages:
+        output.warn("each message is published again, even if its consumer has already processed it")
+    elif count and not backfill:
         output.warn(
             "these events were already delivered; each gets a new webhook-id, so receivers will process it again"
         )
@@ -284,7 +312,7 @@ def show_sample(session: CliSession, deliveries: Sequence[str], planned_at: int 
 def format_replay(view: RedriveView, now: int) -> str:
     """Summarize a replay's state in one line."""
     progress, state = view.progress, view.standing(now)
-    subject = f"{view.id}: {plural(view.selected, 'delivery')}"
+    subject = f"{view.id}: {plural(view.selected, 'delivery')}{target_text(view.target_queue)}"
     if view.awaits_approval and state is ReplayState.PLANNED:
         return f"{subject}, awaiting a second person's approval until {format_utc(view.expires_at)}"
     if state is ReplayState.PLANNED:
@@ -296,7 +324,7 @@ def format_replay(view: RedriveView, now: int) -> str:
     if state is ReplayState.DONE:
         return f"{subject}, done: {progress.delivered:,} were delivered"
     return f"{subject}, {state}: {progress.remaining:,} not sent" + (
-        "" if view.is_resend else " and still dead-lettered"
+        "" if view.creates_deliveries and view.target_queue is None else " and still dead-lettered"
     )
 
 

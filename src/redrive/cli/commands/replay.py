@@ -10,6 +10,7 @@ from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import (
     PACING,
     SELECTION,
+    TARGET,
     Ids,
     Mended,
     Wait,
@@ -17,6 +18,7 @@ from redrive.cli.commands.redrive_output import (
     build_selection,
     is_interactive,
     show_preview,
+    target_text,
 )
 from redrive.cli.commands.release import follow_replay
 from redrive.cli.output import plural
@@ -28,7 +30,7 @@ from redrive.process.dry_run import describe_change
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "replay", settings=("actor",), options={**SELECTION, **PACING}, changes=True)(replay)
+    command(app, "replay", settings=("actor",), options={**SELECTION, **PACING, **TARGET}, changes=True)(replay)
 
 
 def replay(
@@ -70,7 +72,9 @@ def replay(
         return 5 if reason is not None and preview.left_out else 0
     check_reason(reason)
     describe_change(preview=preview.as_dict())
-    session.out.confirm(f"replay {plural(preview.selected, 'delivery')} at {replay_pacing.rate}?", yes=yes)
+    session.out.confirm(
+        f"replay {plural(preview.selected, 'delivery')}{target_text(preview.to)} at {replay_pacing.rate}?", yes=yes
+    )
     view = plans.create(
         selected,
         reason=reason,

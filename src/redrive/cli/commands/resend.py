@@ -8,7 +8,7 @@ import typer
 
 from redrive.cli.bulk import read_ids
 from redrive.cli.command import Yes, check_reason, command
-from redrive.cli.commands.redrive_output import PACING, Wait, build_pacing, show_resend
+from redrive.cli.commands.redrive_output import PACING, Wait, build_pacing, is_interactive, show_resend
 from redrive.cli.commands.release import follow_replay
 from redrive.cli.filters import LIST_FILTERS, filter_option
 from redrive.cli.output import plural
@@ -37,7 +37,9 @@ def resend(
     options: dict[str, Any],
     deliveries: Annotated[
         list[str] | None,
-        typer.Argument(help="IDs of delivered webhooks (dlv_...), @FILE, or - for stdin", metavar="[ID]..."),
+        typer.Argument(
+            help="IDs of delivered webhooks or imported messages (dlv_...), @FILE, or - for stdin", metavar="[ID]..."
+        ),
     ] = None,
     backfill: Annotated[
         bool, typer.Option("--backfill", help="Send the events that --destination has not received")
@@ -67,6 +69,8 @@ def resend(
     Each event gets a new delivery with a new webhook-id, so receivers process it again. A resend runs as a replay, with
     the same rate limit, canary batch and approvals. Without --reason, stops after the preview.
 
+    To publish messages that were imported from a broker once more, pass their IDs.
+
     Exits with 5 if deliveries failed or could not be sent, and with 8 if the resend has not finished.
 
     Example: redrive delivery resend --destination orders --since 3h --reason 'receiver restored from backup'
@@ -88,6 +92,7 @@ def resend(
     )
     plans = session.backend().plans
     preview = plans.preview(selection, actor=session.actor)
+    noun = "message" if preview.copies_messages else "event"
     expected_exclusions = (
         {ExclusionReason.ALREADY_SENT, ExclusionReason.ALREADY_RECEIVED, ExclusionReason.UNSUBSCRIBED}
         if backfill
@@ -102,10 +107,18 @@ def resend(
         if not session.out.is_table:
             session.out.document(preview.as_dict())
         elif preview.selected:
-            session.out.note("preview only; pass --reason to send these events")
+            session.out.note(f"preview only; pass --reason to send these {noun}s")
         return status
     check_reason(reason)
     describe_change(preview=preview.as_dict())
-    session.out.confirm(f"send {plural(preview.selected, 'event')} at {replay_pacing.rate}?", yes=yes)
-    view = plans.create(selection, reason=reason, actor=session.actor, pacing=replay_pacing, seen=preview, start=True)
+    session.out.confirm(f"send {plural(preview.selected, noun)} at {replay_pacing.rate}?", yes=yes)
+    view = plans.create(
+        selection,
+        reason=reason,
+        actor=session.actor,
+        pacing=replay_pacing,
+        seen=preview,
+        start=True,
+        attended=is_interactive(),
+    )
     return follow_replay(session, view, wait_s) or status

@@ -8,6 +8,7 @@ from starlette.responses import Response
 
 from redrive.console.access import MAX_FORM_BYTES
 from redrive.console.request_context import UserContext
+from redrive.domain.message import CONTENT_TYPE, decode
 from redrive.domain.payload import parse_json_bytes
 from redrive.errors import InvalidInput
 from redrive.ledger.records import DeliveryView
@@ -19,9 +20,15 @@ def _get_delivery(visit: UserContext) -> DeliveryView:
     return view
 
 
+def _is_message(view: DeliveryView) -> bool:
+    """Return whether the payload is a broker message, of which only the body can be corrected."""
+    return view.event_type is None and view.content_type == CONTENT_TYPE
+
+
 def show(visit: UserContext) -> Response:
     """Render the form. The original payload is loaded only on request, because viewing it is audited."""
-    return visit.page("correction.html", "deliveries", "Correct the payload", view=_get_delivery(visit))
+    view = _get_delivery(visit)
+    return visit.page("correction.html", "deliveries", "Correct the payload", view=view, is_message=_is_message(view))
 
 
 def submit(visit: UserContext) -> Response:
@@ -33,7 +40,7 @@ def submit(visit: UserContext) -> Response:
     body = visit.form.get("payload", "").replace("\r\n", "\n").encode()  # browsers submit every line break as CRLF
     new_delivery_id = visit.app.dead_letters.correct(
         view.id,
-        body if view.event_type else parse_json_bytes(body, unique_keys=True),
+        body if view.event_type or _is_message(view) else parse_json_bytes(body, unique_keys=True),
         reason=visit.form.get("reason", ""),
         actor=visit.actor,
         doubts_settled="settled" in visit.form,
@@ -43,6 +50,8 @@ def submit(visit: UserContext) -> Response:
 
 def _original_payload(visit: UserContext, view: DeliveryView) -> str:
     _, body = visit.app.operations.payload(view.id, actor=visit.actor)
+    if _is_message(view):
+        body = decode(body).body
     hint = f"run: redrive dead correct {view.id} @FILE --reason ..."
     if len(quote_plus(body)) > MAX_FORM_BYTES:
         raise InvalidInput("the payload is too large to edit in the console", hint=hint)

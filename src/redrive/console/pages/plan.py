@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
 
+from redrive.bridge.letters.source import describe_queues
 from redrive.console import background_queries, filters
 from redrive.console.formatting import EXCLUSION_LABELS, shorten_timestamps
 from redrive.console.pages.destinations import last_test_result
@@ -17,6 +18,7 @@ from redrive.console.pages.redrives import check_duplicate_risk, preflight_check
 from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, Search
 from redrive.domain.gates import Rate
+from redrive.domain.message_copy import move_problem
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, ExclusionReason
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.domain.values import check_reason
@@ -32,7 +34,12 @@ from redrive.recovery.preview import PlanPreview, Selection
 _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
 SEARCH: Final = Search(
-    "New replay", "redrives", DEAD_LETTER_KEYS, example="handler:mail error:KeyError since:3h", infers_keys=True
+    "New replay",
+    "redrives",
+    DEAD_LETTER_KEYS,
+    example="handler:mail error:KeyError since:3h",
+    infers_keys=True,
+    extra_params=("to",),
 )
 
 
@@ -41,8 +48,8 @@ def parse_selection(visit: UserContext) -> Selection:
     ids = filters.delivery_ids(visit)
     doubts_settled = visit.param("settled") is not None
     if ids is None:
-        return Selection(filters.dead_filter(visit), doubts_settled=doubts_settled)
-    return Selection(deliveries=ids, doubts_settled=doubts_settled)
+        return Selection(filters.dead_filter(visit), doubts_settled=doubts_settled, to=visit.param("to"))
+    return Selection(deliveries=ids, doubts_settled=doubts_settled, to=visit.param("to"))
 
 
 def parse_pacing(visit: UserContext) -> Pacing:
@@ -174,6 +181,7 @@ def _cache_key(visit: UserContext, query: Mapping[str, str]) -> Hashable:
         *access_scope,
         active_pauses,
         visit.param("settled"),  # consent to replay deliveries that may have taken effect
+        visit.param("to"),
         frozenset(query.items() - {("tenant", visit.tenant)}),
     )
 
@@ -227,7 +235,12 @@ def preview_plan(visit: UserContext) -> Response:
 
 def _preview_params(visit: UserContext, query: Mapping[str, str]) -> dict[str, str | None]:
     """Return the query parameters for a link back to this replay preview, without the ``each`` parameter."""
-    return {**query, "settled": visit.param("settled"), "reason": visit.request.query_params.get("reason")}
+    return {
+        **query,
+        "to": visit.param("to"),
+        "settled": visit.param("settled"),
+        "reason": visit.request.query_params.get("reason"),
+    }
 
 
 def _render_preview(
@@ -254,9 +267,11 @@ def _render_preview(
         "New replay",
         found=shown_preview,
         looked_at=previewed_at,
-        to=visit.name_or_count(group.destination for group in shown_preview.groups if group.again),
+        target_queue=selected.to,
+        target_queues=_target_queues(visit, shown_preview),
+        to=selected.to or visit.name_or_count(group.destination for group in shown_preview.groups if group.again),
         to_one=next((group.destination for group in shown_preview.groups if group.again), None),
-        options=options(visit, query),
+        options=[*options(visit, query), *([f"--to {selected.to}"] if selected.to else [])],
         second=needs_approval,
         shown=_fingerprint(shown_preview, needs_approval=needs_approval),
         over=rules.approve_over if rules.needs_second(shown_preview.selected) else None,
@@ -290,6 +305,17 @@ def _render_preview(
         **_blocked_destination(visit, current_preview),
         takes=round(shown_preview.selected * 1e6 / DEFAULT_RATE.per_second),  # estimated microseconds
     )
+
+
+def _target_queues(visit: UserContext, preview: PlanPreview) -> list[str]:
+    """Return the queues to which the previewed dead letters could be replayed, if all belong to imported queues."""
+    queues = describe_queues(visit.app.queues)
+    sources = [queues.get(group.destination) for group in preview.groups]
+    return [
+        name
+        for name, target in sorted(queues.items())
+        if sources and target.is_watchable and all(source and not move_problem(source, target) for source in sources)
+    ]
 
 
 def _has_waiting_matches(visit: UserContext, preview: PlanPreview) -> bool:

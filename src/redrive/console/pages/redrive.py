@@ -186,6 +186,8 @@ def required_confirmation(visit: UserContext, view: RedriveView) -> str:
     The name is used if the stored preview (``shown``) replays deliveries to exactly one destination.
     """
     destination_ids = {group["destination"] for group in view.shown.get("groups", ()) if group["again"]}
+    if view.copies_messages:
+        destination_ids = set(view.shown["destinations"])
     return visit.destination_label(destination_ids.pop()) if len(destination_ids) == 1 else str(view.selected)
 
 
@@ -206,6 +208,8 @@ def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle
     noun, verb = "dead letter", "replay"
     if view.is_resend:
         noun, verb = "event", "backfill" if view.selection["backfill"] else "resend"
+    elif view.copies_messages and view.target_queue is None:
+        noun, verb = "message", "resend"
     if state is ReplayState.PLANNED:
         count_text = plural(view.selected, noun)
         request_note = f"Requested by {view.author} at {clock(view.created_at, now)}: “{view.reason}”."

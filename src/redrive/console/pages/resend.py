@@ -63,7 +63,11 @@ def new(visit: UserContext) -> Response:
             times = {"since": selection.since, "until": selection.until}
             preview_variables = {
                 "found": plan_preview,
-                "to": visit.name_or_count(group.destination for group in plan_preview.groups),
+                "to": visit.name_or_count(
+                    plan_preview.destinations
+                    if plan_preview.copies_messages
+                    else (group.destination for group in plan_preview.groups)
+                ),
                 "frozen": query | {name: format_iso(at) for name, at in times.items() if at is not None},
                 "second": visit.app.plans.rules().needs_second(plan_preview.selected),
                 "left_out": [(count, *EXCLUSION_LABELS[cause]) for cause, count in plan_preview.left_out.items()],
@@ -106,7 +110,13 @@ def create(visit: UserContext) -> Response:
             raise Conflict("the selection has changed since the preview", hint="review it and submit again")
         should_start = visit.displayed_values.get("action") == "send"
         return plans.create(
-            selection, reason=reason, actor=visit.actor, pacing=replay_pacing, seen=preview, start=should_start
+            selection,
+            reason=reason,
+            actor=visit.actor,
+            pacing=replay_pacing,
+            seen=preview,
+            start=should_start,
+            attended=True,
         ).id
 
     submission = (str(visit.actor), visit.requested_path, frozenset(visit.form.items()))

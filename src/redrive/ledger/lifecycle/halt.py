@@ -66,7 +66,7 @@ def reopen_dead_letter(tx: Tx, now: int, opened: RequeuedGeneration, seq: int, g
 def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: str, reason: str) -> set[int]:
     """Turn a stopped replay's unstarted deliveries, including held ones, back into open dead letters.
 
-    A resend has no dead letters, so its unstarted deliveries are cancelled. Resuming it creates new ones.
+    A plan that creates deliveries, such as a resend, cancels the unstarted ones. Resuming it creates new ones.
 
     The caller must have locked the replay and halted or ended it, in this transaction or an earlier one.
 
@@ -76,18 +76,18 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     prefer_index_scans(tx)  # allow sorting, because an index in delivery order would scan every replay's items
     locked_seqs = {row[0] for row in tx.rows(sql("redrive_unbegun_lock"), (redrive.number,))}
     prefer_index_scans(tx, sort=False)
-    unstarted = redrives.unstarted_deliveries(tx, redrive.number, resend=redrive.is_resend)
+    unstarted = redrives.unstarted_deliveries(tx, redrive.number, resend=redrive.creates_deliveries)
     withdrawn = [item for item in unstarted if item.seq in locked_seqs and item.disposition == Disposition.WAITING]
     contended_seqs = {item.seq for item in unstarted if item.seq not in locked_seqs}
     if not withdrawn:
         return contended_seqs
-    if redrive.is_resend:
+    if redrive.creates_deliveries:
         tx.many(sql("cancel_waiting"), [(item.seq,) for item in withdrawn])
     else:
         tx.run(sql("redrive_withdraw"), (int_array(tx, sorted(item.seq for item in withdrawn)),))
         dead_letter_ids = int_array(tx, (item.letter for item in withdrawn))
         tx.run(sql("redrive_letters"), (dead_letter_ids, DeadLetterState.OPEN.value))
-    kind = "cancelled" if redrive.is_resend else WITHDRAWN
+    kind = "cancelled" if redrive.creates_deliveries else WITHDRAWN
     entry = (None, str(actor), f"{redrive.id} is {state}: {reason}"[:1000])
     history = [(item.seq, now, kind, item.generation, item.fence, *entry) for item in withdrawn]
     tx.many(sql("transition_insert"), history)
@@ -106,7 +106,7 @@ def _set_item_states(
     tx: Tx, now: int, redrive: RedriveView, item_ids: Sequence[int], state: str, reason: str | None
 ) -> None:
     """Set the state of a replay's items, such as pending (``to_go``) or skipped."""
-    if item_ids and redrive.is_resend and state == "to_go":
+    if item_ids and redrive.creates_deliveries and state == "to_go":
         tx.many(sql("resend_item_set"), [(redrive.number, item, state, reason, now, 0) for item in item_ids])
     elif item_ids:
         tx.run(sql("redrive_items_set"), (redrive.number, int_array(tx, item_ids), state, reason, now))

@@ -125,12 +125,32 @@ class RedriveView(Record):
     @property
     def has_imports(self) -> bool:
         """Whether the plan includes messages that were imported from a broker."""
-        return DeadLetterCause.IMPORTED in self.shown.get("causes", ())
+        return self.copies_messages or DeadLetterCause.IMPORTED in self.shown.get("causes", ())
 
     @property
     def is_resend(self) -> bool:
         """Whether the items are events to resend or backfill, instead of dead letters."""
         return "resend" in self.selection
+
+    @property
+    def copies_messages(self) -> bool:
+        """Whether the items are imported messages to resend, or to replay to another queue."""
+        return "copies" in self.selection
+
+    @property
+    def target_queue(self) -> str | None:
+        """The queue that gets the messages, in a replay to another queue."""
+        return self.selection.get("to")
+
+    @property
+    def creates_deliveries(self) -> bool:
+        """Whether each item creates a new delivery, instead of requeuing a dead letter."""
+        return self.is_resend or self.copies_messages
+
+    @property
+    def statement_prefix(self) -> str:
+        """The prefix of the SQL statements that select this kind of plan's next and ended items."""
+        return "copy" if self.copies_messages else "resend" if self.is_resend else "redrive"
 
     def may_resume(self, now: int) -> bool:
         """Return whether the replay is halted and can be resumed at ``now``.
@@ -288,6 +308,8 @@ class ProgressUpdate(NamedTuple):
     reached: int
     """The replay's cursor, moved back before any withdrawn items so that they are released again."""
     looked: int
+    completed: tuple[int, ...] = ()
+    """The numbers of the items that were just recorded as delivered or failed."""
 
 
 def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) -> ProgressUpdate:
@@ -298,7 +320,7 @@ def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) ->
     """
     if not redrive.progress.in_flight:
         return ProgressUpdate(redrive.progress, redrive.resumed_from, redrive.reached, 0)
-    finished_rows = tx.rows(sql("resend_ended" if redrive.is_resend else "redrive_ended"), (redrive.number, limit))
+    finished_rows = tx.rows(sql(f"{redrive.statement_prefix}_ended"), (redrive.number, limit))
     results = [
         (dead_letter, released_at, _item_result(*columns)) for dead_letter, released_at, *columns in finished_rows
     ]
@@ -308,7 +330,8 @@ def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) ->
             (dead_letter, released_at, ("skipped", "purged")) for dead_letter, released_at in purged_rows
         ]  # the result was purged too
     if len(results) < limit:
-        imported_rows = tx.rows(sql("foreign_settled"), (redrive.number, limit - len(results)))
+        settled = sql("copy_settled" if redrive.copies_messages else "foreign_settled")
+        imported_rows = tx.rows(settled, (redrive.number, limit - len(results)))
         results += [
             (dead_letter, released_at, ("failed", reason) if reason else ("delivered", NOT_SEEN_AGAIN))
             for dead_letter, released_at, reason in imported_rows
@@ -337,6 +360,7 @@ def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) ->
         ),
         min([redrive.reached, *(dead_letter - 1 for dead_letter in dead_letters_by_result.get(("to_go", None), ()))]),
         len(results),
+        tuple(dead_letter for dead_letter, _, (state, _) in results if state in ("delivered", "failed")),
     )
 
 

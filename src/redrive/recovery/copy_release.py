@@ -1,0 +1,106 @@
+"""Publishing copies of imported messages, and closing the dead letters that they replace.
+
+Closing a dead letter is final, and a halt cancels the copies that have not started. A plan therefore keeps each
+original open, and out of other plans, until its copy has a result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from redrive.domain.delivery import DeadLetterState, Disposition
+from redrive.domain.identity import from_text, to_text
+from redrive.domain.recovery import ExclusionReason
+from redrive.errors import Conflict
+from redrive.ledger.base import EnqueueRequest, Ledger
+from redrive.ledger.lifecycle.enrolment import accept_ordered, load_ordering
+from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.ledger.migrate import is_older
+from redrive.ledger.statements import sql
+from redrive.ledger.stats import fleet
+from redrive.ledger.tables import foreign_letters, message_copies, redrives
+from redrive.ledger.tables.message_copies import FIRST_RELEASE, Original, PreparedCopy
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.resends import COPY_OF, RESEND
+from redrive.ledger.tx import Tx
+from redrive.recovery.obstacles import ReleaseCandidate
+
+
+def check_workers(tx: Tx, now: int) -> None:
+    """Raise :class:`Conflict` while a worker runs that cannot advance a plan of copies."""
+    for worker in fleet.list_workers(tx, now):
+        if not worker.stale and is_older(worker.version, FIRST_RELEASE):
+            raise Conflict(
+                f"cannot start while redrive {worker.version} runs on {worker.host} (pid {worker.pid})",
+                param="id",
+                hint="upgrade or stop older workers, which cannot resend or redirect imported messages",
+            )
+
+
+def enqueue_copy(tx: Tx, now: int, ledger: Ledger, copy: PreparedCopy) -> int:
+    """Enqueue a copy at the original's position in its sequence, if it has one, and return the copy's seq."""
+    items = [copy.delivery._replace(ordering=load_ordering(tx, copy.original_seq))]
+    request = EnqueueRequest(ENGINES_PATH, ENGINES_PATH, items)
+    (result,) = accept_ordered(tx, request, lambda _: ledger.accept_own(tx, now, items))
+    message_copies.record_lineage(tx, result.seq, copy)
+    tx.post(sql("transition_insert"), (result.seq, now, COPY_OF, 0, 0, copy.original_id, None, None))
+    return result.seq
+
+
+def release(tx: Tx, now: int, ledger: Ledger, view: RedriveView, items: Sequence[ReleaseCandidate]) -> int:
+    """Enqueue a copy for each item that is still eligible, and return the count."""
+    originals = {item.number: message_copies.find_original(tx, item.original or "") for item in items}
+    dead_letters = [original.open_dead_letter for original in originals.values() if original]
+    still_open = {
+        status.letter
+        for status in redrives.lock_dead_letters(tx, [number for number in dead_letters if number is not None])
+        if status.letter_state == DeadLetterState.OPEN
+    }
+    queues, in_flight, created = foreign_letters.queues(tx), message_copies.in_flight(tx, view.number), 0
+    at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
+    for item in items:
+        original = originals[item.number]
+        if original is not None and original.open_dead_letter not in still_open:
+            original = original._replace(open_dead_letter=None)
+        reason = ExclusionReason.ELSEWHERE.value if item.original in in_flight else find_skip_reason(view, original)
+        if reason is not None or original is None:
+            tx.post(sql("resend_item_set"), (view.number, item.number, "skipped", reason, at, 0))
+            continue
+        copy = message_copies.prepare(tx, now, original, queues[item.destination])
+        policy = replace(copy.delivery.policy, max_attempts=min(copy.delivery.policy.max_attempts, view.attempts))
+        # The lowest priority keeps new messages ahead of the plan's.
+        seq = enqueue_copy(tx, now, ledger, copy._replace(delivery=copy.delivery._replace(policy=policy, priority=3)))
+        cause, copy_id = (view.author, view.reason), to_text("dlv", copy.delivery.delivery_id)
+        tx.post(sql("transition_insert"), (seq, now, RESEND, 0, 0, view.id, *cause))
+        tx.post(sql("resend_note"), (from_text("dlv", original.id), now, copy_id, *cause))
+        tx.post(sql("resend_item_set"), (view.number, item.number, "under_way", None, at, seq))
+        created += 1
+    return created
+
+
+def find_skip_reason(view: RedriveView, original: Original | None) -> str | None:
+    """Return the reason not to copy a planned message, or None if it can be copied."""
+    if original is None:
+        return ExclusionReason.PAYLOAD_DELETED.value
+    if original.open_dead_letter is not None:
+        return None
+    if original.disposition == Disposition.DEAD:
+        return "closed"
+    is_delivered = original.disposition in (Disposition.DELIVERED, Disposition.NO_OP)
+    return None if is_delivered and view.target_queue is None else "brought_back"
+
+
+def close_originals(tx: Tx, now: int, view: RedriveView, positions: Iterable[int]) -> None:
+    """Close the open dead letters of the items at ``positions``, whose copies were delivered or failed."""
+    notes = {}
+    for position in positions:
+        ((_, queue, original_id, copy_id, *_),) = tx.rows(sql("resend_items"), (view.number, position - 1, 1))
+        original = message_copies.find_original(tx, original_id)
+        if original is not None and original.open_dead_letter is not None:
+            sent_as = f" as {to_text('dlv', bytes(copy_id))}" if copy_id else ""
+            notes[original.open_dead_letter] = f"sent to queue {queue}{sent_as} in {view.id}"
+    for status in redrives.lock_dead_letters(tx, notes) if notes else ():
+        if status.letter_state == DeadLetterState.OPEN:
+            tx.run(sql("letters_close"), (status.letter,))
+            tx.run(sql("letters_note"), (status.letter, "discarded", now, None, view.author, notes[status.letter]))

@@ -1,0 +1,79 @@
+"""Reading dead letters together with their payloads, one bounded page at a time."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Callable, Iterator
+from dataclasses import asdict, dataclass
+from typing import Any, Final
+
+from redrive.access import lookup
+from redrive.domain.handlers import QUEUE_PREFIX
+from redrive.domain.message import CONTENT_TYPE, QueueMessage, encode
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.records import DeadLetterView, Record
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+
+PAGE_SIZE: Final = 500
+PAGE_BYTES: Final = 4 * 2**20
+"""Total payload size after which a page ends early."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExportPage(Record):
+    """A page of exported dead letters."""
+
+    items: tuple[dict[str, Any], ...]
+    """Each dead letter's fields, with its `content_type` and `payload`."""
+    next: str | None
+    """Cursor of the next page, or None on the last page."""
+
+
+def iter_export(read_page: Callable[[str | None], ExportPage]) -> Iterator[dict[str, Any]]:
+    """Yield the items of every page. ``read_page`` gets the previous page's cursor."""
+    after = None
+    while True:
+        page = read_page(after)
+        yield from page.items
+        if (after := page.next) is None:
+            return
+
+
+def read_page(tx: Tx, filters: DeadLetterFilter, after: str | None, actor: str) -> ExportPage:
+    """Read the matching dead letters that follow the cursor ``after``, newest first."""
+    from redrive.ledger.queries import search  # importing SQLAlchemy doubles CLI startup time
+
+    filters, after = lookup.search_filters(tx, actor, filters), lookup.resolve_cursor(tx, actor, after)
+    page, next_cursor = search.search_dead_with_seqs(tx, filters, after, PAGE_SIZE)
+    items: list[dict[str, Any]] = []
+    size = 0
+    for index, (seq, dead_letter) in enumerate(page):
+        if size >= PAGE_BYTES:
+            last = page[index - 1][1]
+            return ExportPage(tuple(items), f"{last.delivery}.{last.generation}")
+        for content_type, payload in tx.rows(sql("payload"), (seq,)):  # none if retention has just deleted it
+            size += len(payload or b"")
+            is_erased = not payload and bool(tx.rows(sql("payload_erased_at"), (seq,)))
+            document = None if is_erased else _payload_document(dead_letter, content_type, bytes(payload or b""))
+            fields = {name: value for name, value in dead_letter.as_dict().items() if name != "number"}
+            items.append({**fields, "content_type": content_type, "payload": document})
+    return ExportPage(tuple(items), next_cursor)
+
+
+def audit_facts(filters: DeadLetterFilter, page: ExportPage) -> dict[str, Any]:
+    """Describe a page for the audit log: its size, its first and last delivery, and the filters."""
+    requested = {name: value for name, value in asdict(filters).items() if value is not None}
+    if filters.deliveries:
+        requested["deliveries"] = len(filters.deliveries)
+    newest, oldest = page.items[0]["delivery"], page.items[-1]["delivery"]
+    return {"dead_letters": len(page.items), "newest": newest, "oldest": oldest, "asked": requested}
+
+
+def _payload_document(dead_letter: DeadLetterView, content_type: str, payload: bytes) -> Any:
+    """Return a payload in the JSON form of a broker message. For jobs and webhooks, that has only a body."""
+    if content_type == CONTENT_TYPE and dead_letter.handler.startswith(QUEUE_PREFIX):
+        with contextlib.suppress(ValueError):  # a damaged document is exported as it is stored
+            return json.loads(payload)
+    return json.loads(encode(QueueMessage(payload)))

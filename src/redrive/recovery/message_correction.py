@@ -1,0 +1,63 @@
+"""Correcting the body of an imported message. Its headers, properties, routing key and group stay unchanged."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from redrive.domain.identity import to_text
+from redrive.domain.message_copy import MAX_CORRECTED_BODY, ConfiguredQueue
+from redrive.domain.payload import canonical_json
+from redrive.errors import Conflict, PayloadInvalid, PayloadTooLarge
+from redrive.ledger.base import Ledger
+from redrive.ledger.tables import foreign_letters, message_copies, redrives
+from redrive.ledger.tables.message_copies import Original
+from redrive.ledger.tx import Tx
+from redrive.recovery.copy_release import enqueue_copy
+
+
+def enqueue_corrected_message(
+    tx: Tx, now: int, ledger: Ledger, original: Original, payload: Any, queues: Mapping[str, ConfiguredQueue]
+) -> str:
+    """Enqueue a message with a new body for the queue in which it failed, and return the new delivery's ID.
+
+    The body is checked against the broker's rules if the queue is in ``queues``. Workers check it in any case.
+    """
+    imported = foreign_letters.find(tx, [original.seq])[original.seq]
+    target = foreign_letters.origin_of(foreign_letters.queues(tx), original.destination, imported.origin)
+    if target is None:
+        raise Conflict(
+            f"{original.id} failed in an unknown or unconfigured queue, so its correction has nowhere to go",
+            param="id",
+            hint="configure that queue or set default_origin, then import again",
+        )
+    if imported.expires_at is not None and imported.expires_at <= now:
+        raise Conflict(
+            f"{original.id} is an expired Celery task, which Celery would discard",
+            param="id",
+            hint="send the task again from your application",
+        )
+    # Lock first, so that a concurrent step of a replay has committed its copy before the check.
+    redrives.lock_dead_letters(tx, [original.open_dead_letter or 0])
+    if original.id in message_copies.in_flight(tx):
+        raise Conflict(
+            f"a replay has already sent a copy of {original.id}", param="id", hint=f"see: redrive show {original.id}"
+        )
+    body = _to_body(payload)
+    if len(body) > MAX_CORRECTED_BODY:
+        raise PayloadTooLarge(f"the body is {len(body):,} bytes, and the limit is 16 MiB", param="payload")
+    if target.name in queues:
+        queues[target.name].check_body(body)
+    copy = message_copies.prepare(tx, now, original, target, body)
+    enqueue_copy(tx, now, ledger, copy)
+    return to_text("dlv", copy.delivery.delivery_id)
+
+
+def _to_body(payload: Any) -> bytes:
+    """Keep bytes and text unchanged, and encode any other value as JSON, as ``send`` does."""
+    if isinstance(payload, str):
+        try:
+            return payload.encode()
+        except UnicodeEncodeError:
+            raise PayloadInvalid("the body contains a lone surrogate", param="payload") from None
+    return bytes(payload) if isinstance(payload, bytes | bytearray | memoryview) else canonical_json(payload)
