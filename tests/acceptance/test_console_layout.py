@@ -83,6 +83,7 @@ VIEWS: Final = {
     "bulk-empty": View("/bulk", NO_DATA),
     "bulk-retry": View("/bulk/retry?destination={crm}", f"{FACT}, {ROW}"),
     "bulk-cancel": View("/bulk/cancel?destination={crm}", f"{FACT}, {ROW}"),
+    "bulk-export": View("/bulk/export?handler=mail", FACT),
     "bulk-discard": View("/bulk/discard?handler=mail", f"{FACT}, {ROW}"),
     "destinations": View("/destinations"),
     "destination-failing": View("/destinations/{accounting}", FACT),

@@ -23,6 +23,7 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/bulk/cancel", {}, Role.OPERATOR),
     ("/bulk/discard", {}, Role.OPERATOR),
     ("/bulk/discard/approve", {}, Role.APPROVER),
+    ("/bulk/export", {}, Role.OPERATOR),
     ("/deliveries/{id}/correct", {"load": ""}, Role.OPERATOR),
     ("/deliveries/hold", {}, Role.OPERATOR),
     ("/deliveries/release", {}, Role.OPERATOR),

@@ -11,11 +11,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from starlette.testclient import TestClient
 from tests.acceptance.cli_rig import ok, run
 from tests.contract.reads_support import REFUSED, LedgerHarness, opened
 
 from redrive import Redrive
 from redrive.bridge.message import CONTENT_TYPE, QueueMessage, TypedHeader, decode, encode
+from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.errors import Forbidden, LedgerUnavailable
 from redrive.recovery import export
@@ -71,6 +73,28 @@ def test_export_needs_the_operator_role_and_covers_only_the_actors_tenant(harnes
             next(app.dead_letters.export(actor=Actor("vi", Role.VIEWER, "api")))
         operator = Actor("op", Role.OPERATOR, "api").within("acme")
         assert [item["key"] for item in app.dead_letters.export(actor=operator)] == ["own"]
+
+
+def test_export_omits_an_erased_payload(harness: LedgerHarness) -> None:
+    harness.attempt(REFUSED, *harness.publish("order-1", ["dst_1"]))
+    with Redrive(harness.url, environment="test") as app:
+        assert [item["payload"] for item in app.dead_letters.export()] == [{"body": '{"n":1}'}]
+        app.endpoints("acme").erase_payload("order-1")
+    ok(*EXPORT, "--state", "discarded")
+    assert [item["payload"] for item in exported()] == [None]
+
+
+def test_console_previews_and_downloads_an_export(harness: LedgerHarness) -> None:
+    fail(harness, "own", tenant="acme")
+    fail(harness, "other", tenant="zenith")
+    with Redrive(harness.url, environment="test") as app:
+        browser = TestClient(Console(app), headers={"sec-fetch-site": "same-origin"})
+        browser.post("/sign-in", data={"token": app.tokens.create("ops", Role.OPERATOR)[0]})
+        assert 'value="export"' in browser.get("/deliveries?state=dead").text
+        preview = browser.get("/bulk?action=export&apply=matching&state=dead&tenant=acme")
+        assert (preview.url.path, preview.status_code, audited_counts(harness)) == ("/bulk/export", 200, [])
+        assert [json.loads(line)["key"] for line in browser.post(preview.url).text.splitlines()] == ["own"]
+    assert audited_counts(harness) == [1]
 
 
 @pytest.mark.promise("dead-export")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -12,11 +13,14 @@ import pytest
 from tests.contract.reads_support import LEDGERS, OK, REFUSED, LedgerHarness, ledger_location, opened
 
 from redrive import Redrive
+from redrive.api import Api
 from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters import formats
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
 from redrive.bridge.message import QueueMessage, decode
+from redrive.client import Client
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.identity import to_text
@@ -28,6 +32,7 @@ from redrive.ledger.integrity.verify import verify
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import foreign_letters
+from redrive.recovery import export
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
@@ -236,6 +241,8 @@ def test_imported_message_can_be_resent_before_and_after_it_counts_as_delivered(
     assert (app.plans.show(resend).delivered, queues.open_dead_letters()) == (2, {})
     assert app.plans.preview(Resend(deliveries=(delivered, *copies))).selected == 3
     with pytest.raises(InvalidInput):
+        app.plans.preview(Resend(destination="orders"))
+    with pytest.raises(InvalidInput):
         app.plans.preview(Resend(deliveries=(delivered, to_text("dlv", queues.harness.enqueue("job").delivery_id))))
 
 
@@ -251,3 +258,26 @@ def test_correction_replaces_only_the_body_of_an_imported_message(queues: Queues
     assert (message.origin["queue"], message.origin["routing_key"]) == ("orders", "order.paid")
     assert queues.open_dead_letters() == {"orders": 1}
     assert queues.harness.ask("SELECT target FROM @audit WHERE action = 'dead.corrected'") == [(original,)]
+
+
+@pytest.mark.full_except("sqlite")
+def test_client_exports_corrects_resends_and_replays_to_another_queue(
+    queues: Queues, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    app = queues.app
+    moved, corrected, resent = (queues.fail(body) for body in (b"moved", b"\xff", b"resent"))
+    monkeypatch.setattr(export, "PAGE_SIZE", 2)
+    with (
+        closing(AsgiServer(Api(app, read_config=False), "127.0.0.1", 0, only=True)) as server,
+        Client(server.address, app.tokens.create("ops", Role.OPERATOR)[0]) as client,
+    ):
+        exported = list(client.dead_letters.export())
+        assert (exported, len(exported)) == (list(app.dead_letters.export()), 3)
+        client.dead_letters.correct(corrected, b"\xfe", reason="typo", doubts_settled=True)
+        for selection in (Selection(deliveries=(moved,), to="spare"), Resend(deliveries=(resent,))):
+            preview = client.plans.preview(selection)
+            plan = client.plans.create(selection, reason="fixed", seen=preview, start=True)
+            assert (preview.copies_messages, plan.target_queue) == (True, preview.to)
+            app.releases.step(plan.id)
+    published = {message.body: message.origin["queue"] for message in queues.publish().values()}
+    assert published == {b"moved": "spare", b"\xfe": "orders", b"resent": "orders"}

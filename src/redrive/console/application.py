@@ -74,6 +74,7 @@ PAGES: Final[Mapping[str, Page]] = {
     "/bulk/retry": bulk.preview_retry,
     "/bulk/cancel": bulk.preview_cancel,
     "/bulk/discard": bulk.preview_discard,
+    "/bulk/export": bulk.preview_export,
     "/deliveries": deliveries.search,
     "/deliveries/{id}.json": delivery.download,
     "/deliveries/{id}": delivery.show,
@@ -108,6 +109,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/bulk/cancel": Action(bulk.cancel, bulk.preview_cancel, "cancel deliveries"),
     "/bulk/discard": Action(bulk.discard, bulk.preview_discard, "discard dead letters"),
     "/bulk/discard/approve": Action(bulk.approve_discard, bulk.preview_discard, "approve a discard"),
+    "/bulk/export": Action(bulk.export, bulk.preview_export, "export dead letters"),
     "/deliveries/{id}/correct": Action(correction.submit, correction.show, "correct a payload"),
     "/deliveries/hold": Action(deliveries.hold, deliveries.search, "hold deliveries"),
     "/deliveries/release": Action(deliveries.release, deliveries.search, "release deliveries"),
@@ -159,6 +161,7 @@ EVENT_SCOPED_VIEWS: Final[frozenset[Page]] = frozenset(
         *(recover.show_preview, recover.confirm, recover.show_result),
         *(delivery.payload, delivery.result, errors.list_error_groups, failures.list_failures),
         *(bulk.choose, bulk.preview_retry, bulk.retry, bulk.preview_cancel, bulk.cancel),
+        *(bulk.preview_export, bulk.export),
         *(bulk.preview_discard, bulk.discard, bulk.approve_discard, correction.show, correction.submit),
         *(
             redrives.list_replays,
@@ -183,7 +186,7 @@ EVENT_SCOPED_VIEWS: Final[frozenset[Page]] = frozenset(
 """Views available to users restricted by event type. The other views aggregate all event types."""
 _PREVIEWS: Final[frozenset[Page]] = frozenset(
     {bulk.choose, bulk.preview_retry, bulk.preview_cancel, bulk.preview_discard, plan.preview_plan, resend.new}
-    | {recover.show_preview}
+    | {recover.show_preview, bulk.preview_export}
 )
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, fields, replace
 from typing import Any, Final, NamedTuple
 
 from redrive.access import lookup
+from redrive.domain.actor import is_unrestricted_actor
 from redrive.domain.delivery import DeadLetterCause, Disposition
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.message import decode
@@ -95,7 +96,19 @@ def preview_move(
 
 def selects_messages(tx: Tx, selection: Resend, actor: str) -> bool:
     """Return whether a resend lists imported messages. Raises :class:`InvalidInput` if it also lists others."""
-    if not selection.deliveries or not foreign_letters.queues(tx):
+    queues = foreign_letters.queues(tx)
+    name = selection.destination or ""
+    if (
+        name in queues
+        and is_unrestricted_actor(actor)
+        and not lookup.find_destination(tx, actor, name, selection.tenant)
+    ):
+        raise InvalidInput(
+            f"{name} is a queue, and its messages can be resent only by ID",
+            param="destination",
+            hint=f"to find the IDs, run: redrive delivery list --destination {name}",
+        )
+    if not selection.deliveries or not queues:
         return False
     seqs = lookup.resolve_deliveries(tx, actor, selection.deliveries)
     imported = sum(len(tx.rows(sql("foreign_find"), (int_array(tx, page),))) for page in _pages(seqs))

@@ -56,7 +56,7 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
     preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
         show_preview(session, preview, replay_pacing)
-        show_sample(session, preview.sample)
+        show_sample(session, preview.sample, to=preview.to)
     if reason is None:
         if session.out.is_table:
             session.out.note("preview only; pass --reason to create the plan")
@@ -132,7 +132,7 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
         show_resend(session, preview, view.rate, backfill=is_first_copy)
     else:
         output.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
-        show_sample(session, preview["sample"], view.created_at)
+        show_sample(session, preview["sample"], view.created_at, to=view.target_queue)
     time_range = [
         utc_us(datetime.fromisoformat(preview[name]), name) for name in ("oldest_at", "newest_at") if preview[name]
     ]

@@ -283,7 +283,9 @@ def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, 
         output.note(f"excluded: {excluded:,} that {EXCLUSION_LABELS.get(reason, reason)}")
 
 
-def show_sample(session: CliSession, deliveries: Sequence[str], planned_at: int | None = None) -> None:
+def show_sample(
+    session: CliSession, deliveries: Sequence[str], planned_at: int | None = None, *, to: str | None = None
+) -> None:
     """Print a plan's sample (the newest, the oldest and an ambiguous delivery) and whether each is safe to replay."""
     from redrive.ledger.queries.filters import DeadLetterFilter
 
@@ -298,7 +300,7 @@ def show_sample(session: CliSession, deliveries: Sequence[str], planned_at: int 
     rows = [
         (
             dead_letter.delivery,
-            names.get(dead_letter.destination, dead_letter.destination) or dead_letter.handler,
+            to or names.get(dead_letter.destination, dead_letter.destination) or dead_letter.handler,
             dead_letter.category,
             format_time(dead_letter.died_at, now),
             _VERDICTS.get(dead_letter.ambiguity or "", _VERDICTS[dead_letter.effect]),

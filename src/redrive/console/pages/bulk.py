@@ -1,13 +1,15 @@
-"""Previews and confirmations for retrying, cancelling or discarding the deliveries selected in the list."""
+"""Previews and confirmations for retrying, cancelling, discarding or exporting the deliveries selected in the list."""
 
 from __future__ import annotations
 
+import json
 import secrets
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import chain
 from typing import Any, Final
 
-from starlette.responses import Response
+from starlette.responses import Response, StreamingResponse
 
 from redrive.console import filters
 from redrive.console.background_queries import MAX_INLINE_DELIVERIES, RESULT_TTL_S
@@ -17,7 +19,7 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.recovery_rules import is_same_person
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.bounded_queries import BoundedQueries
-from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.times import format_iso
 from redrive.recovery.bulk_report import BulkReport
 from redrive.recovery.bulk_selection import Deliveries
@@ -28,6 +30,7 @@ _PREVIEW_PATHS: Final = {
     "retry": "/bulk/retry",
     "cancel": "/bulk/cancel",
     "discard": "/bulk/discard",
+    "export": "/bulk/export",
     "replay": "/redrives/new",
 }
 _PAGE_SIZE: Final = 500
@@ -48,7 +51,7 @@ def choose(visit: UserContext) -> Response:
                 query[f"accepted_{bound}"] = narrower(time, query.get(f"accepted_{bound}", time))
     if action == "discard":  # an approver must see the same dead letters, even if more arrive
         query.setdefault("until", format_iso(visit.now + 1))
-    elif action != "replay":
+    elif action not in ("replay", "export"):
         query["state"] = visit.param("state") or "waiting"
     return visit.redirect(_PREVIEW_PATHS[action], **query)
 
@@ -245,3 +248,32 @@ def approve_discard(visit: UserContext) -> Response:
         selection, reason=visit.form.get("reason", ""), actor=visit.actor, seen=preview
     )
     return visit.redirect("/bulk/discard", **_selection_query(visit))
+
+
+def _export_filter(visit: UserContext) -> DeadLetterFilter:
+    return replace(filters.dead_filter(visit), deliveries=filters.delivery_ids(visit))
+
+
+def preview_export(visit: UserContext) -> Response:
+    """Count the dead letters that an export would contain."""
+    selected = _export_filter(visit)
+
+    def load() -> dict[str, Any]:
+        groups = visit.app.operations.dead_letter_counts(selected, actor=visit.actor)
+        return {"count": sum(group.count for group in groups)}
+
+    queries = BoundedQueries(visit.app.ledger, visit.actor)
+    return _render_preview(
+        visit, "export", load, lambda: queries.count(replace(selected, ambiguous=None)).count > MAX_INLINE_DELIVERIES
+    )
+
+
+def export(visit: UserContext) -> Response:
+    """Stream the selected dead letters as JSON Lines. An error aborts the response, so the download fails."""
+    filters.check_bulk_filters(visit)
+    items = visit.app.dead_letters.export(_export_filter(visit), actor=visit.actor)
+    if not _selection_query(visit) or (first := next(items, None)) is None:
+        raise InvalidInput("no open dead letter is selected")
+    lines = (json.dumps(item, separators=(",", ":")) + "\n" for item in chain([first], items))
+    headers = {"content-disposition": 'attachment; filename="dead-letters.jsonl"'}
+    return StreamingResponse(lines, media_type="application/jsonl", headers=headers)

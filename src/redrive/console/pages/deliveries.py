@@ -44,7 +44,7 @@ _DISPOSITIONS: Final = {
 }
 _ACTIONS: Final = {
     "all": ("retry", "replay", "cancel", "discard"),
-    "dead": ("replay", "discard"),
+    "dead": ("replay", "discard", "export"),
     "waiting": ("retry", "cancel"),
     **dict.fromkeys(("due", "held", "running"), ("cancel",)),
 }
