@@ -93,7 +93,9 @@ def test_console_previews_and_downloads_an_export(harness: LedgerHarness) -> Non
         assert 'value="export"' in browser.get("/deliveries?state=dead").text
         preview = browser.get("/bulk?action=export&apply=matching&state=dead&tenant=acme")
         assert (preview.url.path, preview.status_code, audited_counts(harness)) == ("/bulk/export", 200, [])
-        assert [json.loads(line)["key"] for line in browser.post(preview.url).text.splitlines()] == ["own"]
+        download = browser.post(preview.url, headers={"content-type": "application/x-www-form-urlencoded"})
+        assert download.status_code == 200, download.text
+        assert [json.loads(line)["key"] for line in download.text.splitlines()] == ["own"]
     assert audited_counts(harness) == [1]
 
 

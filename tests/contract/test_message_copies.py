@@ -37,6 +37,7 @@ from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
 
+pytestmark = pytest.mark.full_except("sqlite")
 RABBIT = {"kind": "rabbitmq", "url": "amqp://127.0.0.1", "idempotent": True}
 QUEUES = {
     "orders": {**RABBIT, "dead": "dlq"},
@@ -260,7 +261,6 @@ def test_correction_replaces_only_the_body_of_an_imported_message(queues: Queues
     assert queues.harness.ask("SELECT target FROM @audit WHERE action = 'dead.corrected'") == [(original,)]
 
 
-@pytest.mark.full_except("sqlite")
 def test_client_exports_corrects_resends_and_replays_to_another_queue(
     queues: Queues, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -260,6 +260,7 @@ class DeadLetters:
 
         return self._ledger.transact_sync(write, "enqueue")
 
+    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE)
     def export(self, filters: DeadLetterFilter | None = None, *, actor: str = "library") -> Iterator[dict[str, Any]]:
         """Yield dead letters with their payloads as JSON objects, newest first, holding one page in memory.
 
