@@ -35,7 +35,7 @@ READ_ONLY: Final = {
 }
 """At most, these write a report to a file that the user names, or record a read of payloads in the audit log."""
 LONG_RUNNING: Final = {"up", "worker", "worker relay"}
-NEEDS_BROKER: Final = {"queue setup", "dead import"}
+NEEDS_BROKER: Final = {"queue setup", "dead import", "dead peek"}
 NEEDS_TWO_DATABASES: Final = {"ledger copy", "ledger reopen"}
 CLEANUP: Final = POLICY + 'archive = "7d"\nmax_share = 0.5\n'
 
@@ -209,6 +209,7 @@ def check_replays(cli: Operator) -> None:
     cli.hooks.answers["/hooks"] = 404
     dead = [cli.app.publish("order.paid", {}, event_id=f"dead-{number}").deliveries[0] for number in range(5)]
     cli.work()
+    cli("dead export --file dead.jsonl")
     cli(f"dead correct {dead[0]} [] --reason typo")
     cli(f"dead approve-discard {dead[1]} --reason agreed", yes=True)
     cli(f"dead discard {dead[1]} --reason old", yes=True)

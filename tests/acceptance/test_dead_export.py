@@ -116,6 +116,7 @@ def test_interrupted_export_leaves_no_file(harness: LedgerHarness, monkeypatch: 
     assert (run(*EXPORT).error["code"], list(Path().iterdir())) == (LedgerUnavailable.code, [])
 
 
+@pytest.mark.full
 def test_export_holds_only_one_page_in_memory(harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     for number in range(60):
         fail(harness, str(number), b'"%s"' % (b"x" * 200_000))
