@@ -160,6 +160,8 @@ def cases(world, tenant):
         "releases.watch": calls_with(
             "redrive_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None
         ),
+        "dead_letters.export": calls_with("filters", None, *dead_filters),
+        "dead_letters.export_page": calls_with("filters", None, *dead_filters),
         "dead_letters.preview": calls_with("selection", *selections),
         "recoveries.preview": calls_with("selection", *map(Selection, filters(DeadLetterFilter)), resume=True),
         "bulk.preview_retry": calls_with("deliveries", *unfinished),

@@ -37,6 +37,7 @@ COMMANDS = {
     "dead count": ["", *FILTERS],
     "dead errors": ["", *FILTERS],
     "dead show": ["{dead}"],
+    "dead export": each(["{dead}", *FILTERS], "--file export.jsonl"),
     "failures": ["", "{failure}"],
     "show": [*NAMES, "{dead}", "{dead} --timeline", "{event}", "{failure}", *REPLAYS],
     "destination list": [""],
@@ -95,7 +96,7 @@ LEDGER_WIDE = {
     *("plan rules", "queue setup", "rehearse", "relay", "retention check", "retention install", "retention suggest"),
     *("schedule history", "schedule list", "schedule next", "schema list", "schema remove", "schema set", "simulate"),
     *("status", "sweep cancel", "sweep forecast", "sweep list", "sweep plan", "sweep report", "sweep show"),
-    "ledger rekey",
+    *("ledger rekey", "dead peek"),
     *("sweep verify", "token create", "token list", "token revoke", "up", "verify", "version", "worker", "worker list"),
 }
 """Commands about the whole ledger or the configuration, to which the tenant setting does not apply."""

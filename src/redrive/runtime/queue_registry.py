@@ -9,6 +9,7 @@ from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
+from redrive.domain.envelope import CURRENT_VERSION, Decoders, decode_json
 from redrive.domain.identity import Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.policy import Policy
@@ -42,6 +43,7 @@ class QueueRegistry(HandlerRegistry):
         Args:
             queues: Each queue's options by name, as in the ``[queues]`` table of ``redrive.toml``.
         """
+        from redrive.bridge.letters.source import copy_versions
         from redrive.bridge.sending import admit_job
         from redrive.bridge.settings import parse_queues
 
@@ -50,6 +52,8 @@ class QueueRegistry(HandlerRegistry):
                 del self._handlers[settings.handler]
             register_built_in(self, settings.handler, settings.policy, _publish)
             self._handlers[settings.handler].admit = partial(admit_job, settings)
+            versions = copy_versions(settings) | {CURRENT_VERSION}
+            self._handlers[settings.handler].decoders = Decoders(dict.fromkeys(versions, decode_json))
             self.queues = MappingProxyType({**self.queues, name: settings})
 
     def send(

@@ -107,6 +107,7 @@ def show(visit: UserContext) -> Response:
         headline=_headline(explanation, visit.now),
         explanation=explanation,
         closed=_is_discarded(entries),
+        is_resendable=not view.event_id and any(entry.kind in ("imported", "copy_of") for entry in entries),
         may=replay_safety(view, policy, repeats),
         policy=policy,
         size=operations.payload_size(view.id),

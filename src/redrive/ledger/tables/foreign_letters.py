@@ -100,6 +100,8 @@ def _locate_origin(row: _Row, payload: bytes, queue_topology: Topology) -> Origi
         message = decode(payload)
     except (ValueError, TypeError, KeyError):  # a damaged payload must not keep other letters from being replayed
         return Origin("", "")
+    if message.origin and "copy_of" in message.origin:  # redrive chose this queue, whatever the headers name
+        return Origin(row.origin, message.origin.get("routing_key", ""))
     is_sqs = "routing_key" not in (message.origin or {})
     if is_sqs and row.reason != Category.UNSPECIFIED:  # SQS itself moved the message, and named its source
         return Origin(row.origin, "")
