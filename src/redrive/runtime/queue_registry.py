@@ -44,6 +44,7 @@ class QueueRegistry(HandlerRegistry):
         Args:
             queues: Each queue's options by name, as in the ``[queues]`` table of ``redrive.toml``.
         """
+        from redrive.bridge.letters.source import copy_versions
         from redrive.bridge.sending import admit_job, envelope_versions
         from redrive.bridge.settings import parse_queues
 
@@ -52,9 +53,8 @@ class QueueRegistry(HandlerRegistry):
                 del self._handlers[settings.handler]
             register_built_in(self, settings.handler, settings.policy, _publish)
             self._handlers[settings.handler].admit = partial(admit_job, settings)
-            self._handlers[settings.handler].decoders = Decoders(
-                dict.fromkeys(envelope_versions(settings), decode_json)
-            )
+            versions = envelope_versions(settings) | copy_versions(settings)
+            self._handlers[settings.handler].decoders = Decoders(dict.fromkeys(versions, decode_json))
             self.queues = MappingProxyType({**self.queues, name: settings})
 
     def send(

@@ -13,6 +13,7 @@ from redrive.cli.commands.redrive_output import (
     EXCLUSION_LABELS,
     PACING,
     SELECTION,
+    TARGET,
     Ids,
     Mended,
     Redrive,
@@ -24,6 +25,7 @@ from redrive.cli.commands.redrive_output import (
     show_preview,
     show_resend,
     show_sample,
+    target_text,
 )
 from redrive.cli.filters import After
 from redrive.cli.output import format_time, format_utc, plural
@@ -54,7 +56,7 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
     preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
         show_preview(session, preview, replay_pacing)
-        show_sample(session, preview.sample)
+        show_sample(session, preview.sample, to=preview.to)
     if reason is None:
         if session.out.is_table:
             session.out.note("preview only; pass --reason to create the plan")
@@ -62,7 +64,10 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
             session.out.document(preview.as_dict())
         return 0
     check_reason(reason)
-    describe_change(f"save a plan to replay {plural(preview.selected, 'delivery')}", preview=preview.as_dict())
+    describe_change(
+        f"save a plan to replay {plural(preview.selected, 'delivery')}{target_text(preview.to)}",
+        preview=preview.as_dict(),
+    )
     view = plans.create(selected, reason=reason, actor=session.actor, pacing=replay_pacing, seen=preview)
     if not session.out.is_table:
         session.out.document(replay_json(session, view))
@@ -122,12 +127,12 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
         )
         for group_row in preview["groups"]
     ]
-    if view.is_resend:
+    if view.creates_deliveries and view.target_queue is None:
         is_first_copy = view.selection["backfill"] and not view.selection.get("include_received")
         show_resend(session, preview, view.rate, backfill=is_first_copy)
     else:
         output.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
-        show_sample(session, preview["sample"], view.created_at)
+        show_sample(session, preview["sample"], view.created_at, to=view.target_queue)
     time_range = [
         utc_us(datetime.fromisoformat(preview[name]), name) for name in ("oldest_at", "newest_at") if preview[name]
     ]
@@ -176,8 +181,8 @@ def items(
         ("DELIVERY", "VERDICT", "STATE", "WHY", "WHEN"),
         [
             (
-                item.delivery or item.event or "no longer on the ledger",
-                "duplicate" if item.original else "in doubt" if item.in_doubt else "safe",
+                item.delivery or item.event or item.original or "no longer on the ledger",
+                "in doubt" if item.in_doubt else "duplicate" if item.original else "safe",
                 item.state.replace("_", " "),
                 item.why or "-",
                 "-" if item.at is None else format_time(item.at, now),
@@ -264,7 +269,7 @@ def rules(
     return 0
 
 
-command(group, "create", settings=("actor",), options={**SELECTION, **PACING}, changes=True)(create)
+command(group, "create", settings=("actor",), options={**SELECTION, **PACING, **TARGET}, changes=True)(create)
 command(group, "list", settings=("tenant",))(list_)
 command(group, "show", settings=("tenant",))(show)
 command(group, "items", settings=("tenant",))(items)
