@@ -196,7 +196,7 @@ def test_jobs_of_a_fifo_group_run_in_order_despite_retries(
     request: pytest.FixtureRequest, app: Redrive, count: int
 ) -> None:
     source, finished = fifo_source(request), []
-    app.add_queues(source.create())
+    app.add_queues(source.create(ordered=True))
     publish_groups(source, ["account-1"] * count)
 
     @app.handler("ship", policy=QUICK)
@@ -214,7 +214,7 @@ def test_jobs_of_a_fifo_group_run_in_order_despite_retries(
 @both_ledgers
 def test_jobs_that_await_their_turn_count_towards_max_backlog(request: pytest.FixtureRequest, app: Redrive) -> None:
     source = fifo_source(request)
-    app.add_queues(source.create(max_backlog=5))
+    app.add_queues(source.create(max_backlog=5, ordered=True))
     publish_groups(source, ["account-1"] * 20)
     app.operations.pausing.pause(Gate(GateKind.TENANT, "default"), reason="lets jobs accumulate")
     app.handler("ship")(lambda ctx, payload: None)

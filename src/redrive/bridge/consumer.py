@@ -100,7 +100,7 @@ class Consumer:
     async def _is_blocked(self) -> bool:
         """Return whether a pause, a full backlog or shutdown prevents receiving. Disconnect if a block persists."""
         handler, now = self._handler, self._ledger.estimate()
-        limit, ordered = self._queue.max_backlog, self._queue.keeps_group_order
+        limit, ordered = self._queue.max_backlog, self._queue.consumes_in_order
         reason = await self._ledger.read(
             lambda tx: backpressure(tx, now, handler.name, handler.envelope_versions, limit, ordered=ordered)
         )
@@ -125,7 +125,7 @@ class Consumer:
         """Enqueue and acknowledge the batch. A key conflict rolls it back, leaving the other messages uncommitted."""
         batch, started_ns = await self._with_first_envelopes(self._uncommitted), time.time_ns()
         deliveries = [delivery for _, delivery in batch]
-        is_ordered = self._queue.keeps_group_order and any(delivery.ordering for delivery in deliveries)
+        is_ordered = self._queue.consumes_in_order and any(delivery.ordering for delivery in deliveries)
         # Queue depth limits do not apply on this path, because one full tenant would block the whole queue.
         request = EnqueueRequest(ENGINES_PATH, f"queue:{self._queue.name}", deliveries, is_ordered=is_ordered)
         results = await self._ledger.submit_async(request, {})

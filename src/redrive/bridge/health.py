@@ -180,7 +180,7 @@ def _with_consumer(tx: Tx, now: int, queue: QueueSettings, status: QueueStatus) 
         return status
     routes = {route for worker in fleet.list_workers(tx, now) if not worker.stale for route in worker.routes}
     versions = [version for name, version in routes if name == handler]
-    state: str | None = backpressure(tx, now, handler, versions, queue.max_backlog, ordered=queue.keeps_group_order)
+    state: str | None = backpressure(tx, now, handler, versions, queue.max_backlog, ordered=queue.consumes_in_order)
     if state == "paused":
         problem, advice = f"handler {handler} is paused", "end the pause with redrive resume"
     elif state == "backlog":

@@ -63,7 +63,7 @@ class MessageReader:
         self._queue = queue
         self._max_bytes = max_bytes
         self._is_raw = queue.body == "bytes"
-        self._is_ordered = queue.keeps_group_order
+        self._is_ordered = queue.consumes_in_order
         self._warning_counts: Counter[str] = Counter()
         self._quiet_until: dict[str, float] = {}
 

@@ -187,8 +187,11 @@ class QueueSettings:
         "Action for a message that no queue is bound to receive from ``exchange``: ``retry``, ``dead`` or ``discard``.",
         default_text="``dead`` if ``send`` set the routing key, otherwise ``retry``",
     )
-    ordered: bool = option(
-        True, boolean, "Whether each message group of a FIFO queue is sent and consumed as a sequence."
+    ordered: bool | None = option(
+        None,
+        boolean,
+        "Whether each message group of a FIFO queue is sent and consumed as a sequence.",
+        default_text="true for sending, and false for consuming",
     )
     body: str = option(
         "json", one_of(("json", "bytes")), "The form in which the handler receives a body: ``json`` or ``bytes``."
@@ -214,9 +217,14 @@ class QueueSettings:
         return self.kind == "sqs" and self.queue.endswith(".fifo")
 
     @property
-    def keeps_group_order(self) -> bool:
-        """Whether each message group is sent and consumed as a sequence."""
-        return self.ordered and self.is_fifo
+    def sends_in_order(self) -> bool:
+        """Whether each message group is sent as a sequence."""
+        return self.ordered is not False and self.is_fifo
+
+    @property
+    def consumes_in_order(self) -> bool:
+        """Whether the jobs of each consumed message group form a sequence."""
+        return bool(self.ordered) and self.is_fifo
 
     @property
     def dead_queue(self) -> str:

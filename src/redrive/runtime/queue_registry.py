@@ -144,7 +144,7 @@ class QueueRegistry(HandlerRegistry):
         if (settings := self.queues.get(spec.handler)) is None:
             hint = f"add it to Redrive(queues=...); configured queues: {', '.join(sorted(self.queues)) or 'none'}"
             raise UnknownHandler(f"this application has no queue {spec.handler!r}", param="queue", hint=hint)
-        if settings.keeps_group_order and spec.sequence is None and is_sqs_group(group):
+        if settings.sends_in_order and spec.sequence is None and is_sqs_group(group):
             # Unlike an explicit sequence, a group does not require a tenant inside a tenant's job.
             spec = replace(spec, sequence=group, tenant="default" if spec.tenant is DEFAULT_TENANT else spec.tenant)
         request = self._job_request([replace(spec, handler=settings.handler, payload=None)], False, connection)
