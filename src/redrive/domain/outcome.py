@@ -125,11 +125,25 @@ class Category(enum.StrEnum):
     QUEUE_OVERFLOW = "queue_overflow"
     """The imported message was dead-lettered because its RabbitMQ queue was full."""
     JOB_FAILED = "job_failed"
-    """The imported BullMQ job failed."""
+    """The imported BullMQ job or captured Celery task failed."""
     UNSPECIFIED = "unspecified"
     """The broker gave no reason for dead-lettering the imported message."""
     POSSIBLE_COPY = "possible_copy"
     """After an interrupted import, the broker redelivered a message that is identical to one already stored."""
+
+
+IMPORT_CATEGORIES: Final = frozenset(
+    {
+        Category.CONSUMER_REJECTED,
+        Category.DELIVERY_LIMIT,
+        Category.MESSAGE_EXPIRED,
+        Category.QUEUE_OVERFLOW,
+        Category.JOB_FAILED,
+        Category.UNSPECIFIED,
+        Category.POSSIBLE_COPY,
+    }
+)
+"""The categories of failures that occurred in another system."""
 
 
 class Flag(enum.IntFlag):

@@ -16,6 +16,7 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED, IMPORTED, effect_of
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, PauseView, Record, TimelineEntry
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.foreign_letters import TASK_SUCCEEDED
 from redrive.ledger.times import format_ago, format_utc
 from redrive.ledger.tx import Tx
 
@@ -201,6 +202,8 @@ def _attempts_used(view: DeliveryView) -> str:
 def _describe_effect(details: ExplanationInput) -> str:
     """Describe whether a delivery may have taken effect, and what to check before repeating it."""
     is_webhook = not runs_user_code(details.view.handler)
+    if success := details.latest(TASK_SUCCEEDED):
+        return f"Celery completed the task {_format_time(success.at, details.now)}: do not run it again"
     if details.view.effect == EffectVerdict.APPLIED:
         return f"{_describe_confirmation(details, is_webhook)}: do not {'send' if is_webhook else 'run'} it again"
     if details.latest(IMPORTED):
@@ -297,7 +300,7 @@ def _explain_dead(details: ExplanationInput) -> Explanation:
     cause = facts.get("cause", "dead")
     state = f"dead: {cause} after {_attempts_used(view)}{_last_attempt_text(details)}"
     if cause == IMPORTED and (import_entry := details.latest(IMPORTED)):
-        state = f"dead: {import_entry.text}"
+        state = f"dead: {import_entry.text}{_last_attempt_text(details)}"
     elif cause == "age_exhausted":
         state += f"; it reached max_age {_format_time(view.deadline_at, details.now)}"
     elif last_attempt is None and facts.get("category"):
@@ -306,6 +309,8 @@ def _explain_dead(details: ExplanationInput) -> Explanation:
         state += f"; a 410 Gone response disabled destination {details.target}"
     if view.effect == EffectVerdict.APPLIED:
         cause_text = f"although {details.target} processed it" if view.destination else "although it took effect"
+    elif cause == IMPORTED and last_attempt is not None and last_attempt.error:
+        since, cause_text = last_attempt.ended_at, f"because {view.scope or 'its consumer'} raised {last_attempt.error}"
     elif last_attempt is not None and last_attempt.error and view.ambiguity != Ambiguity.NO_RESPONSE:
         cause_text = f"because handler {view.handler} raised {last_attempt.error}"
     elif view.ambiguous and view.ambiguity != Ambiguity.ERROR_RESPONSE:
@@ -361,7 +366,10 @@ def _explain_delivered(details: ExplanationInput) -> Explanation:
     attempt = f"attempt {view.attempt} of {view.max_attempts}"
     state = f"{state_label} at {attempt}, {source} {details.target} {_format_time(since, details.now)}"
     summary = f"{title} at {format_utc(since)}, on {attempt}"
-    return Explanation(view.disposition, since, summary, state, "no action needed", _describe_effect(details))
+    next_step = "no action needed"
+    if details.latest(IMPORTED) and not details.latest(TASK_SUCCEEDED):
+        next_step = "it was returned to its queue; if it fails there again, it becomes a new dead letter"
+    return Explanation(view.disposition, since, summary, state, next_step, _describe_effect(details))
 
 
 def _explain_cancelled(details: ExplanationInput) -> Explanation:

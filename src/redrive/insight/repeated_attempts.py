@@ -61,7 +61,7 @@ def collapse_attempts(
 
     for result, group in groupby(entries, result_of):
         series = list(group)
-        ended = [by_fence[entry.facts["fence"]] for entry in series if result and entry.kind == "attempt"]
+        ended = [by_fence[entry.facts.get("fence", 0)] for entry in series if result and entry.kind == "attempt"]
         if len(ended) > _MIN_COLLAPSED:
             split = next(index for index, entry in enumerate(series) if entry.facts["fence"] == ended[-1].fence)
             yield RepeatedAttempts(ended[:-1], series[:split])

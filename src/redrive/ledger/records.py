@@ -152,7 +152,10 @@ class DeliveryView(Record):
 
 @dataclass(frozen=True, slots=True)
 class AttemptView(Record):
-    """A completed attempt. Timestamps are in microseconds UTC."""
+    """A completed attempt. Timestamps are in microseconds UTC.
+
+    The failure of an imported message in its consumer is an attempt with ``fence`` 0.
+    """
 
     id: str
     number: int

@@ -35,6 +35,7 @@ from redrive.ledger.records import (
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
+from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.pools import stored_options
@@ -145,7 +146,8 @@ class Operations:
         1,000 tenants and the handlers of the newest workers and deliveries.
 
         Args:
-            text: A job's key, the ID that an event was published with, or an ``evt_`` ID.
+            text: A job's key, the ID that an event was published with, an ``evt_`` ID, or the task, job or message ID
+                of an imported message.
             tenants: Tenants to search. None searches all of the actor's tenants.
             actor: User whose permissions apply.
         """
@@ -174,12 +176,14 @@ class Operations:
                 row[0] for raw_id in stored_event_ids for row in tx.rows(sql("event_whole"), (bytes(raw_id), PAGE_SIZE))
             ]
             seqs += [row[0] for row in tx.rows(sql("identities_among"), (b"".join(job_ids),))]
+            seqs += [seq for seq in foreign_letters.seqs_with_key(tx, text, PAGE_SIZE) if seq not in seqs]
             existing_seqs = [seq for seq in seqs[:PAGE_SIZE] if tx.rows(sql("stands"), (seq,))]
             views = (timelines.load_delivery(tx, seq) for seq in existing_seqs)
             return [
                 view
                 for view in views
-                if view.tenant in search_tenants and can_access(actor, view.tenant, view.event_type)
+                if (allowed_tenants is None or view.tenant in allowed_tenants)
+                and can_access(actor, view.tenant, view.event_type)
             ]
 
         return self._ledger.read_sync(query)

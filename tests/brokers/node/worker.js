@@ -1,4 +1,4 @@
-// Usage: node worker.js PACKAGE PORT QUEUE COUNT succeed|fail
+// Usage: node worker.js PACKAGE PORT QUEUE COUNT succeed|fail|bugs
 // Runs COUNT jobs with a real BullMQ worker, and prints each as a line of JSON.
 const [library, port, name, count, mode] = process.argv.slice(2);
 const { Queue, Worker } = require(library);
@@ -7,6 +7,8 @@ const connection = { host: "127.0.0.1", port: Number(port) };
 async function run(job) {
   console.log(JSON.stringify({ id: job.id, name: job.name, data: job.data, attempts: job.opts.attempts }));
   if (mode === "fail") throw new Error("broken consumer");
+  if (mode === "bugs" && job.data.order % 3 === 0) job.data.customer.email;
+  if (mode === "bugs") throw new RangeError(`order ${job.data.order} of ann@example.com is too large`);
 }
 
 async function main() {

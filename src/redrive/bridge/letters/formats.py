@@ -1,4 +1,4 @@
-"""Reads the identity, task name and failure reason of a broker's dead letter. Nothing is ever unpickled."""
+"""Reads the identity, task name and failure of a broker's dead letter. Nothing is ever unpickled."""
 
 from __future__ import annotations
 
@@ -7,20 +7,19 @@ import json
 from base64 import b64decode
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
 from typing import Any, Final
 
 from redrive.bridge.broker import ReceivedMessage
+from redrive.bridge.letters.evidence import ConsumerFailure, parse_timestamp_us, read_evidence, to_label
 from redrive.bridge.message import ID_HEADER, QueueMessage, encode
 from redrive.domain.identity import from_text
 from redrive.domain.origin import Topology, locate_origin
 from redrive.domain.outcome import Category
-from redrive.domain.values import MAX_NAME
 from redrive.errors import InvalidInput, PayloadTooLarge
+from redrive.ledger.tables.foreign_letters import UNKNOWN_ORIGIN as UNKNOWN_ORIGIN
 
 MAX_BODY: Final = 16 * 2**20
 """Size limit of an imported message's body, in bytes. It is RabbitMQ's default limit."""
-UNKNOWN_ORIGIN: Final = "?"
 _DELIVERY_COUNTERS: Final = ("x-delivery-count", "x-acquired-count")
 """Headers that RabbitMQ changes each time that it delivers a message."""
 _RABBITMQ_REASONS: Final[Mapping[str | None, Category]] = {
@@ -44,10 +43,15 @@ class BrokerDeadLetter:
         redelivered: Whether an earlier import may have stored the message without acknowledging it.
         reason: Why the broker dead-lettered the message.
         sent_as: The ID of the delivery that published the message, if any.
-        job_id: Identifies the Celery task or BullMQ job across failures.
-        task: The name of the Celery task or BullMQ job.
+        job_id: Identifies the Celery task, Dramatiq message or BullMQ job across failures.
+        task: The name of the Celery task, Dramatiq actor or BullMQ job.
         expires_at: Time after which Celery discards the task, in microseconds UTC.
         doubt: Why the origin is unknown or only assumed.
+        failure: The exception and the time of the failure, as far as the message records them.
+        key: The task, job or message ID by which an operator knows the message.
+        group: The SQS message group ID.
+        tenant: The tenant that owns the dead letter.
+        summary: The line for the timeline, if the origin and reason do not describe the failure.
     """
 
     payload: bytes = field(repr=False)
@@ -62,6 +66,11 @@ class BrokerDeadLetter:
     task: str | None
     expires_at: int | None
     doubt: str | None = None
+    failure: ConsumerFailure = field(default_factory=ConsumerFailure)
+    key: str | None = None
+    group: str | None = None
+    tenant: str = "default"
+    summary: str | None = None
 
 
 def read(kind: str, received: ReceivedMessage, topology: Topology | None = None) -> BrokerDeadLetter:
@@ -79,6 +88,7 @@ def read(kind: str, received: ReceivedMessage, topology: Topology | None = None)
         if kind == "rabbitmq":
             origin["routing_key"] = routing_key
         message = replace(message, origin=origin)
+    evidence = read_evidence(kind, received)
     job: Mapping[str, Any]
     if kind == "bullmq":
         job_id = _sha256(repr((origin["job_id"], origin["timestamp"])).encode())
@@ -91,19 +101,24 @@ def read(kind: str, received: ReceivedMessage, topology: Topology | None = None)
         job = _celery_task(message.headers)
         foreign_id = _content_hash(message)
         reason = _RABBITMQ_REASONS.get(_death_reason(message.headers, origin.get("queue")), Category.UNSPECIFIED)
+    if not job and evidence.actor:
+        job = {"id": evidence.key, "task": evidence.actor}
     return BrokerDeadLetter(
         payload=encode(message),
         body_hash=_sha256(message.body),
-        origin=_to_label(origin.get("queue"), 255) or UNKNOWN_ORIGIN,
+        origin=to_label(origin.get("queue"), 255) or UNKNOWN_ORIGIN,
         foreign_id=foreign_id,
         unique=kind != "rabbitmq",
         redelivered=received.redelivered,
         reason=reason,
-        sent_as=_parse_delivery_id(message.headers.get(ID_HEADER)),
-        job_id=_to_label(job.get("id")),
-        task=_to_label(job.get("task")),
-        expires_at=_parse_timestamp_us(job.get("expires")),
-        doubt=_to_label(origin_caveat, 500),
+        sent_as=parse_delivery_id(message.headers.get(ID_HEADER)),
+        job_id=to_label(job.get("id")),
+        task=to_label(job.get("task")),
+        expires_at=parse_timestamp_us(job.get("expires")),
+        doubt=to_label(origin_caveat, 500),
+        failure=evidence.failure,
+        key=evidence.key if kind == "bullmq" else to_label(job.get("id")) or evidence.key,
+        group=to_label(message.group),
     )
 
 
@@ -112,10 +127,8 @@ def _death_reason(headers: Mapping[str, Any], queue: str | None) -> str | None:
     deaths = headers.get("x-death")
     for death in reversed(deaths) if isinstance(deaths, list) else ():
         if isinstance(death, dict) and death.get("queue") == queue:
-            return _to_label(death.get("reason"))
-    return (
-        _to_label(headers.get("x-first-death-reason")) if headers.get("x-first-death-queue", queue) == queue else None
-    )
+            return to_label(death.get("reason"))
+    return to_label(headers.get("x-first-death-reason")) if headers.get("x-first-death-queue", queue) == queue else None
 
 
 def _content_hash(message: QueueMessage) -> str:
@@ -137,26 +150,12 @@ def _kombu_headers(body: bytes) -> Any:
         return None
 
 
-def _to_label(value: Any, max_length: int = MAX_NAME) -> str | None:
-    """Reduce a producer's text to a short, printable label. Return None for any other value."""
-    if not isinstance(value, str):
-        return None
-    return "".join(char if char.isprintable() else "?" for char in value[:max_length]).strip() or None
-
-
-def _parse_delivery_id(value: Any) -> bytes | None:
+def parse_delivery_id(value: Any) -> bytes | None:
+    """Return the delivery ID in a ``redrive-id`` header, or None if the value is not one."""
     try:
         return from_text("dlv", value) if isinstance(value, str) else None
     except InvalidInput:
         return None
-
-
-def _parse_timestamp_us(value: Any) -> int | None:
-    try:
-        timestamp = datetime.fromisoformat(value)
-    except (TypeError, ValueError):
-        return None
-    return int(timestamp.replace(tzinfo=timestamp.tzinfo or UTC).timestamp() * 1_000_000)
 
 
 def _sha256(content: bytes) -> str:

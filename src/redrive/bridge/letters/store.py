@@ -15,19 +15,22 @@ from redrive.bridge.settings import QueueSettings
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, DeadLetterCause, Disposition, NewDelivery
 from redrive.domain.envelope import payload_hash
+from redrive.domain.ordering import Ordering
 from redrive.domain.outcome import Category
+from redrive.domain.stack import stack_id
 from redrive.errors import Conflict
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.close import finish_waiting, insert_dead_letter, lock_state, record_transition
+from redrive.ledger.lifecycle.enrolment import enrol_deliveries, load_ordering
 from redrive.ledger.queries.ambiguity import IMPORTED
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.stacks import store_stack
 from redrive.ledger.tx import Tx
 
 COUNTS: Final = ("imported", "failed_again", "possible_copies", "unknown_origin", "assumed_origin", "already_imported")
 """The counts that an import reports. The middle three are included in ``imported``."""
-_TENANT: Final = "default"
 
 
 class _Lineage(NamedTuple):
@@ -49,6 +52,16 @@ def store(
     tx: Tx, now: int, ledger: Ledger, source: DeadLetterSource, letters: Sequence[BrokerDeadLetter], actor: str
 ) -> Counter[str]:
     """Store each new broker dead letter as a dead-lettered delivery, and return the import's :data:`COUNTS`."""
+    counts = insert_dead_letters(tx, now, ledger, source, letters, actor)
+    if counts["imported"]:
+        append_audit(tx, now, actor, "queue.imported", f"destination {source.queue.name}", after=json.dumps(+counts))
+    return counts
+
+
+def insert_dead_letters(
+    tx: Tx, now: int, ledger: Ledger, source: DeadLetterSource, letters: Sequence[BrokerDeadLetter], actor: str
+) -> Counter[str]:
+    """Store dead letters like :func:`store`, but without an audit entry."""
     prefer_index_scans(tx)
     for queue in source.origins:
         tx.rows(sql("foreign_queue_lock"), (queue.name,))
@@ -58,19 +71,33 @@ def store(
         return counts
     if any(entry.letter.origin not in (entry.queue.queue, UNKNOWN_ORIGIN) for entry in entries):
         foreign_letters.save_topology(tx, source.key, replace(foreign_letters.topology(tx, source.key), shared=True))
+    stored: list[tuple[int, _PendingImport, _Lineage]] = []
     for entry, result in zip(
         entries, ledger.accept_own(tx, now, [_to_delivery(entry) for entry in entries]), strict=True
     ):
         if result.decided is not AcceptResult.CREATED:
             raise Conflict(f"a message has the key of delivery {identity.to_text('dlv', result.delivery_id)}")
         lineage = _find_lineage(tx, source, entry) if entry.copy_of is None else entry.copy_of
-        _record_dead_letter(tx, now, result.seq, entry, lineage, actor)
+        _record_import(tx, result.seq, entry, lineage)
+        stored.append((result.seq, entry, lineage))
+    enrol_deliveries(
+        tx,
+        [
+            (seq, entry.letter.tenant, _group_ordering(tx, entry.letter.group, lineage))
+            for seq, entry, lineage in stored
+            if entry.queue.is_fifo and entry.letter.group
+        ],
+    )
+    for seq, entry, lineage in stored:
+        _record_dead_letter(tx, now, seq, entry, lineage, actor)
         counts["failed_again"] += lineage.parent is not None
         counts["possible_copies"] += entry.copy_of is not None
         counts["unknown_origin"] += entry.letter.origin != entry.queue.queue
         is_assumed = entry.letter.origin == entry.queue.queue and entry.letter.doubt is not None
         counts["assumed_origin"] += is_assumed and not entry.queue.default_origin
-    append_audit(tx, now, actor, "queue.imported", f"destination {source.queue.name}", after=json.dumps(+counts))
+    # In sorted order, as workers store them, so that concurrent transactions cannot deadlock.
+    for stack, seq in sorted({entry.letter.failure.stack or "": seq for seq, entry, _ in stored}.items()):
+        store_stack(tx, now, seq, stack or None)
     return counts
 
 
@@ -101,17 +128,23 @@ def _to_delivery(entry: _PendingImport) -> NewDelivery:
     dead_letter, queue = entry.letter, entry.queue
     key = f"imported:{dead_letter.foreign_id}:{entry.ordinal}"
     return NewDelivery(
-        delivery_id=identity.delivery_id(queue.handler, _TENANT, key),
+        delivery_id=identity.delivery_id(queue.handler, dead_letter.tenant, key),
         handler=queue.handler,
-        tenant=_TENANT,
+        tenant=dead_letter.tenant,
         destination=queue.name,
         policy=queue.policy,
         payload_hash=payload_hash(CONTENT_TYPE, dead_letter.payload),
         payload=dead_letter.payload,
         content_type=CONTENT_TYPE,
         scope=dead_letter.task,
-        key_text=key,
+        key_text=dead_letter.key or key,  # for display and search only, because each failure is a new delivery
     )
+
+
+def _group_ordering(tx: Tx, group: str, lineage: _Lineage) -> Ordering:
+    """Make a FIFO message group a sequence. A message that failed again keeps its position in it."""
+    earlier = None if lineage.parent is None else load_ordering(tx, lineage.parent)
+    return earlier if earlier is not None and earlier.sequence == group else Ordering(None, group)
 
 
 def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport) -> _Lineage:
@@ -146,7 +179,20 @@ def _record_dead_letter(tx: Tx, now: int, seq: int, entry: _PendingImport, linea
     category = dead_letter.reason if entry.copy_of is None else Category.POSSIBLE_COPY
     record_transition(tx, now, seq, IMPORTED, 0, 0, category, str(actor), _describe_import(tx, dead_letter, lineage))
     finish_waiting(tx, seq, state, Disposition.DEAD, category, ambiguous=True)
-    insert_dead_letter(tx, now, seq, state, DeadLetterCause.IMPORTED, category, ambiguous=True)
+    failure = dead_letter.failure
+    message = failure.message if entry.queue.store_error_message else None
+    failed_at = None
+    if failure.at or failure.error or message:
+        failed_at = failure.at if failure.at is not None and 0 < failure.at < now else now
+    insert_dead_letter(tx, now, seq, state, DeadLetterCause.IMPORTED, category, ambiguous=True, failed_at=failed_at)
+    if failed_at is not None:
+        details = (failure.error, failure.location, message, stack_id(failure.stack))
+        tx.post(sql("foreign_failure_insert"), (seq, failed_at, category, *details))
+
+
+def _record_import(tx: Tx, seq: int, entry: _PendingImport, lineage: _Lineage) -> None:
+    """Store the identity and lineage of an imported message."""
+    dead_letter = entry.letter
     identifiers = (
         entry.queue.name,
         dead_letter.origin,
@@ -157,7 +203,7 @@ def _record_dead_letter(tx: Tx, now: int, seq: int, entry: _PendingImport, linea
     )
     tx.post(
         sql("foreign_insert"),
-        (seq, *identifiers, dead_letter.reason, dead_letter.task, dead_letter.expires_at, *lineage),
+        (seq, *identifiers, dead_letter.reason, dead_letter.task, dead_letter.expires_at, *lineage, dead_letter.key),
     )
 
 
@@ -165,7 +211,7 @@ def _describe_import(tx: Tx, dead_letter: BrokerDeadLetter, lineage: _Lineage) -
     """Write the import's line in the delivery's timeline."""
     subject = f"task {dead_letter.task}" if dead_letter.task else "the message"
     location = "an unknown queue" if dead_letter.origin == UNKNOWN_ORIGIN else f"queue {dead_letter.origin}"
-    text = f"{subject} failed in {location} ({dead_letter.reason})"
+    text = dead_letter.summary or f"{subject} failed in {location} ({dead_letter.reason})"
     if lineage.parent is not None:
         text += f" after replay {lineage.replays}"
         for row in tx.rows(sql("delivery_named"), (lineage.parent,)):  # none after a purge

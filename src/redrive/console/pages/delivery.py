@@ -30,7 +30,7 @@ from redrive.insight.blockers import describe_ordering
 from redrive.insight.explanation import Explanation, request_count
 from redrive.insight.repeated_attempts import RepeatedAttempts, attempt_numbers, attempt_result, collapse_attempts
 from redrive.insight.why import StatusExplanation
-from redrive.ledger.queries.ambiguity import attempt_evidence, effect_of
+from redrive.ledger.queries.ambiguity import IMPORTED, attempt_evidence, effect_of
 from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
 from redrive.recovery.preview import Selection
 
@@ -106,6 +106,7 @@ def show(visit: UserContext) -> Response:
         blocker=blocker,
         headline=_headline(explanation, visit.now),
         explanation=explanation,
+        is_imported=any(entry.kind == IMPORTED for entry in entries),
         closed=_is_discarded(entries),
         may=replay_safety(view, policy, repeats),
         policy=policy,

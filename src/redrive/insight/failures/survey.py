@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, Protocol, TypeVar
 
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import derive_id
+from redrive.domain.outcome import IMPORT_CATEGORIES
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.grouping import Group, assign_states, build_groups, count_by_tenant, trend_of
 from redrive.insight.failures.records import (
@@ -131,6 +132,8 @@ def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> 
         destinations = {group.key.subject for group in batch if group.key.kind is FailureKind.DESTINATION}
         evidence = failures.destination_successes(tx, destinations) if destinations else {}
         for group in batch:
+            if group.key.category in IMPORT_CATEGORIES:
+                continue  # a successful publish does not show that the consumer was fixed
             kind, name = group.key[:2]
             times = [last_success[kind, name]]
             if kind is FailureKind.DESTINATION:

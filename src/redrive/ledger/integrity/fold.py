@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import lru_cache
 from typing import Final
 
@@ -63,6 +64,11 @@ class ConsistencyRules:
 
     def __init__(self, entries: DeliveryHistory, policies: Mapping[int, Policy], times: ClockHistory) -> None:
         """Index one delivery's history for checking, by generation (0 is the original run, then one per replay)."""
+        self.imported_failure: StoredAttempt | None = None
+        """The failure of an imported message in its consumer. It had no lease, so the rules for attempts skip it."""
+        if entries.attempts and entries.attempts[0].fence == 0 and _is_imported(entries):
+            self.imported_failure = entries.attempts[0]
+            entries = replace(entries, attempts=entries.attempts[1:])
         self.history = entries
         # ``facts`` were fixed when the delivery was enqueued, and ``state`` changes as it runs.
         self.facts, self.state = entries.facts, entries.state
@@ -339,6 +345,8 @@ class ConsistencyRules:
                         "category": self._expected_category(),
                         "ambiguous": self._expected_ambiguous(record.ambiguous),
                     }
+                if generation == 0 and _is_imported(self.history):
+                    expected["last_at"] = self.imported_failure.ended_at if self.imported_failure else None
                 was_replayed = any(later not in self.withdrawn for later in range(generation + 1, self.latest + 1))
                 attempts = self.by_generation.get(generation, [])
                 yield from find_mismatches(record, budget, self.facts, attempts, expected, brought_back=was_replayed)
@@ -398,9 +406,7 @@ class ConsistencyRules:
         """
         # Track three definitions: the one for retries (``ambiguous``), the one up to 0.3.0 (``had_unknown``) and the
         # one for replays (``is_left_open``). A success, or proof that nothing took effect, clears them all.
-        ambiguous = had_unknown = is_left_open = int(
-            any(entry.kind == "imported" for entry in self.history.transitions)
-        )
+        ambiguous = had_unknown = is_left_open = int(_is_imported(self.history))
         for attempt in self.history.attempts:
             if attempt.outcome in AFTER_SUCCESS or attempt.flags & Flag.RULED_OUT:
                 ambiguous = had_unknown = is_left_open = 0
@@ -541,6 +547,10 @@ class ConsistencyRules:
         ):
             text = f"repeat rows {numbers} do not match the totals of {duplicates} duplicates and {conflicts} conflicts"
             yield RuleViolation("repeat", text)
+
+
+def _is_imported(history: DeliveryHistory) -> bool:
+    return any(entry.kind == "imported" for entry in history.transitions)
 
 
 def _state_label(disposition: int) -> str:

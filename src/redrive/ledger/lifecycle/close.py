@@ -328,8 +328,13 @@ def insert_dead_letter(
     category: str,
     ambiguous: bool,
     error: str | None = None,
+    *,
+    failed_at: int | None = None,
 ) -> None:
-    """Insert a dead letter for the current generation, and log and announce it after the commit."""
+    """Insert a dead letter for the current generation, and log and announce it after the commit.
+
+    ``failed_at`` is the time at which an imported message failed in its consumer.
+    """
     attempts, first_at, last_at, delivery_id = tx.rows(sql("attempt_span"), (seq, row.generation))[0]
     tx.post(
         sql("dead_letter_insert"),
@@ -344,7 +349,7 @@ def insert_dead_letter(
             category,
             attempts,
             first_at,
-            last_at,
+            failed_at or last_at,
             int(ambiguous),
             row.policy_version,
             now,

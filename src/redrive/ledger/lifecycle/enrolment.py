@@ -35,6 +35,12 @@ def accept_ordered(tx: Tx, request: WriteRequest[R], write: Callable[[WriteReque
     return results
 
 
+def enrol_deliveries(tx: Tx, deliveries: Sequence[tuple[int, str, Ordering]]) -> None:
+    """Add deliveries that this transaction inserted to their locks and sequences, given (seq, tenant, ordering)."""
+    if deliveries:
+        _enrol(tx, [_NewMember(*delivery) for delivery in deliveries])
+
+
 def with_ordering_of(tx: Tx, seq: int, request: WriteRequest[R]) -> WriteRequest[R]:
     """Give a request's work the lock of the delivery ``seq``, and its position in its sequence."""
     ordering = load_ordering(tx, seq)

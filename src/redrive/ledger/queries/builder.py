@@ -24,6 +24,7 @@ from redrive.ledger.queries.filters import (
     error_clauses,
     event_type_clauses,
     exists,
+    failure_time,
     in_doubt,
     index_range,
     intersect_ranges,
@@ -195,7 +196,7 @@ def _plan_search(
         dispositions &= {Disposition.WAITING}
     dead = dead_letter.c
     if dead_clauses := equality_clauses(dead, filters, ("cause",)) + time_range_clauses(
-        dead.died_at, filters.dead_since, filters.dead_until
+        failure_time(dead), filters.dead_since, filters.dead_until
     ):
         states.append(
             exists(dead_letter, dead.seq == s.seq, dead.state != DeadLetterState.REDRIVEN.value, *dead_clauses)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlalchemy as sa
 
 from redrive.domain.identity import to_text
-from redrive.ledger.queries.filters import ERROR, DeadLetterFilter, last_attempt_value
+from redrive.ledger.queries.filters import ERROR, DeadLetterFilter, failure_time, last_attempt_value
 from redrive.ledger.queries.schema import attempt, compile_statement, dead_letter, delivery
 from redrive.ledger.queries.search import select_dead
 from redrive.ledger.records import ErrorGroup
@@ -17,7 +17,8 @@ def error_groups(tx: Tx, filters: DeadLetterFilter, most: int | None = None) -> 
     """Group the matching dead letters, or only the newest ``most`` of them, largest group first."""
     prefer_index_scans(tx)
     dead = dead_letter.c
-    matches = select_dead(tx, filters, dead.dead_letter, dead.handler, dead.seq, dead.generation)
+    failed_at = failure_time(dead).label("failed_at")
+    matches = select_dead(tx, filters, dead.dead_letter, dead.handler, dead.seq, dead.generation, failed_at)
     if most is not None:
         matches = matches.order_by(dead.dead_letter.desc()).limit(most)
     matched = matches.subquery("matches").c
@@ -25,11 +26,15 @@ def error_groups(tx: Tx, filters: DeadLetterFilter, most: int | None = None) -> 
         last_attempt_value(ERROR, matched).label("error"),
         last_attempt_value(attempt.c.location, matched).label("location"),
     )
-    detailed = sa.select(matched.dead_letter, matched.handler, *details).subquery("letters").c
+    detailed = sa.select(matched.dead_letter, matched.handler, matched.failed_at, *details).subquery("letters").c
     key = detailed.handler, detailed.error, detailed.location
-    bounds = sa.func.min(detailed.dead_letter).label("oldest"), sa.func.max(detailed.dead_letter).label("newest")
+    bounds = (
+        sa.func.min(detailed.failed_at).label("first_at"),
+        sa.func.max(detailed.failed_at).label("last_at"),
+        sa.func.max(detailed.dead_letter).label("newest"),
+    )
     groups = sa.select(*key, sa.func.count().label("size"), *bounds).group_by(*key).subquery("groups")
-    grouped, oldest, newest = groups.c, dead_letter.alias("oldest"), dead_letter.alias("newest")
+    grouped, newest = groups.c, dead_letter.alias("newest")
     example = sa.select(delivery.c.delivery_id).where(delivery.c.seq == newest.c.seq).scalar_subquery()
     message = last_attempt_value(attempt.c.message, newest.c)
     statement = (
@@ -38,13 +43,12 @@ def error_groups(tx: Tx, filters: DeadLetterFilter, most: int | None = None) -> 
             grouped.error,
             grouped.location,
             grouped.size,
-            oldest.c.died_at,
-            newest.c.died_at,
+            grouped.first_at,
+            grouped.last_at,
             example,
             message,
         )
-        .join_from(groups, oldest, oldest.c.dead_letter == grouped.oldest)
-        .join(newest, newest.c.dead_letter == grouped.newest)
+        .join_from(groups, newest, newest.c.dead_letter == grouped.newest)
         .order_by(grouped.size.desc(), grouped.newest.desc())
     )
     return [

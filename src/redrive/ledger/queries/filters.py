@@ -138,6 +138,15 @@ def time_range_clauses(column: sa.ColumnElement[Any], since: int | None, until: 
     return clauses
 
 
+def failure_time(dead: Any) -> sa.ColumnElement[Any]:
+    """Build the time at which a dead letter failed, given its columns.
+
+    An imported message failed before its ``died_at``, which is the time of the import and so rises with its number.
+    """
+    is_imported = dead.cause == sa.literal(IMPORTED, literal_execute=True)
+    return sa.case((is_imported, sa.func.coalesce(dead.last_at, dead.died_at)), else_=dead.died_at)
+
+
 def intersect_ranges(*ranges: tuple[int | None, int | None]) -> tuple[int | None, int | None]:
     """Return the intersection of (since, until) ranges, in which None means unbounded."""
     return (

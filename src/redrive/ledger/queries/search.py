@@ -29,6 +29,7 @@ from redrive.ledger.queries.filters import (
     error_clauses,
     event_type_clauses,
     exists,
+    failure_time,
     in_doubt,
     index_range,
     intersect_ranges,
@@ -52,6 +53,7 @@ from redrive.ledger.queries.schema import (
 from redrive.ledger.queries.timeline import not_found_error
 from redrive.ledger.records import Count, DeadLetterCount, DeadLetterView, DeliveryView
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import AuditEntry
 from redrive.ledger.tx import Tx
 
@@ -193,7 +195,8 @@ def count_dead(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> l
     """
     prefer_index_scans(tx)
     rows = tx.rows(*compile_statement(tx, count_statement(tx, filters, applied=applied)))
-    counts = [DeadLetterCount(*row) for row in rows]
+    # Messages are not always imported in the order of their failures.
+    counts = [DeadLetterCount(*(*row[:-2], min(row[-2:]), max(row[-2:]))) for row in rows]
     return sorted(counts, key=lambda group: (-group.count, group.destination, group.cause, group.category))
 
 
@@ -310,6 +313,10 @@ def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, for_count: bool = False)
         intersect_ranges((filters.since, filters.until), (filters.dead_since, filters.dead_until)),
         dead.dead_letter,
     )
+    if time_range != (None, None) and foreign_letters.has_any(tx):
+        # A message can be imported at any time after its failure, so only the start of the range limits the numbers.
+        clauses += time_range_clauses(failure_time(dead), *time_range)
+        return clauses + time_range_clauses(key, *keys_between(tx, key, dead.died_at, time_range[0], None))
     key_range = keys_between(tx, key, dead.died_at, *time_range)
     if for_count and key_range != (None, None) and filters.ambiguous is None:
         clauses.append(_dead_lettered_between(tx, time_range, key_range))
@@ -440,7 +447,7 @@ def dead_statement(tx: Tx, filters: DeadLetterFilter, before: int | None, limit:
             dead.last_at,
             dead.ambiguous,
         ),
-        *(dead.policy_version, dead.died_at, d.first_queued_at, d.envelope_version, d.key, dead.seq),
+        *(dead.policy_version, failure_time(dead), d.first_queued_at, d.envelope_version, d.key, dead.seq),
     )
     statement: Select = sa.select(*columns).select_from(root).where(*_dead_clauses(tx, filters))
     order: list[sa.ColumnElement[Any]] = [dead.dead_letter]
@@ -475,7 +482,8 @@ def count_statement(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False)
     )
     oldest, newest = dead_letter.alias("oldest"), dead_letter.alias("newest")
     g = groups.c
-    return sa.select(g.destination, g.cause, g.category, g["count"], oldest.c.died_at, newest.c.died_at).select_from(
+    times = failure_time(oldest.c), failure_time(newest.c)
+    return sa.select(g.destination, g.cause, g.category, g["count"], *times).select_from(
         groups.join(oldest, oldest.c.dead_letter == g.oldest).join(newest, newest.c.dead_letter == g.newest)
     )
 

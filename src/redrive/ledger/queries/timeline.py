@@ -215,7 +215,29 @@ class _Timeline:
                 conflicts=unlisted_count - duplicates,
             )
 
+    def _add_imported_failure(self, attempt: AttemptView) -> None:
+        """Add the failure of an imported message in its consumer, which precedes the import."""
+        detail = result_text(attempt.category, None, attempt.error, attempt.location)
+        self.add(
+            attempt.ended_at,
+            "attempt",
+            f"failed in its consumer: {detail}{quoted_text(attempt)}",
+            fence=0,
+            rank=-1,
+            generation=0,
+            number=attempt.number,
+            attempt=attempt.id,
+            outcome=attempt.outcome,
+            category=attempt.category,
+            error=attempt.error,
+            location=attempt.location,
+            message=attempt.message,
+        )
+
     def _add_attempt(self, attempt: AttemptView) -> None:
+        if attempt.fence == 0:
+            self._add_imported_failure(attempt)
+            return
         budget = self.budgets.get(attempt.generation, self.view.max_attempts)
         self.requests[attempt.generation] += 1
         request = self.requests[attempt.generation]

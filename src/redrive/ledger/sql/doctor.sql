@@ -24,7 +24,7 @@ LIMIT ?1
 -- The attempts of the sampled deliveries. $1 first seq $2 cap
 SELECT seq, generation, number, ended_at, outcome, category, flags
 FROM {schema}.attempt
-WHERE seq >= $1::bigint
+WHERE seq >= $1::bigint AND fence > 0
 ORDER BY seq DESC, fence DESC
 LIMIT $2::bigint
 

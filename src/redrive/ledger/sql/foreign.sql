@@ -48,9 +48,28 @@ PRAGMA cache_size = -4096
 -- name: foreign_insert
 -- Parameters in column order.
 INSERT INTO {schema}.foreign_letter (seq, queue, origin, foreign_id, ordinal, job_id, body_hash, reason, task,
-                                     expires_at, parent, replays)
+                                     expires_at, parent, replays, key)
 VALUES ($1::bigint, $2::text, $3::text, $4::text, $5::bigint, $6::text, $7::text, $8::text, $9::text, $10::bigint,
-        $11::bigint, $12::bigint)
+        $11::bigint, $12::bigint, $13::text)
+
+-- name: foreign_failure_insert
+-- Store the consumer's failure as an attempt. Its fence is 0, because it had no lease and uses no retry budget.
+-- $1 seq $2 time $3 category $4 exception class $5 location $6 message $7 stack
+INSERT INTO {schema}.attempt (seq, fence, generation, number, started_at, ended_at, duration, outcome, category, excerpt,
+                              location, message, stack)
+VALUES ($1::bigint, 0, 0, 1, $2::bigint, $2::bigint, 0, 'permanent', $3::text, $4::text, $5::text, $6::text, $7::bigint)
+
+-- name: foreign_any
+SELECT max(seq) FROM {schema}.foreign_letter
+
+-- name: foreign_with_key
+-- The newest letters with a task, job or message ID. Earlier releases stored no key. $1 ID $2 limit
+SELECT seq FROM (
+  SELECT seq FROM {schema}.foreign_letter WHERE key = $1::text
+  UNION SELECT seq FROM {schema}.foreign_letter WHERE job_id = $1::text
+  UNION SELECT seq FROM {schema}.foreign_letter WHERE foreign_id = $1::text
+) AS matches
+ORDER BY seq DESC LIMIT $2::bigint
 
 -- name: foreign_known
 -- The newest letter with a foreign ID: its ordinal, parent and replays. $1 queue $2 foreign ID
@@ -106,12 +125,43 @@ DELETE FROM {schema}.foreign_letter WHERE seq = ANY ($1::text::bigint[])
 DELETE FROM foreign_letter WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: foreign_watched
--- Count a replay's imported messages that are published and have no result yet. $1 redrive $2 released since
+-- Count a replay's imported messages that are published and have no result yet. Captured Celery tasks are left
+-- out, because they report successes as promptly as failures. $1 redrive $2 released since
 SELECT count(*) FROM {schema}.redrive_item i
 WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue)
   AND i.redrive = $1::bigint AND i.state = 'under_way' AND i.at >= $2::bigint
   AND (SELECT s.disposition FROM {schema}.foreign_letter f CROSS JOIN {schema}.delivery_state s
-       WHERE f.seq = i.seq AND s.seq = i.seq) IN (2, 3)
+       WHERE f.seq = i.seq AND s.seq = i.seq
+         AND f.queue NOT IN (SELECT queue FROM {schema}.foreign_queue WHERE source = 'celery')) IN (2, 3)
+
+-- name: foreign_task_replayed
+-- The seq, generation and fence of the captured task that a redrive-id names, unless its success is already recorded.
+-- The task ID must match, because an application can copy headers to other tasks. $1 delivery_id $2 queue $3 task ID
+SELECT s.seq, s.generation, s.fence
+FROM {schema}.identity i CROSS JOIN {schema}.foreign_letter f CROSS JOIN {schema}.delivery_state s
+WHERE i.delivery_id = $1::bytea AND f.seq = i.seq AND f.queue = $2::text AND coalesce(f.job_id, $3::text) = $3::text
+  AND s.seq = i.seq
+  AND NOT EXISTS (SELECT 1 FROM {schema}.transition t WHERE t.seq = i.seq AND t.kind = 'task_succeeded')
+
+-- name: foreign_tasks_settled
+-- Published Celery tasks that have not failed again, and have succeeded or outlasted the watch period: the dead letter,
+-- the release time and whether the task succeeded. $1 redrive $2 limit $3 now
+SELECT dead_letter, at, has_succeeded FROM (
+  SELECT i.dead_letter, i.at,
+         EXISTS (SELECT 1 FROM {schema}.transition t WHERE t.seq = i.seq AND t.kind = 'task_succeeded') AS has_succeeded,
+         (SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = i.seq) AS published_at,
+         (SELECT q.watch_us FROM {schema}.foreign_letter f CROSS JOIN {schema}.foreign_queue q
+          WHERE f.seq = i.seq AND q.queue = f.queue AND q.source = 'celery') AS watch_us
+  FROM {schema}.redrive_item i
+  WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue WHERE source = 'celery')
+    AND i.redrive = $1::bigint AND i.state = 'under_way'
+    AND (SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = i.seq) IS NULL
+    AND (SELECT coalesce(g.redrive_item, i.redrive) FROM {schema}.delivery_state s  -- a new delivery has no generation
+         LEFT JOIN {schema}.generation g ON g.seq = s.seq AND g.generation = s.generation
+         WHERE s.seq = i.seq AND s.disposition IN (2, 3)) = i.redrive
+) published
+WHERE has_succeeded OR published_at + watch_us <= $3::bigint
+ORDER BY dead_letter LIMIT $2::bigint
 
 -- name: foreign_settled
 -- Published messages that have a result: the dead letter, release time and the reason of the new failure. The reason is

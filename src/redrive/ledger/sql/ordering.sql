@@ -311,7 +311,7 @@ WHERE m.key_id > $1::bigint AND m.key_id <= $2::bigint AND s.seq = m.seq AND d.s
 -- $1 after $2 to
 SELECT m.key_id, a.started_at, a.ended_at, a.seq, a.generation
 FROM {schema}.order_member m CROSS JOIN {schema}.attempt a
-WHERE m.key_id > $1::bigint AND m.key_id <= $2::bigint AND a.seq = m.seq
+WHERE m.key_id > $1::bigint AND m.key_id <= $2::bigint AND a.seq = m.seq AND a.fence > 0
 
 -- name: verify_order_wakeups
 -- $1 after $2 to

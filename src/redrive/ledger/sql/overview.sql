@@ -46,6 +46,7 @@ FROM (
 ) AS d
 CROSS JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = d.seq OFFSET 0) AS a
 WHERE a.ended_at >= $3::bigint AND a.flags & 128 = 0  -- a snooze is not a failure
+  AND a.fence > 0  -- nor is an imported message's failure one of the destination
 
 -- name: overview_attempts (sqlite)
 SELECT a.ended_at, a.outcome, a.category, a.status, a.duration, a.worker
@@ -63,7 +64,7 @@ FROM (
   WHERE (SELECT destination FROM delivery WHERE seq = i.seq) = ?1
 ) d
 CROSS JOIN attempt a ON a.seq = d.seq
-WHERE a.ended_at >= ?3 AND a.flags & 128 = 0
+WHERE a.ended_at >= ?3 AND a.flags & 128 = 0 AND a.fence > 0
 
 -- name: overview_blocked
 -- Destinations that are rate limiting us or whose circuit breaker is not closed. $1 now

@@ -298,14 +298,17 @@ WHERE i.redrive = $1::bigint AND i.state IN ('failed', 'skipped')
 GROUP BY i.state, i.why ORDER BY count(*) DESC, i.why
 
 -- name: redrive_errors
--- The last exception, within this replay, of each item that failed again. $1 redrive $2 limit
+-- The last exception, within this replay, of each item that failed again. An imported message fails again as a new
+-- delivery, whose failure has fence 0. $1 redrive $2 limit
 SELECT d.handler, a.excerpt, a.location, a.ended_at, d.delivery_id, a.message
-FROM (SELECT seq FROM {schema}.redrive_item WHERE redrive = $1::bigint AND state = 'failed' LIMIT $2::bigint) i
+FROM (SELECT coalesce((SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = u.seq), u.seq) AS seq, u.seq AS item
+      FROM {schema}.redrive_item u WHERE u.redrive = $1::bigint AND u.state = 'failed' LIMIT $2::bigint) i
 CROSS JOIN {schema}.delivery d CROSS JOIN {schema}.attempt a
 WHERE d.seq = i.seq AND a.seq = i.seq AND a.status IS NULL AND (a.excerpt IS NOT NULL OR a.location IS NOT NULL)
-  AND a.fence = (SELECT max(b.fence) FROM {schema}.attempt b
-                 JOIN {schema}.generation g ON g.seq = b.seq AND g.generation = b.generation
-                 WHERE b.seq = i.seq AND g.redrive_item = $1::bigint)
+  AND a.fence = CASE WHEN i.seq <> i.item THEN 0 ELSE (
+    SELECT max(b.fence) FROM {schema}.attempt b
+    JOIN {schema}.generation g ON g.seq = b.seq AND g.generation = b.generation
+    WHERE b.seq = i.seq AND g.redrive_item = $1::bigint) END
 ORDER BY a.ended_at, i.seq
 
 -- name: redrive_items

@@ -13,6 +13,13 @@ from redrive.domain.outcome import Category
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
 
+CAPTURED: Final = "celery"
+"""The ``source`` of a queue of captured Celery tasks, whose workers report the result of each replay."""
+TASK_SUCCEEDED: Final = "task_succeeded"
+"""Transition kind of a replayed Celery task that its worker has completed."""
+NO_RESULT: Final = "no_result"
+"""The reason for counting a replayed Celery task as failed when its worker reported nothing within the watch period."""
+UNKNOWN_ORIGIN: Final = "?"
 _READ_BYTES: Final = 16 * 2**20
 """Size after which no more payloads are added to one query."""
 
@@ -22,7 +29,7 @@ class ImportedQueue(NamedTuple):
 
     name: str
     source: str
-    """A hash of the dead-letter queue's address."""
+    """A hash of the dead-letter queue's address, or :data:`CAPTURED`."""
     origin: str
     """The broker's name of the queue itself."""
     idempotent: int
@@ -43,6 +50,8 @@ class ImportedDeadLetter(NamedTuple):
     """Number of times that the message was replayed and failed again before this import."""
     routing_key: str = ""
     """The RabbitMQ routing key with which the message reached its origin."""
+    is_incomplete: bool = False
+    """Whether it is a captured Celery task whose arguments could not be stored."""
 
 
 class _Row(NamedTuple):
@@ -83,8 +92,16 @@ def find(tx: Tx, seqs: Collection[int]) -> dict[int, ImportedDeadLetter]:
     The queue in which each message failed (its origin) is worked out again from the latest recorded queue setup.
     """
     rows = [_Row._make(row) for row in tx.rows(sql("foreign_find"), (int_array(tx, seqs),))] if seqs else []
-    dead_letters = {row.seq: ImportedDeadLetter(row.origin, row.expires_at, row.replays) for row in rows}
-    # A BullMQ job never leaves its queue.
+    dead_letters = {
+        row.seq: ImportedDeadLetter(
+            row.origin,
+            row.expires_at,
+            row.replays,
+            is_incomplete=(row.reason, row.origin) == (Category.JOB_FAILED, UNKNOWN_ORIGIN),
+        )
+        for row in rows
+    }
+    # A BullMQ job or a captured Celery task never leaves its queue.
     if messages := [row for row in rows if row.size and row.reason != Category.JOB_FAILED]:
         known_queues = queues(tx)
         topologies = {name: topology(tx, known_queues[name].source) for name in {row.queue for row in messages}}
@@ -92,6 +109,29 @@ def find(tx: Tx, seqs: Collection[int]) -> dict[int, ImportedDeadLetter]:
             origin = _locate_origin(row, payload, topologies[row.queue])
             dead_letters[row.seq] = ImportedDeadLetter(origin.queue, row.expires_at, row.replays, origin.routing_key)
     return dead_letters
+
+
+def has_any(tx: Tx) -> bool:
+    """Return whether the ledger has imported messages."""
+    return tx.rows(sql("foreign_any"))[0][0] is not None
+
+
+def seqs_with_key(tx: Tx, key: str, limit: int) -> list[int]:
+    """Return the newest imported messages that have a task, job or message ID."""
+    return [seq for (seq,) in tx.rows(sql("foreign_with_key"), (key, limit))] if key.isprintable() else []
+
+
+def settled_tasks(tx: Tx, now: int, replay_number: int, limit: int) -> list[tuple[int, int, tuple[str, str | None]]]:
+    """Return the dead letter, release time and result of a replay's Celery tasks that succeeded or never reported.
+
+    Silence counts as a failure, because the task may be lost, or its worker may be unable to reach the ledger.
+    """
+    return [
+        (dead_letter, released_at, ("delivered", None) if has_succeeded else ("failed", NO_RESULT))
+        for dead_letter, released_at, has_succeeded in tx.rows(
+            sql("foreign_tasks_settled"), (replay_number, limit, now)
+        )
+    ]
 
 
 def _locate_origin(row: _Row, payload: bytes, queue_topology: Topology) -> Origin:

@@ -26,7 +26,7 @@ FROM {schema}.generation ORDER BY seq, generation
 
 -- name: attempts
 SELECT seq, fence, generation, number, started_at, ended_at, outcome, category, status, retry_after, next_at, flags
-FROM {schema}.attempt ORDER BY seq, generation, number, fence
+FROM {schema}.attempt WHERE fence > 0 ORDER BY seq, generation, number, fence
 
 -- name: transitions
 SELECT seq, at, kind, generation, fence, amount FROM {schema}.transition ORDER BY transition
