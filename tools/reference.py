@@ -52,6 +52,7 @@ PACKAGES = (
     "redrive.portal",
     "redrive.api",
     "redrive.contrib.alembic",
+    "redrive.contrib.celery",
     "redrive.contrib.sentry",
 )
 BLOCK = re.compile(r"(<!-- generated: (\w+) ?(\S*) -->\n).*?(<!-- end -->)", re.DOTALL)

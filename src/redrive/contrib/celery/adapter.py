@@ -1,0 +1,133 @@
+"""Sends captured tasks back through their Celery application, whatever its broker."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import threading
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from celery.app.amqp import task_message
+from kombu import Queue
+from kombu.exceptions import EncodeError, SerializerNotInstalled
+
+from redrive.bridge.adapters.failures import INVALID, BrokerErrorFactory
+from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
+from redrive.bridge.settings import QueueSettings
+from redrive.contrib.celery.messages import from_stored
+from redrive.domain.outcome import DELIVERED, Category, Outcome
+from redrive.errors import PayloadInvalid
+from redrive.process.threads import to_daemon_thread
+
+_log = logging.getLogger("redrive.celery")
+
+
+class CeleryAdapter:
+    """Implements :class:`~redrive.bridge.broker.Broker`. It only publishes: Celery's workers report failures."""
+
+    def __init__(self, celery_app: Any, settings: QueueSettings) -> None:
+        self._celery_app = celery_app
+        self._settings = settings
+        self._failures = BrokerErrorFactory(settings.name)
+
+    async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
+        """Publish tasks in order on one connection. After a failure, the remaining tasks are not sent."""
+        outcomes: list[Outcome] = []
+        is_connected, is_abandoned = threading.Event(), threading.Event()
+
+        def send_all() -> None:
+            with self._connect() as connection:
+                producer = self._celery_app.amqp.Producer(connection, auto_declare=False)
+                is_connected.set()
+                for outgoing in batch:
+                    if not is_abandoned.is_set():
+                        outcomes.append(self._send(producer, outgoing))
+
+        sending = asyncio.ensure_future(to_daemon_thread(send_all))
+        try:
+            # The time limit applies to each message, because Celery's transports have none by default.
+            sent_count = -1
+            while not sending.done() and sent_count < len(outcomes):
+                sent_count = len(outcomes)
+                await asyncio.wait([sending], timeout=self._settings.timeout)
+        finally:
+            is_abandoned.set()
+            cause = sending.exception() if sending.done() else TimeoutError()
+            sending.cancel()
+        known = list(outcomes)
+        if len(known) == len(batch):
+            return known
+        category = Category.TIMEOUT_SENT if isinstance(cause, TimeoutError) else Category.CONNECTION_LOST
+        error = self._error(category if is_connected.is_set() else Category.CONNECT, cause)
+        interrupted = self._failures.outcome(error, written=is_connected.is_set())
+        return [*known, interrupted, *[self._failures.outcome(error)] * (len(batch) - len(known) - 1)]
+
+    def _send(self, producer: Any, outgoing: OutgoingMessage) -> Outcome:
+        """Publish one task as ``apply_async`` does, but with its original headers and without routing it again."""
+        try:
+            task = from_stored(outgoing.message, outgoing.id)
+            amqp, route = self._celery_app.amqp, task.route
+            if route.queue:
+                known_queue = amqp.queues.get(route.queue)
+                declare = [] if known_queue is None else [known_queue]
+                target = {"queue": Queue(route.queue), "exchange_type": "direct", "declare": declare}
+            else:
+                target = {"exchange": route.exchange, "routing_key": route.routing_key, "exchange_type": "topic"}
+            message = task_message(task.headers, task.properties, task.payload, None)
+            amqp.send_task_message(
+                producer, task.headers["task"], message, serializer=task.serializer, retry=False, **target
+            )
+        except (PayloadInvalid, EncodeError, SerializerNotInstalled) as error:
+            reason = error.message if isinstance(error, PayloadInvalid) else type(error).__name__
+            _log.error("%s: not sent to Celery: %s", outgoing.id, reason)
+            return INVALID
+        return DELIVERED
+
+    @contextlib.contextmanager
+    def _connect(self) -> Iterator[Any]:
+        with self._celery_app.connection_for_write(connect_timeout=self._settings.timeout) as connection:
+            connection.ensure_connection(max_retries=0)
+            yield connection
+
+    def _error(self, category: Category, cause: BaseException | None) -> BrokerError:
+        error = self._failures.error(category, type(cause).__name__)
+        return BrokerError(error.message, category, hint="check Celery's broker_url, and that the broker is running")
+
+    async def depth(self) -> QueueDepth:
+        """Check the connection. There is no depth, because the tasks come from any number of Celery queues."""
+
+        def connect() -> None:
+            with self._connect():
+                pass
+
+        try:
+            await asyncio.wait_for(to_daemon_thread(connect), self._settings.timeout)
+        except Exception as error:  # each transport has its own exceptions
+            raise self._error(Category.CONNECT, error) from None
+        return QueueDepth(None, None)
+
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
+        raise BrokerError(f"queue {self._settings.name}: Celery's queues cannot be read", Category.POLICY)
+
+    async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
+        """Do nothing, because no message is ever received."""
+
+    async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
+        """Do nothing, because no message is ever received."""
+
+    async def retry_window_s(self) -> float | None:
+        return None
+
+    async def dead_letter_sources(self) -> list[str]:
+        return []
+
+    async def hazards(self) -> list[Hazard]:
+        return []
+
+    async def setup(self) -> list[str]:
+        return []
+
+    async def close(self) -> None:
+        """Do nothing, because each batch has its own connection."""

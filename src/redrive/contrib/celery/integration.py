@@ -1,0 +1,106 @@
+"""Connects a Celery application's workers to the ledger, and adds the queue that replays its tasks."""
+
+from __future__ import annotations
+
+import atexit
+from datetime import timedelta
+from functools import partial
+from typing import Any, Final
+
+from celery import Celery, signals
+
+from redrive.app import Redrive
+from redrive.bridge.letters.formats import MAX_BODY
+from redrive.bridge.settings import QueueSettings
+from redrive.contrib.celery.adapter import CeleryAdapter
+from redrive.contrib.celery.letters import TenantFunction
+from redrive.contrib.celery.tracking import RequestObserver
+from redrive.contrib.celery.writer import ReportWriter
+from redrive.domain.values import check_slug, duration_us
+from redrive.errors import InvalidInput
+
+_KIND: Final = "celery"
+
+
+def capture(
+    celery_app: Celery,
+    app: Redrive,
+    *,
+    name: str = "celery",
+    tenant: TenantFunction | None = None,
+    idempotent: bool = False,
+    watch: float | timedelta | str = "1h",
+    store_error_message: bool = False,
+) -> None:
+    """Store every Celery task that fails for good as a dead letter, which redrive's workers can replay.
+
+    This call contacts neither the ledger nor the broker. A second call for a Celery application replaces the first.
+
+    Args:
+        celery_app: The Celery application.
+        app: The redrive application.
+        name: The dead letters' destination. Each Celery application that shares a ledger needs its own name.
+        tenant: A function that receives a :class:`FailedTask` and returns its tenant, or None for ``default``.
+        idempotent: Whether every task can safely run twice. Otherwise, a replay must be confirmed.
+        watch: Time after which a replayed task that has neither succeeded nor failed counts as failed: seconds, a
+            timedelta or a string such as ``"2h"``.
+        store_error_message: Store the first 500 characters of each exception's message, after redaction. Off by
+            default, because viewers can read it.
+
+    Raises:
+        InvalidInput: An argument is invalid, or ``app`` has a broker queue with this name.
+    """
+    _check_types(celery_app, app, tenant)
+    if not (watch_us := duration_us(watch, "watch")):
+        raise InvalidInput("watch must be greater than 0", param="watch")
+    if check_slug(name, "name", max_length=80) in app.queues and app.queues[name].kind != _KIND:
+        raise InvalidInput(f"the application already has a queue {name!r}", param="name", hint="pass another name")
+    queue = QueueSettings(
+        name,
+        _KIND,
+        queue=name,
+        max_message=MAX_BODY,
+        idempotent=idempotent,
+        watch=watch_us / 1e6,
+        store_error_message=store_error_message,
+        adapter=partial(CeleryAdapter, celery_app),
+    )
+    app.add_queues({name: queue})
+    _connect_signals(celery_app, ReportWriter(app, queue, tenant))
+
+
+def _check_types(celery_app: object, app: object, tenant: object) -> None:
+    for param, value, expected in (("celery_app", celery_app, Celery), ("app", app, Redrive)):
+        if not isinstance(value, expected):
+            raise InvalidInput(
+                f"{param} must be a {expected.__name__} application, not {type(value).__name__}",
+                param=param,
+                hint="pass the Celery application first, and then redrive's",
+            )
+    if tenant is not None and not callable(tenant):
+        hint = 'for example: tenant=lambda task: task.kwargs.get("tenant_id")'
+        raise InvalidInput("tenant must be a function of the failed task", param="tenant", hint=hint)
+
+
+def _connect_signals(celery_app: Celery, writer: ReportWriter) -> None:
+    """Observe the application's workers. All these signals are sent in a worker's main process."""
+    observer = RequestObserver(celery_app, writer.add)
+
+    def on_ready(sender: Any, **_: Any) -> None:
+        if sender.app is celery_app:
+            atexit.register(writer.flush)
+            writer.register_queue()
+
+    def on_shutdown(sender: Any, **_: Any) -> None:
+        if sender.app is celery_app:
+            writer.flush()
+
+    receiver_id = f"redrive-capture-{id(celery_app)}"
+    for signal, receiver in (
+        (signals.task_received, observer.on_received),
+        (signals.task_unknown, observer.on_unknown_task),
+        (signals.worker_ready, on_ready),
+        (signals.worker_shutdown, on_shutdown),
+    ):
+        signal.disconnect(dispatch_uid=receiver_id)
+        signal.connect(receiver, weak=False, dispatch_uid=receiver_id)

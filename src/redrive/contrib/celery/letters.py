@@ -1,0 +1,113 @@
+"""Turns the reports of a Celery worker into dead letters and results of replays."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import os
+import sys
+import uuid
+from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
+from pathlib import PurePath
+from typing import Final
+
+from redrive.bridge.letters.evidence import ConsumerFailure, parse_timestamp_us, to_label
+from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter, parse_delivery_id
+from redrive.bridge.letters.source import DeadLetterSource
+from redrive.bridge.letters.store import insert_dead_letters
+from redrive.bridge.settings import QueueSettings
+from redrive.contrib.celery.messages import decode_payload, to_stored
+from redrive.contrib.celery.reports import FailedTask, TaskFailure, TaskSuccess
+from redrive.domain.message import ID_HEADER, encode
+from redrive.domain.ordering import key_name
+from redrive.domain.outcome import Category
+from redrive.domain.stack import ExceptionTrace, Stack, StackFrame
+from redrive.domain.trace_text import location_in, parse_python, short_path
+from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.close import record_transition
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.foreign_letters import CAPTURED, TASK_SUCCEEDED
+from redrive.ledger.tx import Tx
+from redrive.worker.error_details import application_path
+
+_log = logging.getLogger("redrive.celery")
+TenantFunction = Callable[[FailedTask], str | int | uuid.UUID | None]
+_ACTOR: Final = "celery"
+_DEFAULT_TENANT: Final = "default"
+
+
+def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFunction | None) -> BrokerDeadLetter:
+    """Describe a failed task for storage."""
+    message, problem = to_stored(failure, queue.queue)
+    name, task_id = to_label(failure.name), to_label(failure.id)
+    route = to_label(failure.route.queue or failure.route.routing_key) or "an unknown queue"
+    summary = f"task {name} failed in Celery queue {route}"
+    if problem:
+        summary += f" and cannot be replayed, because {problem}"
+        _log.warning("Celery task %s[%s] is stored but cannot be replayed, because %s", name, task_id, problem)
+    return BrokerDeadLetter(
+        payload=encode(message),
+        body_hash=hashlib.sha256(message.body).hexdigest(),
+        origin=UNKNOWN_ORIGIN if problem else queue.queue,
+        foreign_id=uuid.uuid4().hex,  # prevents a duplicate if a commit's response is lost
+        unique=True,
+        redelivered=False,
+        reason=Category.JOB_FAILED,
+        sent_as=parse_delivery_id(failure.headers.get(ID_HEADER)),
+        job_id=task_id,
+        task=name,
+        expires_at=parse_timestamp_us(failure.headers.get("expires")),
+        failure=ConsumerFailure.of(_parse_stack(failure), failure.message, failure.at, failure.error),
+        key=task_id,
+        tenant=_DEFAULT_TENANT if tenant is None else _find_tenant(failure, tenant),
+        summary=summary,
+    )
+
+
+def store_results(
+    tx: Tx, now: int, ledger: Ledger, queue: QueueSettings, results: Sequence[BrokerDeadLetter | TaskSuccess]
+) -> None:
+    """Record the queue's settings, store dead letters and record successes. Repeating the call changes nothing."""
+    watch_us = round((queue.watch or 0) * 1_000_000)
+    tx.run(sql("foreign_queue_save"), (queue.name, CAPTURED, queue.queue, int(queue.idempotent), watch_us, None, now))
+    if letters := [result for result in results if isinstance(result, BrokerDeadLetter)]:
+        insert_dead_letters(tx, now, ledger, DeadLetterSource(CAPTURED, queue, (queue,)), letters, _ACTOR)
+    for success in (result for result in results if isinstance(result, TaskSuccess)):
+        for seq, generation, fence in tx.rows(
+            sql("foreign_task_replayed"), (success.delivery_id, queue.name, to_label(success.id))
+        ):
+            record_transition(tx, now, seq, TASK_SUCCEEDED, generation, fence)
+
+
+def _find_tenant(failure: TaskFailure, tenant: TenantFunction) -> str:
+    """Call the application's function. If it fails, use the default tenant rather than lose the dead letter."""
+    try:
+        payload = failure.payload if failure.body is None else decode_payload(failure.body)
+        args, kwargs, _ = payload or ((), {}, None)
+        name = key_name(tenant(FailedTask(failure.name, failure.id, args, kwargs, failure.headers)), "tenant")
+    except Exception:
+        _log.exception("the tenant function failed, so task %s[%s] gets the default tenant", failure.name, failure.id)
+        return _DEFAULT_TENANT
+    return name or _DEFAULT_TENANT
+
+
+def _parse_stack(failure: TaskFailure) -> Stack:
+    """Parse the traceback. If it has no application frame, as after a hard time limit, use the task's first line."""
+    classify = partial(_classify_file, package=failure.package)
+    stack = parse_python(failure.traceback, classify).stack
+    if location_in(stack) is not None or failure.code is None:
+        return stack
+    frame = StackFrame(classify(failure.code.co_filename)[0], failure.code.co_firstlineno, failure.code.co_name)
+    return (ExceptionTrace(failure.error, (frame,)),)
+
+
+@lru_cache(maxsize=1024)
+def _classify_file(filename: str, package: str) -> tuple[str, bool]:
+    """Return a file's path from its import root, and whether it is application code."""
+    file = PurePath(filename)
+    # Celery adds the working directory to the import path only while it imports the application.
+    roots = [os.path.abspath(root) for root in (*sys.path, "")]  # noqa: PTH100 - links must not be resolved
+    paths = [file.relative_to(root) for root in roots if file.is_relative_to(root)]
+    path = min(paths, key=lambda relative: len(relative.parts), default=PurePath(short_path(filename)))
+    return path.as_posix(), application_path(filename, ".".join(path.parts[:-1]), package) is not None

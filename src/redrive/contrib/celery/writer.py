@@ -1,0 +1,186 @@
+"""Stores a Celery worker's reports from a background thread, so that the worker never waits for the ledger."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import random
+import threading
+from collections import deque
+from collections.abc import Sequence
+from functools import partial
+from importlib import import_module
+from itertools import accumulate, islice
+from typing import TYPE_CHECKING, Final
+
+from redrive.bridge.letters.formats import BrokerDeadLetter
+from redrive.bridge.settings import QueueSettings
+from redrive.contrib.celery.letters import TenantFunction, store_results, to_dead_letter
+from redrive.contrib.celery.reports import TaskFailure, TaskReport, TaskSuccess
+from redrive.errors import LedgerError
+from redrive.ledger import opening
+from redrive.ledger.base import Ledger
+from redrive.process import fork
+from redrive.process.threads import start_thread
+from redrive.worker.failures import FailureStreak
+
+if TYPE_CHECKING:
+    from redrive.app import Redrive
+
+_log = logging.getLogger("redrive.celery")
+MAX_BUFFERED: Final = 10_000
+MAX_BUFFERED_BYTES: Final = 64 * 2**20
+FLUSH_TIMEOUT_S: Final = 5.0
+_BATCH_SIZE: Final = 100
+_BATCH_BYTES: Final = 8 * 2**20
+_LINGER_S: Final = 0.05
+"""Time to collect a batch."""
+_IDLE_S: Final = 30.0
+"""Time without reports after which the thread disconnects and ends."""
+
+
+class ReportWriter:
+    """A bounded buffer of reports, and the thread that stores them. The thread runs only while it has work."""
+
+    def __init__(self, app: Redrive, queue: QueueSettings, tenant: TenantFunction | None) -> None:
+        self._app, self._queue, self._tenant = app, queue, tenant
+        self._ledger: Ledger | None = None
+        self._reset()
+        fork.register_after_fork(self, ReportWriter._reset)
+
+    def _reset(self) -> None:
+        """Start with an empty buffer. In a forked child, the reports and the connection remain the parent's."""
+        fork.keep_inherited(self._ledger)
+        self._ledger = None
+        self._condition = threading.Condition()
+        self._reports: deque[TaskReport] = deque()
+        """The reports that are not stored yet, including the batch in progress."""
+        self._buffered_bytes = 0
+        self._thread: threading.Thread | None = None
+        self._needs_registration = False
+        self._is_flushing = False
+        self._has_timed_out = False
+        """Whether a flush has timed out, and the ledger has not responded since."""
+
+    def add(self, report: TaskReport) -> None:
+        """Buffer a report, or log that the buffer is full. Never blocks or raises."""
+        with self._condition:
+            has_room = len(self._reports) < MAX_BUFFERED and self._buffered_bytes < MAX_BUFFERED_BYTES
+            if has_room:
+                self._reports.append(report)
+                self._buffered_bytes += report.size
+                self._wake_thread()
+        if not has_room:
+            _log_lost(report, "the ledger is not keeping up and the buffer is full")
+
+    def register_queue(self) -> None:
+        """Record the queue's settings in the background, which also reports an unusable ledger at once."""
+        with self._condition:
+            self._needs_registration, self._is_flushing = True, False
+            self._wake_thread()
+
+    def flush(self) -> None:
+        """Wait up to :data:`FLUSH_TIMEOUT_S` for the buffer to be stored, and log each report that was not."""
+        with self._condition:
+            if self._has_timed_out:
+                return
+            self._is_flushing = True
+            self._condition.notify_all()
+            self._has_timed_out = not self._condition.wait_for(lambda: not self._reports, FLUSH_TIMEOUT_S)
+            lost_reports = list(self._reports)
+        for report in lost_reports:
+            _log_lost(report, f"the ledger did not respond within {FLUSH_TIMEOUT_S:g} s of the worker's shutdown")
+
+    def _wake_thread(self) -> None:
+        self._condition.notify_all()
+        if self._thread is None:
+            try:
+                self._thread = start_thread(self._run, "redrive-celery")
+            except RuntimeError as error:  # the next report tries again
+                _log.error("cannot start the thread that stores failed Celery tasks: %s", error)
+
+    def _run(self) -> None:
+        while True:
+            with self._condition:
+                self._condition.wait_for(lambda: self._has_work() or self._is_flushing, _IDLE_S)
+                if not self._has_work():
+                    ledger, self._ledger, self._thread = self._ledger, None, None
+                    break
+                self._condition.wait_for(lambda: self._is_flushing or len(self._reports) >= _BATCH_SIZE, _LINGER_S)
+                candidates = list(islice(self._reports, _BATCH_SIZE))
+                sizes = accumulate(report.size for report in candidates)
+                batch = candidates[: max(1, sum(size <= _BATCH_BYTES for size in sizes))]
+                self._needs_registration = False
+            self._store(batch)
+            with self._condition:
+                self._buffered_bytes -= sum(self._reports.popleft().size for _ in batch)
+                self._has_timed_out = False
+                self._condition.notify_all()
+        _close(ledger)
+
+    def _has_work(self) -> bool:
+        return bool(self._reports) or self._needs_registration
+
+    def _store(self, batch: Sequence[TaskReport]) -> None:
+        """Store a batch. A report that cannot be stored is logged and skipped, so that it does not block the others."""
+        results: list[tuple[TaskReport, BrokerDeadLetter | TaskSuccess]] = []
+        for report in batch:
+            try:
+                result = (
+                    to_dead_letter(report, self._queue, self._tenant) if isinstance(report, TaskFailure) else report
+                )
+            except Exception as error:
+                _log_lost(report, f"converting it raised {type(error).__name__}")
+            else:
+                results.append((report, result))
+        with contextlib.suppress(Exception):
+            self._write([result for _, result in results])
+            return
+        for report, result in results:
+            try:
+                self._write([result])
+            except Exception as error:
+                _log_lost(report, f"storing it raised {type(error).__name__}")
+
+    def _write(self, results: Sequence[BrokerDeadLetter | TaskSuccess]) -> None:
+        """Commit results, retrying for as long as the ledger is unusable."""
+        failures = FailureStreak("storing the results of Celery tasks in the ledger", random.random)
+        while True:
+            try:
+                ledger = self._ledger = self._ledger or self._open_ledger()
+                ledger.transact_sync(partial(store_results, ledger=ledger, queue=self._queue, results=results))
+            except Exception as error:
+                if self._ledger is not None and not isinstance(error, LedgerError | OSError):
+                    raise  # the ledger is open, so the results are at fault
+                delay_s = failures.record_failure(error)
+                _close(self._ledger)
+                self._ledger = None
+                with self._condition:
+                    # A flush cuts a long wait short.
+                    if self._is_flushing:
+                        self._condition.wait(min(delay_s, FLUSH_TIMEOUT_S / 10))
+                    else:
+                        self._condition.wait_for(lambda: self._is_flushing, delay_s)
+            else:
+                failures.record_success()
+                return
+
+    def _open_ledger(self) -> Ledger:
+        """Open a ledger of this thread's own. ``app.ledger`` would delay the pool's forks while it connects."""
+        url = self._app.place
+        if opening.is_postgres(url):
+            with fork.FORK_LOCK:  # a fork must not interrupt an import
+                opening.check_url(url)
+                import_module("redrive.ledger.postgres.ledger")
+        return opening.open_ledger(url, self._app.environment)
+
+
+def _close(ledger: Ledger | None) -> None:
+    if ledger is not None:
+        with contextlib.suppress(LedgerError, OSError):
+            ledger.close()
+
+
+def _log_lost(report: TaskReport, reason: str) -> None:
+    result = "failure" if isinstance(report, TaskFailure) else "success"
+    _log.error("the %s of Celery task %s[%s] was not stored, because %s", result, report.name, report.id, reason)
