@@ -33,7 +33,7 @@ def is_fixed():
 def charge(task, order):
     if order % 2:
         return 1 / 0  # never fixed
-    currency = {"EUR": "euro"}["EUR" if is_fixed() else "XXX"]  # fixed
+    currency = {"EUR": "euro"}["EUR" if is_fixed() else "GBP"]  # fixed
     return record(task.request.id, order, currency)
 
 

@@ -216,7 +216,7 @@ def test_replay_keeps_the_id_arguments_queue_priority_headers_and_chain(shop: Sh
     first.set(headers={"shop-trace": "abc", "shop-request": request_id}, compression="gzip")
     first.link(shop.producer.signature("shop.note", ("callback",)))
     with shop.celery_worker("--pool", pool, "--queues", f"{shop.queue},{queue}"), shop.redrive_worker():
-        chain = [shop.producer.signature("shop.note", ("chained",))]
+        chain = [shop.producer.signature("shop.note", ("chained",), task_id="task-2")]
         shop.producer.send_task(first.task, first.args, first.kwargs, chain=chain, **first.options)
         (letter,) = shop.dead_letters(1)
         assert (letter.tenant, letter.scope, letter.key) == ("7", "shop.echo", "task-1")

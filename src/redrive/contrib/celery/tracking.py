@@ -45,7 +45,7 @@ class RequestObserver:
         return type(base.__name__, (_TrackedRequest, base), {"__slots__": (), "_redrive_observer": self})
 
     def on_received(self, sender: Any, request: Any, **_: Any) -> None:
-        """Track a request. Celery's signals would miss hard time limits and rejections before Celery 5.7."""
+        """Track a request. Celery's failure signal lacks the original message, and misses rejections in Celery 5.5."""
         if sender.app is self._celery_app:
             request.__class__ = self._tracked_class(request.__class__)
 
