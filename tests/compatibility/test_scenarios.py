@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from pathlib import Path
 
 import pytest
@@ -14,13 +15,20 @@ CASES = [
     for path in sorted(record.HERE.glob("*/*/session.txt"))
     for dialect in scenarios.NEEDS[path.parent.name].dialects
 ]
+IMPORTED_FAILURE = re.compile(
+    r"`redrive dead list --destination (orders|invoices|mails) -o json`: items\[0\]\.last_(at|error|location) was None"
+    r"|`redrive dead show \$ID -o json`: entries was .* and is .*'category': 'consumer_rejected'"
+)
+"""The differences, with varying times, that result from storing an imported message's failure."""
 
 
 def check(scenario: Path, dialect: str, folder: Path, request: pytest.FixtureRequest, **variables: str) -> None:
     folder.mkdir()
     steps = scenarios.play(scenario, dialect, folder, SOURCE, request.getfixturevalue, variables)
     differences = transcript.differences(transcript.read(scenario / "session.txt"), steps)
-    unexpected = [text for text in differences if not text.endswith(tuple(ON_PURPOSE))]
+    unexpected = [
+        text for text in differences if not (text.endswith(tuple(ON_PURPOSE)) or IMPORTED_FAILURE.match(text))
+    ]
     assert not unexpected, f"users of {scenario.parent.name} would miss:\n" + "\n".join(unexpected)
 
 
