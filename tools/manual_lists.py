@@ -28,6 +28,7 @@ EXTRAS = {
     "redis": "Redis and Valkey",
     "reload": "Restarting a worker when files change",
     "reports": "HTML reports on retry policies",
+    "celery": "A dead-letter queue for Celery",
     "sentry": "Error reporting to Sentry",
     "sqs": "Amazon SQS",
     "tasks": "[Tasks](tasks.md) with typed arguments",

@@ -40,6 +40,10 @@ def max_bytes(settings: QueueSettings) -> int:
 
 def check_message(settings: QueueSettings, message: QueueMessage) -> None:
     """Raise :class:`PayloadTooLarge` or :class:`PayloadInvalid` if the broker would refuse a new message."""
+    if settings.kind == "celery":
+        raise PayloadInvalid(
+            f"queue {settings.name} only replays captured Celery tasks", param="queue", hint="use the task's delay()"
+        )
     _check_size(settings, len(message.body))
     if message.group is not None and settings.kind != "sqs":
         raise PayloadInvalid(f"group applies only to SQS, and {settings.name} is {settings.kind}", param="group")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import MISSING, dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
@@ -29,7 +29,7 @@ class BrokerKind(NamedTuple):
 
 _COMMON_OPTIONS: Final = frozenset({"kind", "url", "queue", "ca_file", "timeout", "policy", "max_message"})
 _CONSUME_OPTIONS: Final = frozenset({"dead", "consume", "key", "tenant", "max_backlog"})
-_IMPORT_OPTIONS: Final = frozenset({"import", "idempotent", "watch"})
+_IMPORT_OPTIONS: Final = frozenset({"import", "idempotent", "watch", "store_error_message"})
 _DEAD_LETTER_QUEUE: Final = _CONSUME_OPTIONS | _IMPORT_OPTIONS | {"default_origin"}
 _CLIENT_CERTIFICATE: Final = frozenset({"cert_file", "key_file"})
 KINDS: Final = {
@@ -180,6 +180,11 @@ class QueueSettings:
         "Where a new consumer group starts: ``beginning``, ``end``, or ``group:NAME`` for the position of another "
         "group. Required if another group has read the stream.",
     )
+    store_error_message: bool = option(
+        False, boolean, "Whether to store the redacted exception message of each imported dead letter."
+    )
+    adapter: Callable[[QueueSettings], Any] | None = None
+    """Creates the adapter of a queue that an integration such as Celery's provides. Not a configuration option."""
 
     @property
     def handler(self) -> str:

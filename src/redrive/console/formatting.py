@@ -106,6 +106,11 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
         "May have been imported twice",
         "To replay them, filter by the error possible_copy",
     ),
+    ExclusionReason.ARGUMENTS_NOT_STORED: ("Celery task whose arguments could not be stored", "Send the task again"),
+    ExclusionReason.NO_CELERY_SENDER: (
+        "No running worker can send Celery tasks",
+        "Run redrive worker --app MODULE:ATTR, with the module that calls capture()",
+    ),
     ExclusionReason.TASK_EXPIRED: ("Expired task, which Celery would discard", "Send the task again if still needed"),
     ExclusionReason.UNKNOWN_ORIGIN: (
         "Failed in an unknown or unconfigured queue",

@@ -52,6 +52,10 @@ class ExclusionReason(enum.StrEnum):
     """The URL of a backfill's destination has received the event through another destination, or is about to."""
     PAYLOAD_DELETED = "payload_deleted"
     """Ledger retention has deleted the payload of the event to resend."""
+    ARGUMENTS_NOT_STORED = "arguments_not_stored"
+    """The arguments of the captured Celery task could not be stored faithfully."""
+    NO_CELERY_SENDER = "no_celery_sender"
+    """Workers are running, but none has loaded the Celery application that can send the captured task."""
 
 
 class ReplayEligibility(NamedTuple):

@@ -20,6 +20,12 @@ RESTARTED: Final = "restarted"
 """Name of the weakest check: a worker restarted, possibly with newer code."""
 ORIGIN_DEPTH: Final = "origin_depth"
 """Name of the check for a backlog in the origin queue of imported messages. It is never evidence of a fix."""
+CELERY_SENDER: Final = "celery_sender"
+"""Name of the check that fails while no worker can send captured Celery tasks."""
+_NO_CELERY_SENDER: Final = (
+    "no running worker can send Celery tasks; "
+    "run redrive worker --app MODULE:ATTR, with the module that calls capture()"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +57,10 @@ def collect_evidence(tx: Tx, now: int, died: Iterable[FailureBaseline]) -> Itera
     queues = foreign_letters.queues(tx)
     for destination, name, since, failed_in in died:
         if destination in queues and set(failed_in) == {QUEUE_PREFIX + destination}:
-            yield _origin_depth(queues[destination], name)  # our own deployments do not change the queue's consumer
+            if queues[destination].source != foreign_letters.CAPTURED:
+                yield _origin_depth(queues[destination], name)  # our own deployments do not change the queue's consumer
+            elif not any(QUEUE_PREFIX + destination in dict(worker.routes) for worker in workers):
+                yield PreflightResult(CELERY_SENDER, False, _NO_CELERY_SENDER, name)
             continue
         is_registered = destinations.find(tx, destination) is not None
         # Use the audit log, not the update time, because disabling and re-enabling a destination fixes nothing.

@@ -488,7 +488,11 @@ class _PreviewBuilder:
         origin = foreign_letters.origin_of(self.queues, dead_letter.destination, imported.origin)
         wants_copies = self.selection.deliveries or self.selection.filter.category == Category.POSSIBLE_COPY
         obstacle = None
-        if origin is None:
+        if imported.is_incomplete:
+            obstacle = ExclusionReason.ARGUMENTS_NOT_STORED
+        elif origin is not None and origin.source == foreign_letters.CAPTURED and not facts.served:
+            obstacle = ExclusionReason.NO_CELERY_SENDER
+        elif origin is None:
             obstacle = ExclusionReason.UNKNOWN_ORIGIN
         elif imported.expires_at is not None and imported.expires_at <= self.now:
             obstacle = ExclusionReason.TASK_EXPIRED

@@ -22,6 +22,9 @@ def open_broker(settings: QueueSettings) -> Broker:
     """Return an unconnected adapter. Raises :class:`ConfigError` if the extra is missing or the URL is unusable."""
     if settings.sandboxed:
         return SandboxBroker()
+    if settings.adapter is not None:
+        provided: Broker = settings.adapter(settings)
+        return provided
     try:
         with fork.FORK_LOCK:
             module = import_module(f"{__name__}.{settings.kind.replace('-', '_')}")

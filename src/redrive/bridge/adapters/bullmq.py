@@ -23,6 +23,7 @@ from redrive.domain.outcome import DELIVERED, NO_OP, Category, Outcome, OutcomeK
 
 _SKEW_MS: Final = 60_000
 """The failed set is ordered by the workers' clocks, so a job can appear this far behind the newest one."""
+_FAILURE_FIELDS: Final = ("failedReason", "stacktrace")
 _JOB_REMOVED: Final = Outcome(OutcomeKind.PERMANENT, Category.GONE)
 
 
@@ -117,16 +118,18 @@ class BullMqAdapter:
             pipeline = self._client.pipeline()
             for index in range(min(limit, len(self._unread_ids))):
                 pipeline.zscore(self._key("failed"), self._unread_ids[index])
-                pipeline.hmget(self._key(self._unread_ids[index]), ["name", "data", "timestamp", "finishedOn"])
+                pipeline.hmget(
+                    self._key(self._unread_ids[index]), ["name", "data", "timestamp", "finishedOn", *_FAILURE_FIELDS]
+                )
             replies = await pipeline.execute()
-            for score, (name, data, created_ms, finished_ms) in zip(replies[::2], replies[1::2], strict=True):
+            for score, (name, data, created_ms, finished_ms, *failure) in zip(replies[::2], replies[1::2], strict=True):
                 job_id = self._unread_ids.popleft()
                 if score is not None and created_ms is not None:
                     times = {"timestamp": int(float(created_ms)), "finished_on": int(float(finished_ms or 0))}
                     origin = {"queue": self._settings.queue, "job_id": job_id, **times}
-                    batch.append(
-                        ReceivedMessage(QueueMessage((data or "{}").encode(), {"name": name}, origin=origin), job_id)
-                    )
+                    message = QueueMessage((data or "{}").encode(), {"name": name}, origin=origin)
+                    attributes = dict(zip(_FAILURE_FIELDS, failure, strict=True))
+                    batch.append(ReceivedMessage(message, job_id, attributes=attributes))
         return batch
 
     async def _scan(self, limit: int) -> bool:

@@ -50,6 +50,11 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ),
     ExclusionReason.TASK_EXPIRED: "are expired Celery tasks, which Celery would discard",
     ExclusionReason.UNKNOWN_ORIGIN: "failed in an unknown or unconfigured queue: update [queues], then import again",
+    ExclusionReason.ARGUMENTS_NOT_STORED: "are Celery tasks whose arguments could not be stored: send them again",
+    ExclusionReason.NO_CELERY_SENDER: (
+        "are Celery tasks that no running worker can send: run redrive worker --app MODULE:ATTR, "
+        "with the module that calls capture()"
+    ),
     ExclusionReason.DESTINATION_REMOVED: "have a destination that was removed",
     ExclusionReason.NOT_DELIVERED: "have not been delivered",
     ExclusionReason.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
@@ -349,6 +354,7 @@ def show_report(session: CliSession, view: RedriveView) -> None:
     output.note(_status_text(session, view))
     if view.has_imports:
         output.note("for imported messages, delivered means published, not seen again in the dead-letter queue")
+        output.note("a captured Celery task counts as delivered only when it succeeds")
         if view.progress.in_flight:
             output.note("published messages stay under way until their watch period ends; a worker must be running")
     if view.failed:

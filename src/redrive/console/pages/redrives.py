@@ -20,7 +20,7 @@ from redrive.console.request_context import UserContext
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity
 from redrive.domain.release import ReplayState
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.recovery.evidence import ORIGIN_DEPTH
+from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.recovery.preview import MAX_LISTED, PlanPreview, PreviewGroup
 
 _PAGE_SIZE: Final = 50
@@ -117,7 +117,8 @@ def preflight_checks(visit: UserContext, found: PlanPreview, second: bool) -> It
             "restarted": "Workers restarted",
             ORIGIN_DEPTH: "No backlog",
         }.get(evidence.name, evidence.name)
-        problem = "Backlog in the origin queue" if evidence.name == ORIGIN_DEPTH else "Not fixed yet"
+        problems = {ORIGIN_DEPTH: "Backlog in the origin queue", CELERY_SENDER: "No worker"}
+        problem = problems.get(evidence.name, "Not fixed yet")
         yield PreflightCheck(
             icon, tone, name if evidence.ok else problem, capitalize_first(shorten_timestamps(evidence.text, visit.now))
         )
