@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import MISSING, dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
@@ -30,7 +30,7 @@ class BrokerKind(NamedTuple):
 
 _COMMON_OPTIONS: Final = frozenset({"kind", "url", "queue", "ca_file", "timeout", "policy", "max_message"})
 _CONSUME_OPTIONS: Final = frozenset({"dead", "consume", "key", "tenant", "max_backlog", "body", "store_headers"})
-_IMPORT_OPTIONS: Final = frozenset({"import", "idempotent", "watch"})
+_IMPORT_OPTIONS: Final = frozenset({"import", "idempotent", "watch", "store_error_message"})
 _DEAD_LETTER_QUEUE: Final = _CONSUME_OPTIONS | _IMPORT_OPTIONS | {"default_origin"}
 _CLIENT_CERTIFICATE: Final = frozenset({"cert_file", "key_file"})
 KINDS: Final = {
@@ -205,6 +205,11 @@ class QueueSettings:
         "When to store a consumed message's headers, properties and routing key for ``ctx.message``: ``always``, "
         "``never``, or ``auto`` for all but plain messages.",
     )
+    store_error_message: bool = option(
+        False, boolean, "Whether to store the redacted exception message of each imported dead letter."
+    )
+    adapter: Callable[[QueueSettings], Any] | None = None
+    """Creates the adapter of a queue that an integration such as Celery's provides. Not a configuration option."""
 
     @property
     def handler(self) -> str:

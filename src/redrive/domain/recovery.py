@@ -56,6 +56,10 @@ class ExclusionReason(enum.StrEnum):
     """The dead letter was not imported from a broker, so it cannot be replayed to another queue."""
     TOO_LARGE = "too_large"
     """The message's body exceeds the size limit of the queue to which it would be replayed."""
+    ARGUMENTS_NOT_STORED = "arguments_not_stored"
+    """The arguments of the captured Celery task could not be stored faithfully."""
+    NO_CELERY_SENDER = "no_celery_sender"
+    """Workers are running, but none has loaded the Celery application that can send the captured task."""
 
 
 class ReplayEligibility(NamedTuple):

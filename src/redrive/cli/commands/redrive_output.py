@@ -54,6 +54,11 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ),
     ExclusionReason.NOT_IMPORTED: "were not imported from a broker: replay them without --to",
     ExclusionReason.TOO_LARGE: "exceed the size limit of the target queue",
+    ExclusionReason.ARGUMENTS_NOT_STORED: "are Celery tasks whose arguments could not be stored: send them again",
+    ExclusionReason.NO_CELERY_SENDER: (
+        "are Celery tasks that no running worker can send: run redrive worker --app MODULE:ATTR, "
+        "with the module that calls capture()"
+    ),
     ExclusionReason.DESTINATION_REMOVED: "have a destination that was removed",
     ExclusionReason.NOT_DELIVERED: "have not been delivered",
     ExclusionReason.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
@@ -379,6 +384,7 @@ def show_report(session: CliSession, view: RedriveView) -> None:
     output.note(_status_text(session, view))
     if view.has_imports:
         output.note("for imported messages, delivered means published, not seen again in the dead-letter queue")
+        output.note("a captured Celery task counts as delivered only when it succeeds")
         if view.progress.in_flight:
             output.note("published messages stay under way until their watch period ends; a worker must be running")
     if view.failed:
