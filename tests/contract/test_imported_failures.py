@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -23,6 +24,7 @@ from redrive.contrib.celery.reports import TaskFailure, TaskRoute, TaskSuccess
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
+from redrive.domain.message_copy import COPY_VERSION
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.lifecycle import turns
@@ -32,10 +34,12 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
+from redrive.recovery.resend import Resend
 
 pytestmark = pytest.mark.full_except("sqlite")
 QUEUE = QueueSettings("orders", "sqs", queue="orders.fifo", dead="dlq.fifo", idempotent=True)
 CELERY = QueueSettings("orders", "celery", queue="orders", idempotent=True, watch=600)
+ROUTES = (("queue.orders", 1), ("queue.orders", COPY_VERSION))
 ORDERS = Selection(DeadLetterFilter(destination="orders"))
 
 
@@ -61,7 +65,7 @@ class FailureRig:
 
     def __init__(self, harness: LedgerHarness, app: Redrive) -> None:
         self.harness, self.app, self.ledger = harness, app, harness.ledger
-        harness.change("UPDATE @worker SET routes = ?", '[["queue.orders",1]]')
+        harness.change("UPDATE @worker SET routes = ?, version = ?", json.dumps(ROUTES), "9.0.0")
 
     def store(self, *batch: ReceivedMessage, queue: QueueSettings = QUEUE) -> None:
         source, letters = DeadLetterSource("key", queue, (queue,)), [formats.read("sqs", item) for item in batch]
@@ -91,7 +95,7 @@ class FailureRig:
             self.harness.pass_time(SECOND)
             self.app.releases.step(replay)
             self.ledger.transact_sync(turns.advance)
-            if not (leases := self.harness.reserve(100, routes=(("queue.orders", 1),))):
+            if not (leases := self.harness.reserve(100, routes=ROUTES)):
                 return published
             for lease in reversed(leases):  # concurrent publishes can finish in any order
                 self.harness.end(lease, OK)
@@ -230,3 +234,32 @@ def test_preview_says_when_no_worker_can_send_celery_tasks(rig: FailureRig) -> N
     assert rig.app.plans.preview(ORDERS).left_out == {"no_celery_sender": 1}
     rig.harness.pass_time(DAY)
     assert [(check.name, check.ok) for check in rig.app.plans.preview(ORDERS).evidence] == [("celery_sender", False)]
+
+
+def test_captured_celery_tasks_can_be_corrected_and_resent(rig: FailureRig) -> None:
+    app = rig.app
+    rig.report(*map(task_failure, range(3)))
+    *resent, corrected = (letter.delivery for letter in app.operations.dead_letters().items)
+    app.dead_letters.correct(corrected, [[7], {}, {}], reason="typo", doubts_settled=True)
+    replay = app.plans.create(Resend(deliveries=tuple(resent)), reason="lost", start=True).id
+    copies = {lease.tenant: lease for lease in rig.publish(replay)}
+    assert decode(copies["t0"].payload).body == b"[[7],{},{}]"
+    rig.report(
+        TaskSuccess("shop.charge", "task-1", copies["t1"].delivery_id),
+        task_failure(2, **{"redrive-id": to_text("dlv", copies["t2"].delivery_id)}),
+    )
+    rig.publish(replay)
+    view = app.plans.show(replay)
+    assert (view.state, view.delivered, view.failed, rig.keys()) == ("done", 1, 1, ["task-2"])
+
+
+def test_fifo_group_is_resent_in_order_even_after_its_first_message_fails_again(rig: FailureRig) -> None:
+    rig.store(*(message(number, group="g") for number in range(10)))
+    replay = rig.start(canary=1)
+    (canary,) = rig.publish(replay)
+    rig.store(message(0, group="g", **{"redrive-id": to_text("dlv", canary.delivery_id)}))
+    rig.publish(replay)
+    rig.app.releases.end(replay, reason="still broken")
+    selection = Resend(deliveries=tuple(letter.delivery for letter in rig.app.operations.dead_letters().items))
+    resend = rig.app.plans.create(selection, reason="fixed", pacing=Pacing(canary=0), start=True, attended=True).id
+    assert [int(decode(lease.payload).body) for lease in rig.publish(resend)] == list(range(10))

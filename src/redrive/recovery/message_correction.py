@@ -25,6 +25,12 @@ def enqueue_corrected_message(
     """
     imported = foreign_letters.find(tx, [original.seq])[original.seq]
     target = foreign_letters.origin_of(foreign_letters.queues(tx), original.destination, imported.origin)
+    if imported.is_incomplete:
+        raise Conflict(
+            f"{original.id} is a Celery task that could not be stored completely",
+            param="id",
+            hint="send the task again from your application",
+        )
     if target is None:
         raise Conflict(
             f"{original.id} failed in an unknown or unconfigured queue, so its correction has nowhere to go",

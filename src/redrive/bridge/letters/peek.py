@@ -16,6 +16,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
 
 
@@ -66,7 +67,13 @@ def _describe_message(kind: str, received: ReceivedMessage, topology: Topology) 
 
 def describe(dead_letter: formats.BrokerDeadLetter) -> dict[str, Any]:
     """Return the fields that a peek shows for a message."""
+    failure = dead_letter.failure
     return {
+        "key": dead_letter.key,
+        "error": failure.error,
+        "location": failure.location,
+        "message": failure.message,
+        "failed_at": None if failure.at is None else format_iso(failure.at),
         "origin": None if dead_letter.origin == formats.UNKNOWN_ORIGIN else dead_letter.origin,
         "task": dead_letter.task,
         "category": dead_letter.reason.value,

@@ -113,7 +113,7 @@ def peek(session: CliSession, name: Queue, limit: PeekLimit = 10, dry_run: DryRu
         output.line(f"would read {min(limit, depth):,} of {plural(depth, 'dead letter')}; nothing was read")
     else:
         if items:
-            output.table(("ID", "ORIGIN", "TASK", "REASON", "BODY"), map(_peek_row, items))
+            output.table(("ID", "ORIGIN", "TASK", "REASON", "ERROR", "BODY"), map(_peek_row, items))
         output.note(
             f"{len(items):,} of {plural(max(depth, len(items)), 'dead letter')} shown; all are still in the broker"
         )
@@ -123,7 +123,7 @@ def peek(session: CliSession, name: Queue, limit: PeekLimit = 10, dry_run: DryRu
 def _peek_row(item: Mapping[str, Any]) -> list[str]:
     body = item["payload"]["body"] if item["payload"] else item["problem"]
     excerpt = body[:_BODY_EXCERPT] + "..." * (len(body) > _BODY_EXCERPT) if isinstance(body, str) else "(binary)"
-    return [item.get(name) or "-" for name in ("id", "origin", "task", "category")] + [excerpt]
+    return [item.get(name) or "-" for name in ("id", "origin", "task", "category", "error")] + [excerpt]
 
 
 group = dead_export.group

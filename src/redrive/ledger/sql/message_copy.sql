@@ -60,9 +60,9 @@ WHERE n.delivery_id = $1::bytea AND d.seq = n.seq AND f.seq = n.seq
 -- $1 the original's seq $2 the copy's seq $3 queue $4 origin $5 the copy's ID $6 job ID, or null to keep it
 -- $7 body hash $8 replays
 INSERT INTO {schema}.foreign_letter (seq, queue, origin, foreign_id, ordinal, job_id, body_hash, reason, task,
-                                     expires_at, parent, replays)
+                                     expires_at, parent, replays, key)
 SELECT $2::bigint, $3::text, $4::text, $5::text, 1, coalesce($6::text, f.job_id), $7::text, f.reason, f.task,
-       f.expires_at, NULL::bigint, $8::bigint
+       f.expires_at, NULL::bigint, $8::bigint, f.key
 FROM {schema}.foreign_letter f WHERE f.seq = $1::bigint
 
 -- name: copy_target_add
