@@ -92,7 +92,7 @@ bench-sweep: ## Benchmark sweeps against a plain DELETE loop, and writers of a g
 bench-mechanisms: ## Compare the worker mechanisms, and benchmark sending to, consuming and importing from brokers
 	@tools/setup --bench
 	@tools/setup --services
-	@set -e; for script in benchmarks/mechanisms.py benchmarks/bridge*.py; do $(PY) $$script; done
+	@set -e; for script in benchmarks/mechanisms.py benchmarks/bridge*.py benchmarks/celery_capture.py; do $(PY) $$script; done
 
 bench-tuning: ## Benchmark the tools for tuning retry policies
 	@tools/setup --bench

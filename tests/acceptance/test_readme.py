@@ -87,6 +87,12 @@ def test_readme_job_example_runs(tmp_path: Path, environ: dict[str, str]) -> Non
     assert re.fullmatch(r"mail to Ada on attempt 2 of dlv_[0-9a-z]{26}\n", printed), printed
 
 
+def test_readme_celery_example_runs(tmp_path: Path, environ: dict[str, str]) -> None:
+    (code,) = blocks("Add a dead-letter queue to Celery", "python")
+    (tmp_path / "example.py").write_text(f"{code}print(*redrive_app.queues)")
+    assert shell("python example.py", tmp_path, environ) == "celery\n"
+
+
 def test_readme_job_example_runs_on_postgres_with_only_the_url_changed(
     tmp_path: Path, environ: dict[str, str], database: str
 ) -> None:
