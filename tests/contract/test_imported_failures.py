@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -15,6 +16,7 @@ from tests.contract.reads_support import LEDGERS, OK, START, LedgerHarness, ledg
 from redrive import Redrive
 from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters import formats
+from redrive.bridge.letters.silent_tasks import reopen_silent_tasks
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
 from redrive.bridge.message import QueueMessage, decode
@@ -26,6 +28,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
 from redrive.domain.message_copy import COPY_VERSION
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.errors import Forbidden, PayloadInvalid
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.maintenance.purge import purge
@@ -211,10 +214,47 @@ def test_replayed_celery_task_counts_only_when_its_worker_reports_a_result(rig: 
     assert (view.state, view.delivered, view.failed, view.progress.in_flight) == ("releasing", 1, 1, 1)
     kinds = [entry.kind for entry in rig.app.operations.timeline(to_text("dlv", first.delivery_id))]
     assert kinds.count("task_succeeded") == 1
+    reopen_silent_tasks(rig.ledger, CELERY, threading.Event())
+    assert sorted(rig.keys()) == ["task-1", "task-3", "task-4"]
     rig.harness.pass_time(10 * MINUTE)
+    reopen_silent_tasks(rig.ledger, CELERY, threading.Event())
     assert rig.publish(replay) == []
     assert rig.app.plans.show(replay).state == "halted"
-    assert [item.why for item in rig.app.plans.items(replay)[0][:3]] == [None, "job_failed", "no_result"]
+    assert {group.error: group.count for group in rig.app.releases.errors(replay)} == {"KeyError": 1, "NoResult": 1}
+
+
+@pytest.mark.promise("celery-replay-needs-evidence")
+def test_silent_celery_task_is_a_dead_letter_until_its_result_arrives(rig: FailureRig) -> None:
+    def open_letters() -> list[tuple[str, str | None]]:
+        return sorted((letter.tenant, letter.last_error) for letter in rig.app.operations.dead_letters().items)
+
+    rig.report(*map(task_failure, range(3)))
+    replay = rig.start(canary=3)
+    first, second, lost = sorted(rig.publish(replay), key=lambda lease: lease.seq)
+    rig.harness.pass_time(11 * MINUTE)
+    for _ in range(2):
+        reopen_silent_tasks(rig.ledger, CELERY, threading.Event())
+    assert open_letters() == [("t0", "NoResult"), ("t1", "NoResult"), ("t2", "NoResult")]
+    rig.report(
+        TaskSuccess("shop.charge", "task-0", first.delivery_id),
+        task_failure(1, **{"redrive-id": to_text("dlv", second.delivery_id)}),
+    )
+    assert open_letters() == [("t1", "KeyError"), ("t2", "NoResult")]
+    rig.publish(replay)
+    rig.harness.change("UPDATE @worker SET seen_at = ?", rig.harness.now)
+    assert lost.payload in [lease.payload for lease in rig.publish(rig.start(canary=0))]
+
+
+def test_correcting_a_celery_task_requires_its_whole_body_and_access_to_all_tenants(rig: FailureRig) -> None:
+    rig.report(task_failure(1))
+    (letter,) = rig.app.operations.dead_letters().items
+    correct = partial(rig.app.dead_letters.correct, letter.delivery, reason="typo", doubts_settled=True)
+    with pytest.raises(Forbidden):
+        correct([[2], {}, {}], actor=Actor("ann", Role.OPERATOR, tenants=frozenset({"t1"})))
+    for body in ({"amount": 5}, [[2]], "not JSON", b"\xff"):
+        with pytest.raises(PayloadInvalid):
+            correct(body)
+    assert rig.keys() == ["task-1"]
 
 
 def test_celery_task_is_left_out_after_three_replays(rig: FailureRig) -> None:

@@ -119,7 +119,9 @@ def _check_sqs(message: QueueMessage) -> None:
             hint="encode binary data as base64",
         )
     if message.group is not None and not is_sqs_group(message.group):
-        raise PayloadInvalid("group must be 1 to 128 ASCII letters, digits or punctuation marks", param="group")
+        raise PayloadInvalid(
+            "group must be a string of 1 to 128 ASCII letters, digits or punctuation marks", param="group"
+        )
     _require(len(message.headers) <= SQS_ATTRIBUTES, f"SQS allows at most {SQS_ATTRIBUTES} headers")
     for name, value in message.headers.items():
         _require(_SQS_NAME.fullmatch(name), f"{name[:80]!r} is not a valid SQS attribute name")

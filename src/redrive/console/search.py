@@ -174,6 +174,8 @@ class Search:
             raise term.error("filters cannot be negated", "search for the value that you want instead")
         suggestion = suggest_key(term.key, self.keys)
         hints = [f"did you mean {suggestion}:{quote_value(term.value)}?"] if suggestion else []
+        if term.key.lower() == "task" and find_key("scope", self.keys):
+            hints.append(f"For a Celery or BullMQ task, use scope:{quote_value(term.value)}.")
         hints += ["To search for this text, put it in quotes"] if self.text_help else []
         raise term.error(f"{term.key} is not a filter on this page", " ".join(hints) or "use one of the filters below")
 

@@ -344,7 +344,7 @@ def _dead_letter_next_step(details: ExplanationInput, *, discarded: bool) -> tup
         return "close the dead letter", f"redrive dead discard {view.id} --resolved applied"
     if last_entry.kind == "withdrawn":  # The replay that withdrew it may still be resumed.
         return f"not attempted again ({last_entry.facts['reason']}); check the replay", f"redrive why {view.id}"
-    settled_flag = " --doubts-settled" if details.latest(IMPORTED) else ""
+    settled_flag = " --allow-in-doubt" if details.latest(IMPORTED) else ""
     first_step = "check the outcome" if settled_flag else "fix the cause"
     return f"no automatic retries remain; {first_step}, then replay it", f"redrive replay {view.id}{settled_flag}"
 

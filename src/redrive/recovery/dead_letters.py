@@ -250,7 +250,7 @@ class DeadLetters:
                     hint="a corrected delivery gets a new ID, so the receiver cannot deduplicate it; "
                     + (close_hint if applied else "check with the receiver first, then pass --allow-in-doubt"),
                 )
-            new_delivery_id = self._enqueue_correction(tx, now, view, payload)
+            new_delivery_id = self._enqueue_correction(tx, now, view, payload, actor)
             if not close_dead_letters(tx, [number], (CORRECTED, now, new_delivery_id, str(actor), reason)):
                 raise Conflict(f"delivery {view.id} was replayed or closed by another request", param="id")
             append_audit(
@@ -291,9 +291,9 @@ class DeadLetters:
             )
         return page
 
-    def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any) -> str:
+    def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any, actor: str) -> str:
         if original := message_copies.find_original(tx, view.id):
-            return enqueue_corrected_message(tx, now, self._ledger, original, payload, self._queues())
+            return enqueue_corrected_message(tx, now, self._ledger, original, payload, self._queues(), actor)
         request = self._build_correction(view, payload, load_policy(tx, int(view.policy_version)))
         seq = timeline.resolve_seq(tx, view.id)
         results: Sequence[EnqueueResult]

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
 from collections.abc import Mapping
 from typing import Any
 
+from redrive.domain.actor import Role, require_permission
 from redrive.domain.identity import to_text
 from redrive.domain.message_copy import MAX_CORRECTED_BODY, ConfiguredQueue
 from redrive.domain.payload import canonical_json
@@ -17,7 +20,13 @@ from redrive.recovery.copy_release import enqueue_copy
 
 
 def enqueue_corrected_message(
-    tx: Tx, now: int, ledger: Ledger, original: Original, payload: Any, queues: Mapping[str, ConfiguredQueue]
+    tx: Tx,
+    now: int,
+    ledger: Ledger,
+    original: Original,
+    payload: Any,
+    queues: Mapping[str, ConfiguredQueue],
+    actor: str,
 ) -> str:
     """Enqueue a message with a new body for the queue in which it failed, and return the new delivery's ID.
 
@@ -52,11 +61,27 @@ def enqueue_corrected_message(
     body = _to_body(payload)
     if len(body) > MAX_CORRECTED_BODY:
         raise PayloadTooLarge(f"the body is {len(body):,} bytes, and the limit is 16 MiB", param="payload")
+    if target.source == foreign_letters.CAPTURED:
+        _check_celery_body(body, actor)
     if target.name in queues:
         queues[target.name].check_body(body)
     copy = message_copies.prepare(tx, now, original, target, body)
     enqueue_copy(tx, now, ledger, copy)
     return to_text("dlv", copy.delivery.delivery_id)
+
+
+def _check_celery_body(body: bytes, actor: str) -> None:
+    """Require a complete Celery body, and access to all tenants, because the arguments decide whom a task acts for."""
+    require_permission(actor, Role.OPERATOR, "correct Celery tasks", None)
+    with contextlib.suppress(ValueError, RecursionError):
+        match json.loads(body):
+            case [list(), dict(), dict() | None]:
+                return
+    raise PayloadInvalid(
+        "the body of a Celery task must be the JSON array [args, kwargs, workflow]",
+        param="payload",
+        hint="edit the original body, which redrive dead export writes",
+    )
 
 
 def _to_body(payload: Any) -> bytes:

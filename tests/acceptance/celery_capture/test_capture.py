@@ -177,6 +177,22 @@ def test_fixed_bug_completes_once_each_and_the_other_bug_halts_at_the_canary(
 
 
 @pytest.mark.full
+def test_task_that_no_worker_reads_is_a_dead_letter_until_it_succeeds(shop: Shop) -> None:
+    shop.configure(capture={"watch": "1s"})
+    with shop.celery_worker():
+        task_id = shop.send("charge", 0)
+        shop.dead_letters(1)
+    Path("fixed").touch()
+    with shop.redrive_worker():
+        assert shop.replay(scope="shop.charge").failed == 1
+    assert [(letter.key, letter.last_error) for letter in shop.dead_letters(1)] == [(task_id, "NoResult")]
+    with shop.celery_worker():
+        until(lambda: not shop.app.operations.dead_letters().items, TIMEOUT_S)
+    assert shop.completed() == [[task_id, 0, "euro"]]
+    assert shop.app.operations.verify().ok
+
+
+@pytest.mark.full
 def test_each_final_failure_is_captured_once_and_nothing_else_is(shop: Shop) -> None:
     with shop.celery_worker("--max-tasks-per-child", "1"):
         for name, *args in [("retry", 1), ("crash_once",), ("requeue_once",), ("ignore",), ("note", "ok")]:

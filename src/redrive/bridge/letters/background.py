@@ -6,9 +6,11 @@ import asyncio
 import time
 from collections.abc import Mapping
 from contextlib import aclosing
+from functools import partial
 from typing import Final
 
 from redrive.bridge.letters.importer import Importer, import_stopped_error, register
+from redrive.bridge.letters.silent_tasks import reopen_silent_tasks
 from redrive.bridge.letters.source import DeadLetterSource, is_importable
 from redrive.bridge.settings import QueueSettings
 from redrive.ledger.base import Ledger
@@ -22,6 +24,7 @@ from redrive.worker.maintenance import MaintenanceTask, in_thread
 CHECK_INTERVAL_S: Final = 2.0
 TAKEOVER_S: Final = 15.0
 """Seconds after which another worker replaces an importer that has stopped."""
+_WATCH_INTERVAL_S: Final = 5.0
 _RENEW_S: Final = 3.0
 _REGISTER_S: Final = 30.0
 _IDLE_WAIT_S: Final = 5.0
@@ -29,12 +32,17 @@ _IDLE_WAIT_S: Final = 5.0
 
 
 def import_jobs(ledger: Ledger, queues: Mapping[str, QueueSettings]) -> list[MaintenanceTask]:
-    """Return a maintenance task for each queue that has dead letters to import."""
-    names = [name for name, queue in queues.items() if is_importable(queue)]
-    return [
-        MaintenanceTask(f"importing dead letters of {name}", CHECK_INTERVAL_S, _ImportTask(ledger, queues, name).run)
-        for name in names
-    ]
+    """Return a maintenance task for each queue that has dead letters to import, or captured Celery tasks."""
+    tasks = []
+    for name, queue in queues.items():
+        if is_importable(queue):
+            run = _ImportTask(ledger, queues, name).run
+            tasks.append(MaintenanceTask(f"importing dead letters of {name}", CHECK_INTERVAL_S, run))
+        elif queue.kind == foreign_letters.CAPTURED:
+            # Every worker does this, because a relay may not load the application that calls capture().
+            reopen = in_thread(partial(reopen_silent_tasks, ledger, queue))
+            tasks.append(MaintenanceTask(f"watching replays of {name}", _WATCH_INTERVAL_S, reopen, per_worker=True))
+    return tasks
 
 
 class _ImportTask:

@@ -383,8 +383,10 @@ def show_report(session: CliSession, view: RedriveView) -> None:
         output.line(f"{group.count:,} raised {group.error or 'a signal'} in {group.handler}{place}{message}")
     output.note(_status_text(session, view))
     if view.has_imports:
-        output.note("for imported messages, delivered means published, not seen again in the dead-letter queue")
-        output.note("a captured Celery task counts as delivered only when it succeeds")
+        output.note(
+            "for imported messages, delivered means published, not seen again in the dead-letter queue; "
+            "for captured Celery tasks, it means succeeded"
+        )
         if view.progress.in_flight:
             output.note("published messages stay under way until their watch period ends; a worker must be running")
     if view.failed:

@@ -14,6 +14,7 @@ from typing import Final
 
 from redrive.bridge.letters.evidence import ConsumerFailure, parse_timestamp_us, to_label
 from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter, parse_delivery_id
+from redrive.bridge.letters.silent_tasks import close_reopened_tasks
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import insert_dead_letters
 from redrive.bridge.settings import QueueSettings
@@ -73,11 +74,14 @@ def store_results(
     tx.run(sql("foreign_queue_save"), (queue.name, CAPTURED, queue.queue, int(queue.idempotent), watch_us, None, now))
     if letters := [result for result in results if isinstance(result, BrokerDeadLetter)]:
         insert_dead_letters(tx, now, ledger, DeadLetterSource(CAPTURED, queue, (queue,)), letters, _ACTOR)
+    replayed_ids = [letter.sent_as for letter in letters if letter.sent_as is not None]
     for success in (result for result in results if isinstance(result, TaskSuccess)):
         for seq, generation, fence in tx.rows(
             sql("foreign_task_replayed"), (success.delivery_id, queue.name, to_label(success.id))
         ):
             record_transition(tx, now, seq, TASK_SUCCEEDED, generation, fence)
+            replayed_ids.append(success.delivery_id)
+    close_reopened_tasks(tx, now, queue, replayed_ids)
 
 
 def _find_tenant(failure: TaskFailure, tenant: TenantFunction) -> str:

@@ -143,25 +143,36 @@ WHERE i.delivery_id = $1::bytea AND f.seq = i.seq AND f.queue = $2::text AND coa
   AND s.seq = i.seq
   AND NOT EXISTS (SELECT 1 FROM {schema}.transition t WHERE t.seq = i.seq AND t.kind = 'task_succeeded')
 
--- name: foreign_tasks_settled
--- Published Celery tasks that have not failed again, and have succeeded or outlasted the watch period: the dead letter,
--- the release time and whether the task succeeded. $1 redrive $2 limit $3 now
-SELECT dead_letter, at, has_succeeded FROM (
-  SELECT i.dead_letter, i.at,
-         EXISTS (SELECT 1 FROM {schema}.transition t WHERE t.seq = i.seq AND t.kind = 'task_succeeded') AS has_succeeded,
-         (SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = i.seq) AS published_at,
-         (SELECT q.watch_us FROM {schema}.foreign_letter f CROSS JOIN {schema}.foreign_queue q
-          WHERE f.seq = i.seq AND q.queue = f.queue AND q.source = 'celery') AS watch_us
-  FROM {schema}.redrive_item i
-  WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue WHERE source = 'celery')
-    AND i.redrive = $1::bigint AND i.state = 'under_way'
-    AND (SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = i.seq) IS NULL
-    AND (SELECT coalesce(g.redrive_item, i.redrive) FROM {schema}.delivery_state s  -- a new delivery has no generation
-         LEFT JOIN {schema}.generation g ON g.seq = s.seq AND g.generation = s.generation
-         WHERE s.seq = i.seq AND s.disposition IN (2, 3)) = i.redrive
-) published
-WHERE has_succeeded OR published_at + watch_us <= $3::bigint
-ORDER BY dead_letter LIMIT $2::bigint
+-- name: foreign_tasks_succeeded
+-- A replay's published Celery tasks that have succeeded and not failed again: the dead letter and the release time.
+-- $1 redrive $2 limit
+SELECT i.dead_letter, i.at FROM {schema}.redrive_item i
+WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue WHERE source = 'celery')
+  AND i.redrive = $1::bigint AND i.state = 'under_way'
+  AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = i.seq AND t.kind = 'task_succeeded') > 0
+  AND (SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = i.seq) IS NULL
+  AND (SELECT coalesce(g.redrive_item, i.redrive) FROM {schema}.delivery_state s  -- a new delivery has no generation
+       LEFT JOIN {schema}.generation g ON g.seq = s.seq AND g.generation = s.generation
+       WHERE s.seq = i.seq AND s.disposition IN (2, 3)) = i.redrive
+ORDER BY i.dead_letter LIMIT $2::bigint
+
+-- name: foreign_tasks_silent
+-- A queue's replayed Celery tasks that have outlasted the watch period without a result. $1 queue $2 now $3 limit
+SELECT f.seq, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = f.seq),
+       (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = f.seq), f.task, f.job_id, f.body_hash, f.expires_at
+FROM {schema}.redrive_item i CROSS JOIN {schema}.foreign_letter f
+WHERE i.state = 'under_way' AND f.seq = i.seq AND f.queue = $1::text
+  AND (SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = i.seq)
+      <= $2::bigint - (SELECT q.watch_us FROM {schema}.foreign_queue q WHERE q.queue = $1::text)
+  AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = i.seq) IN (2, 3)
+  AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = i.seq AND t.kind = 'task_succeeded') = 0
+  AND (SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = i.seq) IS NULL
+LIMIT $3::bigint
+
+-- name: foreign_open_letter
+-- The open dead letter of the message with a foreign ID. $1 queue $2 foreign ID
+SELECT x.dead_letter FROM {schema}.foreign_letter f CROSS JOIN {schema}.dead_letter x
+WHERE f.foreign_id = $2::text AND f.queue = $1::text AND x.seq = f.seq AND x.state || '' = 'open'
 
 -- name: foreign_settled
 -- Published messages that have a result: the dead letter, release time and the reason of the new failure. The reason is

@@ -17,8 +17,6 @@ CAPTURED: Final = "celery"
 """The ``source`` of a queue of captured Celery tasks, whose workers report the result of each replay."""
 TASK_SUCCEEDED: Final = "task_succeeded"
 """Transition kind of a replayed Celery task that its worker has completed."""
-NO_RESULT: Final = "no_result"
-"""The reason for counting a replayed Celery task as failed when its worker reported nothing within the watch period."""
 UNKNOWN_ORIGIN: Final = "?"
 _READ_BYTES: Final = 16 * 2**20
 """Size after which no more payloads are added to one query."""
@@ -119,19 +117,6 @@ def has_any(tx: Tx) -> bool:
 def seqs_with_key(tx: Tx, key: str, limit: int) -> list[int]:
     """Return the newest imported messages that have a task, job or message ID."""
     return [seq for (seq,) in tx.rows(sql("foreign_with_key"), (key, limit))] if key.isprintable() else []
-
-
-def settled_tasks(tx: Tx, now: int, replay_number: int, limit: int) -> list[tuple[int, int, tuple[str, str | None]]]:
-    """Return the dead letter, release time and result of a replay's Celery tasks that succeeded or never reported.
-
-    Silence counts as a failure, because the task may be lost, or its worker may be unable to reach the ledger.
-    """
-    return [
-        (dead_letter, released_at, ("delivered", None) if has_succeeded else ("failed", NO_RESULT))
-        for dead_letter, released_at, has_succeeded in tx.rows(
-            sql("foreign_tasks_settled"), (replay_number, limit, now)
-        )
-    ]
 
 
 def _locate_origin(row: _Row, payload: bytes, queue_topology: Topology) -> Origin:

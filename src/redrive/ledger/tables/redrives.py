@@ -15,7 +15,6 @@ from redrive.domain.release import ReplayProgress, ReplayState
 from redrive.errors import NotFound
 from redrive.ledger.records import ErrorGroup, Record
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tx import Row, Tx, int_array
 
 MAX_NUMBER: Final = 2**63 - 1
@@ -338,7 +337,8 @@ def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) ->
             for dead_letter, released_at, reason in imported_rows
         ]
     if len(results) < limit:
-        results += foreign_letters.settled_tasks(tx, now, redrive.number, limit - len(results))
+        task_rows = tx.rows(sql("foreign_tasks_succeeded"), (redrive.number, limit - len(results)))
+        results += [(dead_letter, released_at, ("delivered", None)) for dead_letter, released_at in task_rows]
     dead_letters_by_result: dict[tuple[str, str | None], list[int]] = {}
     # ``earlier_counts`` covers the items queued before the replay was last resumed, which ``resumed_from`` totals.
     counts, earlier_counts = Counter[str](), Counter[str]()
