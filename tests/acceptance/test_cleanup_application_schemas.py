@@ -128,6 +128,7 @@ def test_sweep_respects_rails_style_polymorphic_children_and_legal_holds(db: Swe
     assert (values(db, "posts"), values(db, "uploads")) == ([2, 3], [11, 20, 30])
 
 
+@pytest.mark.full
 def test_sweep_cascades_to_a_prisma_join_table_but_keeps_folders_with_unexpired_children(db: Swept) -> None:
     folder = 'text REFERENCES "Folder" (id) ON DELETE CASCADE'
     db.do(

@@ -85,6 +85,7 @@ def test_sweep_report_includes_policy_and_legal_hold_versions_failures_and_durat
     assert all(word in page.read_text() for word in ("<dt>Duration</dt>", version, ">Failed</th>"))
 
 
+@pytest.mark.full
 @pytest.mark.promise("sweep-report")
 def test_report_counts_rows_under_legal_hold_for_waiting_and_cancelled_sweeps(shop: Shop) -> None:
     notes = shop.add("acme", 200, 5)

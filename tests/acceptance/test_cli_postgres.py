@@ -31,6 +31,7 @@ def dispositions() -> dict[str, int]:
     return {state: count["count"] for state, count in counts.items() if count["count"]}
 
 
+@pytest.mark.full
 @pytest.mark.promise("contract-on-postgresql")
 def test_commands_work_end_to_end_on_postgres(ledger: str, tmp_path: Path) -> None:
     assert ok("status").out.startswith("empty:")

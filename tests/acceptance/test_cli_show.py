@@ -12,6 +12,7 @@ from redrive import Redrive
 from redrive.domain.identity import from_text, replay_id, to_text
 
 
+@pytest.mark.full
 def test_show_accepts_every_kind_of_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)

@@ -59,6 +59,7 @@ def test_html_report_collapses_a_long_scenario() -> None:
     assert (visible.count("[[arrivals]]"), collapsed.count("[[arrivals]]")) == (0, 200)
 
 
+@pytest.mark.full
 def test_html_report_renders_when_every_job_expires_before_a_worker_starts() -> None:
     Path("late.toml").write_text("arrivals.count = 1\npolicies.p.max_age = 1")
     ok("simulate", "late.toml", "--fleet", "from-zero", "--html", "report.html")

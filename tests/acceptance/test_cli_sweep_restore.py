@@ -43,6 +43,7 @@ def test_sweep_reports_show_when_archived_rows_are_erased_and_export_lists_them(
     assert sorted((line["tenant"], line["row"]["id"]) for line in exported) == [("zenith", 3), ("zenith", 4)]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("access", ["database", "api"])
 def test_restore_previews_confirms_and_honours_the_selected_tenant(shop: Shop, access: str) -> None:
     with Redrive(shop.url, cleanup=tomllib.loads(ARCHIVED)["cleanup"]) as app:

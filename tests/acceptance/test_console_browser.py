@@ -253,6 +253,7 @@ def test_page_refreshes_automatically_and_keyboard_shortcuts_work(chromium: Brow
         assert re.search("/help$", page.url)
 
 
+@pytest.mark.full
 def test_refresh_requests_do_not_overlap(chromium: Browser, testbed: ConsoleRig) -> None:
     with serve_console(testbed) as address, signed_in_page(chromium, testbed, address, "ada", Role.ADMIN) as page:
         page.add_init_script(

@@ -148,6 +148,7 @@ def test_dashboard_queries_are_valid_promql(tmp_path: Path) -> None:
     promtool("check", "rules", file)
 
 
+@pytest.mark.full
 @pytest.mark.promise("alerts-fire")
 def test_each_alert_fires_when_it_should_and_is_quiet_when_not() -> None:
     promtool("check", "rules", "alerts.yml")

@@ -181,6 +181,7 @@ def test_the_endpoint_example_prints_a_signing_secret(tmp_path: Path, environ: d
     assert printed.startswith("whsec_")
 
 
+@pytest.mark.full
 def test_readme_recovery_example_resends_a_webhook_that_failed_with_404(
     tmp_path: Path, environ: dict[str, str]
 ) -> None:

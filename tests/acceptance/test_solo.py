@@ -204,6 +204,7 @@ def test_isolated_processes_load_a_multi_module_application_and_its_ledger(shop:
     assert script.pid not in {process for _, process, _ in shop.calls()}
 
 
+@pytest.mark.full
 @pytest.mark.promise("no-worker-in-a-child")
 def test_script_without_a_main_guard_starts_no_second_worker(shop: Shop) -> None:
     """No guard: a child would be a worker like its parent, with children of its own, and so on."""

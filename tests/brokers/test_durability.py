@@ -64,6 +64,7 @@ def test_check_warns_about_rabbitmq_queues_that_are_not_durable(rabbitmq_url: st
             assert states(rabbit.table()) == ["ok", *["warning"] * count]
 
 
+@pytest.mark.full
 def test_broker_health_check_warns_when_the_consumed_rabbitmq_queue_is_a_stream(rabbitmq_url: str) -> None:
     with closing(Rabbit(rabbitmq_url)) as rabbit:
         for kind, warnings in (("quorum", []), ("stream", ["warning"])):

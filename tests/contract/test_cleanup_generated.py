@@ -17,9 +17,9 @@ FULL_SEEDS = range(10, 50)
 MAX_OTHER_POLICIES = 2
 
 
+@pytest.mark.full
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.parametrize("seed", [*QUICK_SEEDS, *(pytest.param(seed, marks=pytest.mark.full) for seed in FULL_SEEDS)])
-@pytest.mark.full_except("sqlite-0", "postgres-0")
 def test_a_sweep_deletes_every_eligible_row_and_no_other(swept: Swept, seed: int) -> None:
     scenario = Scenario(seed)
     scenario.create(swept.engine)

@@ -46,6 +46,7 @@ def record(bench, closings):
     return bench.run(bench.ledger.close_attempts(bench.worker, closings))
 
 
+@pytest.mark.full
 def test_batched_and_individual_outcome_writes_produce_the_same_history(bench):
     rng = random.Random(7)
     seqs = [job.seq for job in bench.enqueue_all([work(str(n), policy=POLICIES[n // 2 % 3]) for n in range(180)])]

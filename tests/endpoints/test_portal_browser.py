@@ -69,8 +69,8 @@ def check(page, name):
         assert [(item["id"], item["nodes"][0]["html"]) for item in violations] == [], (name, width)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("mode", ["with-scripts", "with-axe", "without-scripts"])
-@pytest.mark.full_except("with-scripts")
 def test_customer_registers_an_endpoint_fixes_it_recovers_and_rotates(chromium, shop, mode):
     scripts = mode != "without-scripts"
     inspect = check if mode == "with-axe" else lambda page, name: None

@@ -147,7 +147,7 @@ def test_ordinary_destination_cannot_refer_to_a_stored_secret(saas):
         assert raised.value.param in option
 
 
-@pytest.mark.full_except("sqlite")
+@pytest.mark.full
 def test_delivery_waits_for_days_without_the_key_and_keeps_its_only_attempt(saas, monkeypatch, caplog):
     monkeypatch.setenv("SHORT_KEY", "too short")
     saas.app.configure_webhooks(endpoint_template={"policy": {"max_attempts": 1}})

@@ -14,7 +14,7 @@ from redrive.domain.gates import Gate, GateKind
 pytestmark = pytest.mark.promise("contract-on-brokers")
 
 
-@pytest.mark.full_except("postgres")
+@pytest.mark.full
 def test_max_attempts_delays_limits_and_pauses_apply_however_workers_are_notified_of_jobs(fleet: Fleet) -> None:
     app, paused = fleet.producer, Gate(GateKind.TENANT, "paused")
     app.limits.set(Gate(GateKind.DESTINATION, "narrow"), concurrency=2)

@@ -86,7 +86,10 @@ def test_docs_examples_and_messages_use_only_visible_command_names() -> None:
         text = path.read_text(encoding="utf-8", errors="replace")
         joined = re.sub(r'"\n +f?"', "", text)  # a string that continues on the next line
         texts[str(path.relative_to(ROOT))] = HISTORY.sub("", text) if path.suffix == ".md" else joined
-    assert {name: hidden for name, text in texts.items() if (hidden := hidden_commands(text))} == {}
+    hidden_names = {name: hidden for name, text in texts.items() if (hidden := hidden_commands(text))}
+    assert hidden_names == {"src/redrive/rehearsal/report.py": ["redrive rehearse"]}, (
+        "only the released JUnit suite name"
+    )
     sample = "redrive plan list, `redrive dead show`, redrive replay list, redrive dead list, the redrive version"
     assert hidden_commands(sample) == ["redrive plan list", "redrive dead show"]
 

@@ -52,12 +52,16 @@ class Notifier:
         """Call ``worker``, from any thread, when there may be new work. Return a function that unsubscribes."""
         url = self._transactions.url
         with self._lock:
+            self._workers.append(worker)  # before the listener starts, so that the worker gets its first wake-up
             if url.notify and self._listener is None and not self._closed:
                 listener = Listener(url, self._on_notify, self._own_pids)
-                listener.start()
+                try:
+                    listener.start()
+                except BaseException:
+                    self._workers.pop()
+                    raise
                 # Set last, so that the next subscriber retries if start() fails.
                 self._listener = self._transactions.connections.lender = listener
-            self._workers.append(worker)
 
         def unsubscribe() -> None:
             with self._lock:
