@@ -35,6 +35,7 @@ ON_PURPOSE = {
     "policy.max_age was 259200000000, and is 604800000000": _WEEKEND,
     "policy_version was '2574771323966617761', and is '2973221980644504153'": _WEEKEND,
     "policy_version was '6929616854522908126', and is '5920154984718602591'": "jobs outlive a night now",
+    "policy_version was '8571161615956054111', and is '2480153598966338501'": "an interrupted Django task runs again",
 }
 """What was changed on purpose, as the failing test says it or as that ends, and why."""
 

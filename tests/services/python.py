@@ -214,6 +214,7 @@ def _forget_other_release() -> None:
     if spec is not None and spec.origin != sys.modules["redrive"].__file__:
         for name in [module_name for module_name in sys.modules if module_name.partition(".")[0] == "redrive"]:
             del sys.modules[name]
+        sys.meta_path[:] = [finder for finder in sys.meta_path if type(finder).__module__ != "redrive._compat"]
 
 
 def _main() -> None:
