@@ -285,6 +285,8 @@ def test_client_and_cli_manage_one_tenants_schedules(tmp_path: Path) -> None:
                 assert schedules.payload("daily digest") == {"to": None}
                 with pytest.raises(Forbidden):
                     schedules.delete("daily digest", tenant="zenith")
+                with pytest.raises(InvalidInput):
+                    schedules.set("daily digest", "report", every="2h", tenant=None)
             remote = ok("schedule", "list", "-o", "json", "--ledger", server.address, env={"REDRIVE_TOKEN": token})
             assert [item["tenant"] for item in remote.json["items"]] == ["acme"]
         finally:

@@ -26,14 +26,14 @@ def check_properties(settings: QueueSettings, properties: object) -> dict[str, A
         return {}
     if not isinstance(properties, Mapping):
         raise PayloadInvalid(f"properties must be a mapping, not {type(properties).__name__}", param="properties")
-    given = {name: value for name, value in properties.items() if value is not None}
-    if given and settings.kind != "rabbitmq":
+    specified = {name: value for name, value in properties.items() if value is not None}
+    if specified and settings.kind != "rabbitmq":
         raise PayloadInvalid(
             f"properties apply only to RabbitMQ, and {settings.name} is {settings.kind}",
             param="properties",
             hint=f"send the values in {'the body' if settings.kind == 'bullmq' else 'headers'} instead",
         )
-    return {name: _check_property(name, value) for name, value in given.items()}
+    return {name: _check_property(name, value) for name, value in specified.items()}
 
 
 def _check_property(name: object, value: Any) -> str | int:

@@ -12,6 +12,7 @@ from redrive.access.declaration import declaration_of, request_fields
 from redrive.client.http import Http, format_path
 from redrive.client.records import decode
 from redrive.domain.gates import Rate
+from redrive.domain.values import check_label
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -25,12 +26,17 @@ class RemoteService:
 
 
 def remote(
-    method: Callable[Concatenate[Any, P], R], decoder: Callable[[Any], R] | None = None, *, actor: str | None = ""
+    method: Callable[Concatenate[Any, P], R],
+    decoder: Callable[[Any], R] | None = None,
+    *,
+    actor: str | None = "",
+    checks_tenant: bool = False,
 ) -> Callable[Concatenate[RemoteService, P], R]:
     """Derive a client method with the same arguments and result as a service method.
 
     ``decoder`` builds the result from the response, if the result's type annotation is not enough. ``actor`` is the
-    default of that argument, which is always optional because the token identifies the caller.
+    default of that argument, which is always optional because the token identifies the caller. With ``checks_tenant``,
+    ``tenant=None`` is refused, because the server would treat it as omitted and choose a tenant.
     """
     endpoint, parameters = declaration_of(method).endpoint, request_fields(method)
     assert endpoint is not None
@@ -42,6 +48,8 @@ def remote(
     @functools.wraps(method, updated=())
     def call(self: RemoteService, /, *args: P.args, **kwargs: P.kwargs) -> Any:
         arguments = signature.bind(self, *args, **kwargs).arguments
+        if checks_tenant and "tenant" in arguments:
+            check_label(arguments["tenant"], "tenant")
         values = {
             name: _encode(parameter.name, arguments[parameter.name])
             for name, parameter in parameters.items()

@@ -19,11 +19,11 @@ from redrive.scheduling.tenant_schedules import TenantSchedules, TenantScheduleV
 class RemoteTenantSchedules(RemoteService):
     """Blocking client for :class:`~redrive.scheduling.tenant_schedules.TenantSchedules`, which has the details."""
 
-    set = remote(TenantSchedules.set)
-    get = remote(TenantSchedules.get)
-    pause = remote(TenantSchedules.pause)
-    resume = remote(TenantSchedules.resume)
-    delete = remote(TenantSchedules.delete)
+    set = remote(TenantSchedules.set, checks_tenant=True)
+    get = remote(TenantSchedules.get, checks_tenant=True)
+    pause = remote(TenantSchedules.pause, checks_tenant=True)
+    resume = remote(TenantSchedules.resume, checks_tenant=True)
+    delete = remote(TenantSchedules.delete, checks_tenant=True)
 
     def payload(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "") -> dict[str, Any]:
         """Return the payload of a tenant's schedule."""

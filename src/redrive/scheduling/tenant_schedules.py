@@ -232,8 +232,8 @@ class TenantSchedules:
             rows = tenant_schedules.page(tx, *start, limit + 1) if tenants is None else []
             for owner in sorted(tenants or ()):
                 if len(rows) <= limit and owner >= last_tenant:
-                    found = tenant_schedules.page(tx, *max(start, (owner, "")), limit + 1 - len(rows))
-                    rows += [row for row in found if row.tenant == owner]
+                    candidates = tenant_schedules.page(tx, *max(start, (owner, "")), limit + 1 - len(rows))
+                    rows += [row for row in candidates if row.tenant == owner]
             cursor = f"{rows[limit - 1].tenant}/{rows[limit - 1].name}" if len(rows) > limit else None
             return Page([_view(tx, row) for row in rows[:limit]], cursor)
 

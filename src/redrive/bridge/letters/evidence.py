@@ -59,7 +59,7 @@ class ConsumerFailure:
 
 @dataclass(frozen=True, slots=True)
 class MessageEvidence:
-    """What a dead-lettered message records about itself.
+    """The failure and identity that a dead-lettered message records.
 
     Attributes:
         failure: The exception and the time of the failure, as far as they are known.

@@ -28,7 +28,7 @@ class FailedTask:
 
 
 class TaskRoute(NamedTuple):
-    """Where to send a task again: to ``queue`` if it is known, otherwise through the original exchange."""
+    """The route of a replayed task: ``queue`` if it is known, otherwise the original exchange."""
 
     queue: str | None
     exchange: str | None
