@@ -308,7 +308,8 @@ def test_timeline_explains_waiting_deliveries(folder: Path, local_receiver: Rece
     assert "(in 59 min" in explanation(later)
     assert "due since" in explanation(due)
     assert mentions(explanation(due), "no worker", "redrive up")
-    assert mentions(explanation(held), "held:", "not attempted", "orders", "disabled", at_start=True)
+    assert mentions(explanation(held), "held:", "not attempted", at_start=True)
+    assert mentions(explanation(held), "orders", "disabled")
     assert "redrive destination enable orders" in explanation(held)
 
 

@@ -85,7 +85,7 @@ def test_operator_replays_dead_letters_end_to_end_in_a_browser(
         ops, approver, ada = (
             PageDriver(page, keyboard=input_mode == "by keyboard") for page in (ops_page, approver_page, admin_page)
         )
-        assert "accounting has been failing" in ops_page.inner_text("h1")
+        assert mentions(ops_page.inner_text("h1"), "2 failures")
         ops.expand("Pause accounting")
         ops.press("Pause accounting")
         assert "Paused since" in ops_page.inner_text("h1")
@@ -104,7 +104,7 @@ def test_operator_replays_dead_letters_end_to_end_in_a_browser(
         ops.press("Resume accounting")
         ops.press("Overview", "link")
 
-        ops.press("12", "link", "td[data-of=dead]")
+        ops.press("12", "link", "#failures td[data-of=dead]")
         ops.press("Plan a replay (12 dead)", "link")
         ops.fill("canary", "2")
         ops.fill("reason", "new secret")
