@@ -398,13 +398,14 @@ def list_(session: CliSession) -> int | None:
             format_payload_versions(worker.routes) + _format_pools(worker.pools),
             format_time(worker.started_at, now),
             format_time(worker.seen_at, now),
-            f"{worker.slots:,}" + (f" + {worker.webhook_slots:,} for webhooks" if worker.webhook_slots else ""),
             f"{worker.leases:,}",
+            f"{worker.slots:,}" + (f" + {worker.webhook_slots:,} for webhooks" if worker.webhook_slots else ""),
         )
         for worker in workers
     ]
-    headers = ("WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "SLOTS", "LEASES")
-    session.out.table(headers, rows, right=("LEASES",))
+    headers = ("WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "LEASES", "SLOTS")
+    columns = slice(None if session.out.out.is_terminal else -1)  # scripts read the piped table, which has no SLOTS
+    session.out.table(headers[columns], [row[columns] for row in rows], right=("LEASES",))
     return 0
 
 
