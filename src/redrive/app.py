@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from redrive.cleanup.sweeps import Sweeps
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Limit
-    from redrive.domain.message_copy import ConfiguredQueue
     from redrive.domain.schedule import Schedule
     from redrive.endpoints.service import Endpoints
     from redrive.insight.failures.service import Failures
@@ -52,6 +51,7 @@ if TYPE_CHECKING:
     from redrive.runtime.backlog import BurstResult
     from redrive.runtime.sweep_handlers import CleanupPolicies
     from redrive.scheduling.schedules import Schedules
+    from redrive.scheduling.tenant_schedules import TenantSchedules
     from redrive.webhooks.catalog import DestinationCache
     from redrive.webhooks.destinations import Destinations
     from redrive.webhooks.endpoint_template import EndpointTemplate
@@ -364,10 +364,16 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
 
         return DeadLetters(self.ledger, self.correction, self.recovery, queues=self._describe_queues)
 
-    def _describe_queues(self) -> Mapping[str, ConfiguredQueue]:
-        from redrive.bridge.letters.source import describe_queues
+    @property
+    def tenant_schedules(self) -> TenantSchedules:
+        """API to create, change, list and delete each tenant's schedules at run time."""
+        from redrive.scheduling.tenant_schedules import TenantSchedules
 
-        return describe_queues(self.queues)
+        def check_job(schedule: Schedule, allow_unknown: bool, actor: str) -> None:
+            self._require_message_permission(actor, schedule.handler, schedule.payload)
+            self._check_scheduled_job(schedule, allow_unknown)
+
+        return TenantSchedules(self.ledger, check_job, self._require_no_transaction)
 
     @property
     def cleanup_policies(self) -> CleanupPolicies:

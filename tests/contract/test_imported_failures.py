@@ -245,6 +245,35 @@ def test_silent_celery_task_is_a_dead_letter_until_its_result_arrives(rig: Failu
     assert lost.payload in [lease.payload for lease in rig.publish(rig.start(canary=0))]
 
 
+def test_task_that_may_still_be_queued_is_replayed_only_by_id(rig: FailureRig) -> None:
+    rig.report(task_failure(1))
+    replay = rig.start(canary=1)
+    rig.publish(replay)
+    rig.harness.pass_time(11 * MINUTE)
+    reopen_silent_tasks(rig.ledger, CELERY, threading.Event())
+    rig.harness.change("UPDATE @foreign_queue SET idempotent = 0")
+    (letter,) = rig.app.operations.dead_letters().items
+    by_error = Selection(DeadLetterFilter(error="NoResult"), doubts_settled=True)
+    assert rig.app.plans.preview(by_error).left_out == {"may_be_queued": 1}
+    assert rig.app.plans.preview(Selection(deliveries=(letter.delivery,), doubts_settled=True)).selected == 1
+
+
+def test_replay_filter_finds_the_messages_that_failed_again(rig: FailureRig) -> None:
+    rig.report(task_failure(1), task_failure(2))
+    replay = rig.start(canary=2)
+    first, _ = sorted(rig.publish(replay), key=lambda lease: lease.seq)
+    rig.report(task_failure(1, **{"redrive-id": to_text("dlv", first.delivery_id)}), task_failure(3))
+    assert (rig.keys(), rig.keys(redrive=replay)) == (["task-1", "task-3"], ["task-1"])
+
+
+def test_imported_message_belongs_to_the_tenant_that_sent_it_unless_its_body_changed(rig: FailureRig) -> None:
+    rig.app.add_queues({"orders": {"kind": "sqs", "url": "http://127.0.0.1:1"}})
+    header = {"redrive-id": rig.app.send("orders", b"1", key="order", tenant="acme").delivery_id}
+    rig.store(message(1, **header), message(2, **header), message(3))
+    tenants = {letter.key[:4]: letter.tenant for letter in rig.app.operations.dead_letters().items}
+    assert tenants == {"id-1": "acme", "id-2": "default", "id-3": "default"}
+
+
 def test_correcting_a_celery_task_requires_its_whole_body_and_access_to_all_tenants(rig: FailureRig) -> None:
     rig.report(task_failure(1))
     (letter,) = rig.app.operations.dead_letters().items

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import enum
 import logging
+import secrets
 import socket
 from collections.abc import Iterator
 from dataclasses import replace
@@ -24,10 +25,12 @@ from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import OutgoingMessage
 from redrive.bridge.message import QueueMessage, decode, encode
 from redrive.contrib.celery import capture, writer
+from redrive.contrib.celery.backup import BrokerBackup
 from redrive.contrib.celery.messages import from_stored, to_stored
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 from redrive.errors import InvalidInput
 
+NO_BACKUP = BrokerBackup(Celery(broker="memory://", set_as_current=False), "celery")
 FAILURE = TaskFailure(
     *("shop.charge", "task-1", {"task": "shop.charge", "id": "task-1"}, {}, "application/json", b"[[], {}, {}]", None),
     *(TaskRoute("celery", "", "celery"), "KeyError", None, "", None, "shop", 1, 10),
@@ -99,7 +102,7 @@ def test_unavailable_ledger_fills_a_bounded_buffer_and_every_loss_is_logged(
 ) -> None:
     monkeypatch.setattr(writer, "MAX_BUFFERED", 2)
     monkeypatch.setattr(writer, "FLUSH_TIMEOUT_S", 0.05)
-    reports = writer.ReportWriter(app, app.queues["celery"], None)
+    reports = writer.ReportWriter(app, app.queues["celery"], None, NO_BACKUP)
 
     def lost_ids() -> list[str]:
         errors = [
@@ -108,7 +111,7 @@ def test_unavailable_ledger_fills_a_bounded_buffer_and_every_loss_is_logged(
         return [record.args[2] for record in errors]
 
     for number in range(3):
-        reports.add(replace(FAILURE, id=f"task-{number}"))
+        reports.add(replace(FAILURE, id=f"task-{number}", report_id=str(number)))
     assert lost_ids() == ["task-2"]
     reports.flush()
     assert lost_ids() == ["task-2", "task-0", "task-1"]
@@ -116,13 +119,34 @@ def test_unavailable_ledger_fills_a_bounded_buffer_and_every_loss_is_logged(
     assert until(lambda: len(app.operations.dead_letters().items) == 2)
 
 
+@pytest.mark.promise("celery-shutdown-keeps-failures")
+def test_failures_that_a_stopping_worker_cannot_store_are_stored_once_by_the_next(
+    app: Redrive, redis_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    backup = BrokerBackup(Celery(broker=redis_url, set_as_current=False), secrets.token_hex(4))
+    monkeypatch.setattr(writer, "FLUSH_TIMEOUT_S", 1.0)
+    with Redrive(f"sqlite:///{tmp_path}/unavailable.db") as unavailable:
+        stopping = writer.ReportWriter(unavailable, app.queues["celery"], lambda task: "acme", backup)
+        stopping.add(FAILURE)
+        stopping.flush()
+        unavailable.init()  # ends the writer's retries
+    app.init()
+    starting = writer.ReportWriter(app, app.queues["celery"], None, backup)
+    starting.register_queue()
+    (letter,) = until(lambda: app.operations.dead_letters().items)
+    assert (letter.key, letter.tenant, letter.last_error) == (FAILURE.id, "acme", FAILURE.error)
+    starting.add(FAILURE)
+    starting.flush()
+    assert len(app.operations.dead_letters().items) == 1
+
+
 def test_bad_report_or_tenant_function_does_not_lose_other_failures(app: Redrive) -> None:
     app.init()
     tenants = {"task-1": "acme", "task-2": "bad\n", "task-3": None}
-    reports = writer.ReportWriter(app, app.queues["celery"], lambda task: tenants[task.id])
+    reports = writer.ReportWriter(app, app.queues["celery"], lambda task: tenants[task.id], NO_BACKUP)
     reports.add(replace(FAILURE, properties={"priority": object()}))
     for number in range(1, 5):
-        reports.add(replace(FAILURE, id=f"task-{number}"))
+        reports.add(replace(FAILURE, id=f"task-{number}", report_id=str(number)))
     reports.flush()
     letters = until(lambda: app.operations.dead_letters().items)
     assert [letter.tenant for letter in reversed(letters)] == ["acme", "default", "default", "default"]

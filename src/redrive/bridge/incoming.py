@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import logging
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from redrive.bridge import sns
 from redrive.bridge.broker import ReceivedMessage
-from redrive.bridge.message import ID_HEADER, TypedHeader
+from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import RAW_BYTES, payload_hash
@@ -136,6 +138,16 @@ class MessageReader:
         if (now := time.monotonic()) >= self._quiet_until.get(problem, now):
             self._quiet_until[problem] = now + _WARNING_INTERVAL_S
             _log.warning("queue %s: messages (%d so far) %s", self._queue.name, self._warning_counts[problem], problem)
+
+
+def find_tenants(queues: Sequence[QueueSettings], message: QueueMessage) -> set[str]:
+    """Return the tenants of the jobs that a message would start if each of these queues received it."""
+    tenants = set()
+    for queue in queues:
+        reader = MessageReader(replace(queue, key=None, store_headers="never"), len(message.body))
+        with contextlib.suppress(InvalidInput):  # a poison message starts no job
+            tenants.add(reader.read(ReceivedMessage(message, "")).tenant)
+    return tenants
 
 
 def _is_plain(received: ReceivedMessage) -> bool:

@@ -127,6 +127,8 @@ def destination_id(session: CliSession, name: str | None, tenant: str | None, ha
 def empty_result_message(session: CliSession, what: str, filters: DeadLetterFilter | DeliveryFilter) -> str:
     """Return the message for an empty result, with a suggestion if a filter contains an unknown name."""
     error = session.operations.naming.unknown(filters)
+    if error is None and (filters.error or filters.location):
+        return f"no {what} matches; write exception classes and locations in full, as redrive failures shows them"
     if error is None:
         return f"no {what} matches"
     return f"no {what} matches; {error.message}" + (f" ({error.hint})" if error.hint else "")

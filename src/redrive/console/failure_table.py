@@ -92,7 +92,9 @@ def build_row(visit: UserContext, group: FailureGroup) -> FailureRow:
         recovery_note=_recovery_note(group),
         hint=hint and f"Check the receiver{hint}",
         bars=stacked_bars([(0, count) for count in group.series]),
-        pause_url=visit.href(f"{page}/pause", tenant=tenant) if may_pause and not group.paused else None,
+        pause_url=visit.href(f"{page}/pause", tenant=tenant)
+        if may_pause and not (group.paused or group.is_imported)
+        else None,
         pause_reason=reason,
         resume_url=_resume_url(visit, group) if may_pause and group.paused else None,
     )

@@ -111,6 +111,10 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
         "No running worker can send Celery tasks",
         "Run redrive worker --app MODULE:ATTR, with the module that calls capture()",
     ),
+    ExclusionReason.MAY_BE_QUEUED: (
+        "The task's last replay may still be in Celery's queue, so it could run twice",
+        "Wait until Celery has drained the queue, then replay each remaining task from its own page",
+    ),
     ExclusionReason.TASK_EXPIRED: ("Expired task, which Celery would discard", "Send the task again if still needed"),
     ExclusionReason.UNKNOWN_ORIGIN: (
         "Failed in an unknown or unconfigured queue",

@@ -24,8 +24,8 @@ TEXT_PARAM: Final = "q"
 ID_PAGES: Final = {"dlv": "deliveries", "rdr": "redrives", "dst": "destinations", "bch": "batches"}
 """The page for each kind of ID. An event has no page of its own, so its deliveries are listed."""
 _WORD_PATTERNS: Final = {
-    "error": re.compile(r"[A-Z]\w*(Error|Exception)"),
-    "location": re.compile(r"\S+\.py(:\d+)?"),
+    "error": re.compile(r"(\w+\.)*[A-Z]\w*(Error|Exception)"),
+    "location": re.compile(r"\S+\.(py|java|cs|js|ts)(:\d+)?"),
     "event_id": re.compile(r"evt_\S+"),  # an ID of the publisher's, such as Stripe's
 }
 """The keys whose values can be recognized in a bare word."""

@@ -40,6 +40,8 @@ class ConfiguredQueue(NamedTuple):
     max_bytes: int
     check_body: Callable[[bytes], None]
     """Raises :class:`InvalidInput` if the broker would refuse a body."""
+    find_tenants: Callable[[QueueMessage], set[str]] | None = None
+    """Returns the tenants of the jobs that a message would start. None if no configured consumer can receive it."""
 
 
 def move_problem(source: ConfiguredQueue, target: ConfiguredQueue) -> str | None:

@@ -60,6 +60,8 @@ class ExclusionReason(enum.StrEnum):
     """The arguments of the captured Celery task could not be stored faithfully."""
     NO_CELERY_SENDER = "no_celery_sender"
     """Workers are running, but none has loaded the Celery application that can send the captured task."""
+    MAY_BE_QUEUED = "may_be_queued"
+    """An earlier replay of the Celery task has no result, and may still run. To replay it anyway, select it by ID."""
 
 
 class ReplayEligibility(NamedTuple):

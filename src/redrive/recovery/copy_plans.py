@@ -9,6 +9,7 @@ from dataclasses import dataclass, fields, replace
 from typing import Any, Final, NamedTuple
 
 from redrive.access import lookup
+from redrive.access.messages import require_message_permission
 from redrive.domain.actor import is_unrestricted_actor
 from redrive.domain.delivery import DeadLetterCause, Disposition
 from redrive.domain.handlers import QUEUE_PREFIX
@@ -89,6 +90,7 @@ def preview_move(
 ) -> CopyPlanPreview:
     """Preview a replay to the queue ``selection.to``. The items of the plan numbered ``besides`` stay eligible."""
     target = resolve_target(queues, selection.to or "")
+    require_message_permission(actor, target, None)
     return ledger.read_sync(
         lambda tx: _MoveBuilder(ledger, tx, selection, actor, besides, unpaused, target, queues).build_copies()
     )

@@ -11,11 +11,14 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from redrive.access.declaration import BY_EVENT_TYPE, operation
+from redrive.access.messages import require_message_permission
 from redrive.domain.actor import Role, require_work_permission
 from redrive.domain.delivery import AcceptResult, DeadLetterState, EnqueueResult
 from redrive.domain.effect import EffectVerdict
+from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
 from redrive.domain.job_options import NO_OPTIONS, options_of
+from redrive.domain.message import decode
 from redrive.domain.policy import Policy
 from redrive.domain.recovery_rules import RecoveryRules, is_same_person
 from redrive.domain.values import check_label, check_reason
@@ -298,6 +301,10 @@ class DeadLetters:
         seq = timeline.resolve_seq(tx, view.id)
         results: Sequence[EnqueueResult]
         if isinstance(request, EnqueueRequest):
+            name, queues = view.handler.removeprefix(QUEUE_PREFIX), self._queues()
+            if name != view.handler and (name in queues or name == view.destination):
+                (item,) = request.items
+                require_message_permission(actor, queues.get(name), decode(item.payload or b"", item.content_type))
             options = options_of(stored_options(tx, seq))
             items = [item.with_options(options.over(item.options or NO_OPTIONS)) for item in request.items]
             ordered = with_ordering_of(tx, seq, replace(request, items=items))

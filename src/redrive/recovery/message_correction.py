@@ -7,6 +7,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from redrive.access.messages import require_message_permission
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.identity import to_text
 from redrive.domain.message_copy import MAX_CORRECTED_BODY, ConfiguredQueue
@@ -66,6 +67,7 @@ def enqueue_corrected_message(
     if target.name in queues:
         queues[target.name].check_body(body)
     copy = message_copies.prepare(tx, now, original, target, body)
+    require_message_permission(actor, queues.get(target.name), copy.message)
     enqueue_copy(tx, now, ledger, copy)
     return to_text("dlv", copy.delivery.delivery_id)
 

@@ -509,6 +509,7 @@ class PreviewBuilder:
         """Add the facts about an imported message: its earlier replays, its expiry and its origin's settings."""
         origin = foreign_letters.origin_of(self.queues, dead_letter.destination, imported.origin)
         wants_copies = self.selection.deliveries or self.selection.filter.category == Category.POSSIBLE_COPY
+        idempotent = origin is not None and bool(origin.idempotent)
         obstacle = None
         if imported.is_incomplete:
             obstacle = ExclusionReason.ARGUMENTS_NOT_STORED
@@ -520,7 +521,8 @@ class PreviewBuilder:
             obstacle = ExclusionReason.TASK_EXPIRED
         elif dead_letter.category == Category.POSSIBLE_COPY and not wants_copies:
             obstacle = ExclusionReason.POSSIBLE_COPY
-        idempotent = origin is not None and bool(origin.idempotent)
+        elif imported.may_be_queued and not (idempotent or self.selection.deliveries):
+            obstacle = ExclusionReason.MAY_BE_QUEUED
         return facts._replace(generation=facts.generation + imported.replays, recognised=idempotent, obstacle=obstacle)
 
     def _failures_by_destination(self) -> Iterator[FailureBaseline]:

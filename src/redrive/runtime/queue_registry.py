@@ -9,10 +9,12 @@ from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.actor import DEFAULT_TENANT, is_unrestricted_actor
 from redrive.domain.envelope import RAW_BYTES, Decoders, decode_json
+from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey
+from redrive.domain.payload import canonical_json
 from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, InvalidInput, UnknownHandler
 from redrive.ledger.base import EnqueueRequest, PublishRequest
@@ -24,6 +26,7 @@ from redrive.runtime.task_defaults import register_built_in
 if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
     from redrive.domain.delivery import NewDelivery
+    from redrive.domain.message_copy import ConfiguredQueue
     from redrive.ledger.records import DeliveryView
 
 
@@ -56,6 +59,24 @@ class QueueRegistry(HandlerRegistry):
             versions = envelope_versions(settings) | copy_versions(settings)
             self._handlers[settings.handler].decoders = Decoders(dict.fromkeys(versions, decode_json))
             self.queues = MappingProxyType({**self.queues, name: settings})
+
+    def _describe_queues(self) -> Mapping[str, ConfiguredQueue]:
+        from redrive.bridge.letters.source import describe_queues
+
+        return describe_queues(self.queues)
+
+    def _require_message_permission(self, actor: str, handler: str, payload: Any) -> None:
+        """Raise :class:`Forbidden` if a job for ``queue.NAME`` could start a job outside the actor's tenants."""
+        name = handler.removeprefix(QUEUE_PREFIX)
+        if (
+            name != handler
+            and not is_unrestricted_actor(actor)
+            and (name in self.queues or handler not in self.job_handlers)
+        ):
+            from redrive.access.messages import require_message_permission
+            from redrive.domain.message import QueueMessage
+
+            require_message_permission(actor, self._describe_queues().get(name), QueueMessage(canonical_json(payload)))
 
     def send(
         self,

@@ -17,7 +17,6 @@ from redrive.worker.jobs import HandlerOptions
 
 if TYPE_CHECKING:
     from redrive.domain.schedule import Schedule
-    from redrive.scheduling.tenant_schedules import TenantSchedules
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -90,13 +89,6 @@ class TaskRegistry(HandlerRegistry):
             return task
 
         return cast("TaskDecorator", register) if function is None else register(function)
-
-    @property
-    def tenant_schedules(self) -> TenantSchedules:
-        """API to create, change, list and delete each tenant's schedules at run time."""
-        from redrive.scheduling.tenant_schedules import TenantSchedules
-
-        return TenantSchedules(self.ledger, self._check_scheduled_job, self._require_no_transaction)
 
     def _check_scheduled_job(self, schedule: Schedule, allow_unknown: bool) -> None:
         """Raise :class:`InvalidInput` if the schedule's handler is unknown or cannot accept its payload."""

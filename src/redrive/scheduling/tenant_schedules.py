@@ -83,7 +83,7 @@ class TenantSchedules:
     """
 
     def __init__(
-        self, ledger: Ledger, check_job: Callable[[Schedule, bool], None], check_change: Callable[[str], None]
+        self, ledger: Ledger, check_job: Callable[[Schedule, bool, str], None], check_change: Callable[[str], None]
     ) -> None:
         self._ledger = ledger
         self._check_job = check_job
@@ -159,7 +159,7 @@ class TenantSchedules:
                 param="payload",
                 hint="pass a reference to the data",
             )
-        self._check_job(schedule, allow_unknown)
+        self._check_job(schedule, allow_unknown, actor)
         timing = str(schedule.timing)
         rules = (schedule.catch_up.value, schedule.window_us, schedule.overlap.value, schedule.jitter_us)
         definition = (schedule.tenant, name, handler, timing, body.decode(), *rules)

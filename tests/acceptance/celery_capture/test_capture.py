@@ -304,7 +304,11 @@ def test_failures_are_stored_when_a_locked_ledger_recovers(shop: Shop) -> None:
 
 
 @pytest.mark.full
-def test_hanging_ledger_delays_neither_tasks_nor_forks_and_lost_failures_are_logged(shop: Shop) -> None:
+@pytest.mark.parametrize("broker", ["redis_url", "rabbitmq_url"])
+def test_hanging_ledger_delays_neither_tasks_nor_forks_and_the_next_worker_stores_the_failures(
+    shop: Shop, broker: str, request: pytest.FixtureRequest
+) -> None:
+    shop.settings["broker_url"] = shop.producer.conf.broker_url = request.getfixturevalue(broker)
     with socket.create_server(("127.0.0.1", 0)) as silent_server:
         shop.configure(f"postgresql://user@127.0.0.1:{silent_server.getsockname()[1]}/shop?connect_timeout=120")
         with shop.celery_worker("--max-tasks-per-child", "1") as celery:
@@ -315,8 +319,13 @@ def test_hanging_ledger_delays_neither_tasks_nor_forks_and_lost_failures_are_log
             until(lambda: Path("celery.log").read_text().count("raised unexpected") == 10)
             stopping_at = time.monotonic()
         assert time.monotonic() - stopping_at < 30
-    lost = [line for line in Path("celery.log").read_text().splitlines() if "was not stored" in line]
-    assert sorted(line.partition("shop.charge[")[2][:36] for line in lost) == sorted(task_ids)
+    assert "was not stored" not in Path("celery.log").read_text()
+    shop.configure()
+    with shop.celery_worker():
+        letters = shop.dead_letters(10)
+    assert sorted((letter.key, letter.last_error) for letter in letters) == [
+        (key, "ZeroDivisionError") for key in sorted(task_ids)
+    ]
 
 
 DJANGO_PROJECT = {

@@ -45,7 +45,7 @@ def create_batch(caller: Caller, given: NewBatch) -> CreatedBatch:
     Repeating a key returns the original batch. If the members or callbacks differ, the API returns 409 and enqueues
     nothing. The batch has the tenant of its jobs, unless `tenant` names one other than `default`.
     """
-    to_spec = job_converter(caller.app)
+    to_spec = job_converter(caller)
 
     def to_callback(job: NewJob | None, name: str) -> JobSpec | None:
         try:
@@ -89,7 +89,7 @@ def add_batch_members(caller: Caller, given: NewMembers) -> AddedMembers:
     """
     app = caller.app
     app.batches.members(given.batch, limit=1, actor=caller.actor)  # raises unless the caller may see the batch
-    specs = _convert_each(given.jobs, "jobs", job_converter(app))
+    specs = _convert_each(given.jobs, "jobs", job_converter(caller))
     with non_idempotent_write(repeatable=not any(job.unique for job in given.jobs)):
         return AddedMembers(app.get_batch(given.batch.strip()).add(specs, allow_unknown=given.allow_unknown))
 

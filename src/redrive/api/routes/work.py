@@ -16,7 +16,6 @@ from redrive.api.errors import non_idempotent_write
 from redrive.api.requests import FieldFormat, field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import ApiRoute
-from redrive.app import Redrive
 from redrive.domain.actor import Role
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import UNIQUE, Key, Unique
@@ -281,12 +280,14 @@ class EnqueuedJob:
     replaced: str | None = None
 
 
-def job_converter(app: Redrive) -> Callable[[NewJob], JobSpec]:
+def job_converter(caller: Caller) -> Callable[[NewJob], JobSpec]:
     """Return the function that converts a job in a request to a :class:`JobSpec`."""
+    app = caller.app
 
     def to_spec(job: NewJob) -> JobSpec:
         if job.handler in SWEEPS:
             raise InvalidInput("sweeps cannot be enqueued as jobs", param="handler", hint="use POST /sweeps")
+        app._require_message_permission(caller.actor, job.handler, job.payload)
         handler = app.job_handlers.get(job.handler)
         policy = None if job.policy is None else job.policy.applied_to(JOBS if handler is None else handler.policy)
         key = _idempotency_key(job.key, job.unique, "key")
@@ -319,7 +320,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
     and enqueues nothing.
     """
     app = caller.app
-    jobs = _convert_each(given.jobs, "jobs", job_converter(app))
+    jobs = _convert_each(given.jobs, "jobs", job_converter(caller))
     try:
         with non_idempotent_write(repeatable=not any(job.unique for job in given.jobs)):
             results = await app.enqueue_many_async(jobs, allow_unknown=given.allow_unknown)

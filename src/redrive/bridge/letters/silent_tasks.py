@@ -16,7 +16,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
-from redrive.ledger.tables.foreign_letters import CAPTURED
+from redrive.ledger.tables.foreign_letters import CAPTURED, SILENT_PREFIX
 from redrive.ledger.tx import Row, Tx
 from redrive.recovery.dead_letters import close_dead_letters
 from redrive.recovery.steps import SYSTEM_ACTOR
@@ -35,8 +35,8 @@ def reopen_silent_tasks(ledger: Ledger, queue: QueueSettings, stop: threading.Ev
             return
 
 
-def close_reopened_tasks(tx: Tx, now: int, queue: QueueSettings, delivery_ids: Iterable[bytes]) -> None:
-    """Close the dead letters that stood in for the results of these replayed deliveries, which have now arrived."""
+def close_reopened_tasks(tx: Tx, now: int, queue: QueueSettings, delivery_ids: Iterable[bytes], result: str) -> None:
+    """Close the dead letters that stood in for these replayed deliveries' ``result``, a success or a failure."""
     numbers = [
         number
         for delivery_id in delivery_ids
@@ -44,7 +44,7 @@ def close_reopened_tasks(tx: Tx, now: int, queue: QueueSettings, delivery_ids: I
     ]
     if numbers:
         close_dead_letters(
-            tx, numbers, ("discarded", now, None, SYSTEM_ACTOR, "Celery reported the task's result late")
+            tx, numbers, ("discarded", now, None, SYSTEM_ACTOR, f"Celery reported the task's {result} late")
         )
 
 
@@ -80,4 +80,4 @@ def _reopen(tx: Tx, now: int, ledger: Ledger, queue: QueueSettings) -> int:
 
 
 def _foreign_id(delivery_id: bytes) -> str:
-    return f"no result of {to_text('dlv', delivery_id)}"
+    return SILENT_PREFIX + to_text("dlv", delivery_id)

@@ -8,6 +8,7 @@ from functools import partial
 from typing import NamedTuple, Self
 from urllib.parse import unquote, urlsplit
 
+from redrive.bridge.incoming import find_tenants
 from redrive.bridge.limits import check_message, max_bytes
 from redrive.bridge.settings import KINDS, QueueSettings
 from redrive.domain.message import QueueMessage
@@ -87,8 +88,17 @@ def check_body(queue: QueueSettings, body: bytes) -> None:
         check_message(queue, QueueMessage(body))
 
 
+def _find_consumers(queue: QueueSettings, queues: Mapping[str, QueueSettings]) -> list[QueueSettings]:
+    """Return the consumed queues that a message sent to ``queue`` may reach. An exchange can reach any of them."""
+    return [
+        other
+        for other in queues.values()
+        if other.consume and other.kind == queue.kind and (other.queue == queue.queue or queue.exchange)
+    ]
+
+
 def describe_queues(queues: Mapping[str, QueueSettings]) -> dict[str, ConfiguredQueue]:
-    """Return the settings that replays and corrections need to know about each queue."""
+    """Return the settings that replays, corrections and access checks need to know about each queue."""
     return {
         name: ConfiguredQueue(
             name,
@@ -99,6 +109,7 @@ def describe_queues(queues: Mapping[str, QueueSettings]) -> dict[str, Configured
             queue.idempotent,
             max_bytes(queue) if queue.kind in KINDS else MAX_CORRECTED_BODY,
             partial(check_body, queue),
+            partial(find_tenants, consumers) if (consumers := _find_consumers(queue, queues)) else None,
         )
         for name, queue in queues.items()
     }

@@ -85,6 +85,7 @@ def _details(group: FailureGroup, now: int) -> list[tuple[str, str]]:
     unlisted = group.tenant_count - len(group.top_tenants)
     series = " ".join(map(str, group.series))
     is_stuck = group.state is FailureState.STUCK
+    can_pause = not (is_stuck or group.is_imported)
     rows = {
         "failure": f"{group.subject} {group.cause}",
         "id": group.id,
@@ -100,6 +101,6 @@ def _details(group: FailureGroup, now: int) -> list[tuple[str, str]]:
         "example": group.example,
         "explain": f"redrive why --tenant {shlex.quote(group.name)}" if is_stuck else None,
         "recover" if group.can_recover else "after the fix": group.recover_command,
-        "resume" if group.paused else "pause": group.pause_command if group.paused or not is_stuck else None,
+        "resume" if group.paused else "pause": group.pause_command if group.paused or can_pause else None,
     }
     return [(label, text) for label, text in rows.items() if text]

@@ -22,6 +22,7 @@ from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayStat
 from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.records import ErrorGroup, format_span
+from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
 
 if TYPE_CHECKING:
     from redrive.ledger.tables.redrives import RedriveView
@@ -58,6 +59,10 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.NO_CELERY_SENDER: (
         "are Celery tasks that no running worker can send: run redrive worker --app MODULE:ATTR, "
         "with the module that calls capture()"
+    ),
+    ExclusionReason.MAY_BE_QUEUED: (
+        "are Celery tasks whose last replay may still be queued, so they could run twice: "
+        "wait until Celery has drained the queue, then replay the remaining ones by ID"
     ),
     ExclusionReason.DESTINATION_REMOVED: "have a destination that was removed",
     ExclusionReason.NOT_DELIVERED: "have not been delivered",
@@ -250,7 +255,8 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
             delivery_ids = " ".join(found.applied)
             output.note(f"close {subject}: redrive dead discard {delivery_ids} --resolved applied --reason ...")
     for evidence in found.evidence:
-        output.note(f"since they were dead-lettered: {evidence.text}")
+        is_change = evidence.name not in (CELERY_SENDER, ORIGIN_DEPTH)
+        output.note(f"since they were dead-lettered: {evidence.text}" if is_change else evidence.text)
 
 
 def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, backfill: bool) -> None:
@@ -329,7 +335,7 @@ def format_replay(view: RedriveView, now: int) -> str:
     if state is ReplayState.RELEASING:
         return f"{subject}, replaying at {view.pace}: {progress.released + progress.skipped:,} so far"
     if state is ReplayState.DONE:
-        return f"{subject}, done: {progress.delivered:,} were delivered"
+        return f"{subject}, done: {progress.delivered:,} delivered"
     return f"{subject}, {state}: {progress.remaining:,} not sent" + (
         "" if view.creates_deliveries and view.target_queue is None else " and still dead-lettered"
     )

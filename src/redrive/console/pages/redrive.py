@@ -30,6 +30,7 @@ from redrive.domain.release import ReplayState
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.overview import Overview
 from redrive.ledger.queries.filters import AuditFilter
+from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.operations.audit import csv_lines
 from redrive.operations.audit_descriptions import AuditChange
@@ -81,6 +82,7 @@ def show(visit: UserContext) -> Response:
         standing=state.value,
         progress=view.progress,
         portions=progress_segments,
+        is_watched=_is_watched(visit, view),
         sign=status_badge(view, now),
         headline=headline(visit, view, obstacles),
         typed=required_confirmation(visit, view),
@@ -128,6 +130,15 @@ def _diff_task(visit: UserContext, view: RedriveView, *, use_cached: bool) -> Ba
         about=visit.now,
         beside=view.selected > background_queries.MAX_INLINE_DELIVERIES,
     )
+
+
+def _is_watched(visit: UserContext, view: RedriveView) -> bool:
+    """Return whether a replay has messages whose success can only be assumed. Celery's workers report theirs."""
+    if not view.has_imports:
+        return False
+    queues = visit.app.ledger.read_sync(foreign_letters.queues)
+    names = {group["destination"] for group in view.shown.get("groups", ())} & queues.keys()
+    return not names or any(queues[name].source != foreign_letters.CAPTURED for name in names)
 
 
 def _approval_check(visit: UserContext, view: RedriveView) -> Iterator[PreflightCheck]:
@@ -266,7 +277,7 @@ def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle
     )
     lead = f"{start_text}{clock(ended_at, now)} ({format_relative_time(ended_at, now)})."
     if state is ReplayState.DONE:
-        result = "published and not seen again" if view.has_imports else "delivered"
+        result = "published and not seen again" if _is_watched(visit, view) else "delivered"
         title = f"Done: {progress.delivered:,} of {progress.selected:,} were {result}"
         title += f", {progress.failed:,} failed again" if progress.failed else ""
         return Headline("ok", "ok", title, lead)

@@ -13,6 +13,7 @@ from redrive.app import Redrive
 from redrive.bridge.letters.formats import MAX_BODY
 from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery.adapter import CeleryAdapter
+from redrive.contrib.celery.backup import BrokerBackup
 from redrive.contrib.celery.letters import TenantFunction
 from redrive.contrib.celery.tracking import RequestObserver
 from redrive.contrib.celery.writer import ReportWriter
@@ -66,7 +67,7 @@ def capture(
         adapter=partial(CeleryAdapter, celery_app),
     )
     app.add_queues({name: queue})
-    _connect_signals(celery_app, ReportWriter(app, queue, tenant))
+    _connect_signals(celery_app, ReportWriter(app, queue, tenant, BrokerBackup(celery_app, name)))
 
 
 def _check_types(celery_app: object, app: object, tenant: object) -> None:

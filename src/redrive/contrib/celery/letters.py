@@ -51,7 +51,7 @@ def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFun
         payload=encode(message),
         body_hash=hashlib.sha256(message.body).hexdigest(),
         origin=UNKNOWN_ORIGIN if problem else queue.queue,
-        foreign_id=uuid.uuid4().hex,  # prevents a duplicate if a commit's response is lost
+        foreign_id=failure.report_id,
         unique=True,
         redelivered=False,
         reason=Category.JOB_FAILED,
@@ -74,14 +74,13 @@ def store_results(
     tx.run(sql("foreign_queue_save"), (queue.name, CAPTURED, queue.queue, int(queue.idempotent), watch_us, None, now))
     if letters := [result for result in results if isinstance(result, BrokerDeadLetter)]:
         insert_dead_letters(tx, now, ledger, DeadLetterSource(CAPTURED, queue, (queue,)), letters, _ACTOR)
-    replayed_ids = [letter.sent_as for letter in letters if letter.sent_as is not None]
+    close_reopened_tasks(tx, now, queue, [letter.sent_as for letter in letters if letter.sent_as], "failure")
     for success in (result for result in results if isinstance(result, TaskSuccess)):
         for seq, generation, fence in tx.rows(
             sql("foreign_task_replayed"), (success.delivery_id, queue.name, to_label(success.id))
         ):
             record_transition(tx, now, seq, TASK_SUCCEEDED, generation, fence)
-            replayed_ids.append(success.delivery_id)
-    close_reopened_tasks(tx, now, queue, replayed_ids)
+            close_reopened_tasks(tx, now, queue, [success.delivery_id], "success")
 
 
 def _find_tenant(failure: TaskFailure, tenant: TenantFunction) -> str:

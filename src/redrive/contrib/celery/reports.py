@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from types import CodeType
@@ -55,6 +56,7 @@ class TaskFailure:
         package: The top-level package that defines the task.
         at: Time of the failure, in microseconds UTC.
         size: Approximate size in bytes.
+        report_id: Identifies this failure, so that storing it again creates no second dead letter.
     """
 
     name: str
@@ -72,6 +74,7 @@ class TaskFailure:
     package: str
     at: int
     size: int
+    report_id: str = field(default_factory=lambda: uuid.uuid4().hex)
 
 
 class TaskSuccess(NamedTuple):

@@ -6,6 +6,7 @@ import contextlib
 import logging
 import random
 import threading
+import time
 from collections import deque
 from collections.abc import Sequence
 from functools import partial
@@ -13,15 +14,15 @@ from importlib import import_module
 from itertools import accumulate, islice
 from typing import TYPE_CHECKING, Final
 
-from redrive.bridge.letters.formats import BrokerDeadLetter
 from redrive.bridge.settings import QueueSettings
+from redrive.contrib.celery.backup import BrokerBackup, TaskResult
 from redrive.contrib.celery.letters import TenantFunction, store_results, to_dead_letter
-from redrive.contrib.celery.reports import TaskFailure, TaskReport, TaskSuccess
+from redrive.contrib.celery.reports import TaskFailure, TaskReport
 from redrive.errors import LedgerError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger
 from redrive.process import fork
-from redrive.process.threads import start_thread
+from redrive.process.threads import call_within, start_thread
 from redrive.worker.failures import FailureStreak
 
 if TYPE_CHECKING:
@@ -42,8 +43,8 @@ _IDLE_S: Final = 30.0
 class ReportWriter:
     """A bounded buffer of reports, and the thread that stores them. The thread runs only while it has work."""
 
-    def __init__(self, app: Redrive, queue: QueueSettings, tenant: TenantFunction | None) -> None:
-        self._app, self._queue, self._tenant = app, queue, tenant
+    def __init__(self, app: Redrive, queue: QueueSettings, tenant: TenantFunction | None, backup: BrokerBackup) -> None:
+        self._app, self._queue, self._tenant, self._backup = app, queue, tenant, backup
         self._ledger: Ledger | None = None
         self._reset()
         fork.register_after_fork(self, ReportWriter._reset)
@@ -80,16 +81,38 @@ class ReportWriter:
             self._wake_thread()
 
     def flush(self) -> None:
-        """Wait up to :data:`FLUSH_TIMEOUT_S` for the buffer to be stored, and log each report that was not."""
+        """Wait up to :data:`FLUSH_TIMEOUT_S` for the ledger, and then for the broker to keep the remaining reports."""
         with self._condition:
             if self._has_timed_out:
                 return
             self._is_flushing = True
             self._condition.notify_all()
             self._has_timed_out = not self._condition.wait_for(lambda: not self._reports, FLUSH_TIMEOUT_S)
-            lost_reports = list(self._reports)
-        for report in lost_reports:
-            _log_lost(report, f"the ledger did not respond within {FLUSH_TIMEOUT_S:g} s of the worker's shutdown")
+            unsaved = self._reports.copy()
+        if count := len(unsaved):
+            with contextlib.suppress(RuntimeError):  # no thread can be started
+                call_within(FLUSH_TIMEOUT_S, partial(self._back_up, unsaved))
+            lost_reports = list(unsaved.copy())
+            if kept_count := count - len(lost_reports):
+                message = "the ledger is unavailable, so %d task results wait in the broker's queue %s"
+                _log.warning(message, kept_count, self._backup.queue_name)
+            for report in lost_reports:
+                _log_lost(report, "neither the ledger nor the broker accepted it before the worker stopped")
+
+    def _back_up(self, reports: deque[TaskReport]) -> None:
+        """Move reports to the broker, removing each one that it has accepted."""
+        with contextlib.suppress(Exception), self._backup.open() as keep:  # each transport has its own exceptions
+            while reports:
+                if (result := self._convert(reports[0])) is not None:
+                    keep(result)
+                reports.popleft()
+
+    def _restore_backup(self) -> None:
+        """Store the results that stopped workers have left in the broker."""
+        try:
+            self._backup.restore(lambda result: self._write([result]))
+        except Exception as error:
+            _log.warning("reading the broker's queue %s raised %s", self._backup.queue_name, type(error).__name__)
 
     def _wake_thread(self) -> None:
         self._condition.notify_all()
@@ -100,6 +123,7 @@ class ReportWriter:
                 _log.error("cannot start the thread that stores failed Celery tasks: %s", error)
 
     def _run(self) -> None:
+        restore_at = 0.0
         while True:
             with self._condition:
                 self._condition.wait_for(lambda: self._has_work() or self._is_flushing, _IDLE_S)
@@ -116,6 +140,9 @@ class ReportWriter:
                 self._buffered_bytes -= sum(self._reports.popleft().size for _ in batch)
                 self._has_timed_out = False
                 self._condition.notify_all()
+            if time.monotonic() >= restore_at and not self._is_flushing:
+                self._restore_backup()
+                restore_at = time.monotonic() + _IDLE_S
         _close(ledger)
 
     def _has_work(self) -> bool:
@@ -123,16 +150,7 @@ class ReportWriter:
 
     def _store(self, batch: Sequence[TaskReport]) -> None:
         """Store a batch. A report that cannot be stored is logged and skipped, so that it does not block the others."""
-        results: list[tuple[TaskReport, BrokerDeadLetter | TaskSuccess]] = []
-        for report in batch:
-            try:
-                result = (
-                    to_dead_letter(report, self._queue, self._tenant) if isinstance(report, TaskFailure) else report
-                )
-            except Exception as error:
-                _log_lost(report, f"converting it raised {type(error).__name__}")
-            else:
-                results.append((report, result))
+        results = [(report, result) for report in batch if (result := self._convert(report)) is not None]
         with contextlib.suppress(Exception):
             self._write([result for _, result in results])
             return
@@ -142,7 +160,15 @@ class ReportWriter:
             except Exception as error:
                 _log_lost(report, f"storing it raised {type(error).__name__}")
 
-    def _write(self, results: Sequence[BrokerDeadLetter | TaskSuccess]) -> None:
+    def _convert(self, report: TaskReport) -> TaskResult | None:
+        """Return a report in the form in which it is stored, or log why it has none."""
+        try:
+            return to_dead_letter(report, self._queue, self._tenant) if isinstance(report, TaskFailure) else report
+        except Exception as error:
+            _log_lost(report, f"converting it raised {type(error).__name__}")
+            return None
+
+    def _write(self, results: Sequence[TaskResult]) -> None:
         """Commit results, retrying for as long as the ledger is unusable."""
         failures = FailureStreak("storing the results of Celery tasks in the ledger", random.random)
         while True:

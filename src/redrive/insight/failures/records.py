@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.outcome import IMPORT_CATEGORIES
 from redrive.ledger.records import Record
 from redrive.ledger.stats.stuck_tenants import StuckReason
 
@@ -120,6 +121,11 @@ class FailureGroup(Record):
         """The subject in words: ``handler mail``, or ``destination crm of tenant acme``."""
         has_owner = self.kind is FailureKind.DESTINATION and self.tenant != "default"
         return f"{self.kind} {self.name}" + (f" of tenant {self.tenant}" if has_owner else "")
+
+    @property
+    def is_imported(self) -> bool:
+        """Whether the failures occurred in Celery or in another consumer, which a pause does not stop."""
+        return self.category in IMPORT_CATEGORIES
 
     @property
     def gate(self) -> Gate:

@@ -37,6 +37,7 @@ event: Final = _table("event", "event_seq accepted_at purged_at", "event_key eve
 identity: Final = _table("identity", "seq purged_at", "", "delivery_id")
 generation: Final = _table("generation", "seq generation policy_version redrive_item", "")
 redrive: Final = _table("redrive", "redrive started_at", "redrive_id")
+foreign_letter: Final = _table("foreign_letter", "seq parent", "")
 worker: Final = _table("worker", "worker", "name")
 dead_letter: Final = _table(
     "dead_letter",

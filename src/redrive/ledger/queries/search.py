@@ -46,6 +46,7 @@ from redrive.ledger.queries.schema import (
     delivery,
     destination,
     event,
+    foreign_letter,
     generation,
     identity,
     redrive,
@@ -304,7 +305,11 @@ def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, for_count: bool = False)
         clauses.append(exists(delivery, d.seq == dead.seq, *delivery_clauses))
     clauses += _attempt_clauses(dead, filters)
     if filters.redrive is not None:
-        clauses.append(was_replayed(filters.redrive, dead.seq, generation.c.generation == dead.generation))
+        failed_again = was_replayed(filters.redrive, dead.seq, generation.c.generation == dead.generation)
+        if foreign_letters.has_any(tx):  # an imported message that fails again is a new delivery
+            letter = foreign_letter.c
+            failed_again |= exists(foreign_letter, letter.seq == dead.seq, was_replayed(filters.redrive, letter.parent))
+        clauses.append(failed_again)
         clauses += _since_replay_start(tx, filters.redrive)
     if filters.state is not None:
         # Inlined so that the planner can use the partial indexes on open dead letters.

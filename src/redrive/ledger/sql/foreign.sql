@@ -82,6 +82,11 @@ ORDER BY ordinal DESC LIMIT 1
 SELECT f.seq, f.replays FROM {schema}.identity i CROSS JOIN {schema}.foreign_letter f
 WHERE i.delivery_id = $1::bytea AND f.seq = i.seq
 
+-- name: foreign_sender
+-- The seq and tenant of the queue message that a redrive-id names. $1 delivery_id
+SELECT d.seq, d.tenant FROM {schema}.identity i CROSS JOIN {schema}.delivery d
+WHERE i.delivery_id = $1::bytea AND d.seq = i.seq AND substr(d.handler, 1, 6) = 'queue.'
+
 -- name: foreign_parent_by_job
 -- The newest replayed letter of a job. A purged letter counts as replayed. $1 queue $2 job ID
 SELECT f.seq, f.replays FROM {schema}.foreign_letter f
@@ -101,12 +106,12 @@ ORDER BY f.seq DESC LIMIT 1
 
 -- name: foreign_find (postgres)
 -- The imported letters among these deliveries, as foreign_letters._Row. $1 seqs
-SELECT f.seq, f.queue, f.origin, f.reason, f.expires_at, f.replays,
+SELECT f.seq, f.queue, f.origin, f.reason, f.expires_at, f.replays, f.foreign_id,
        (SELECT length(d.payload) FROM {schema}.delivery d WHERE d.seq = f.seq)
 FROM {schema}.foreign_letter f WHERE f.seq = ANY ($1::text::bigint[])
 
 -- name: foreign_find (sqlite)
-SELECT f.seq, f.queue, f.origin, f.reason, f.expires_at, f.replays,
+SELECT f.seq, f.queue, f.origin, f.reason, f.expires_at, f.replays, f.foreign_id,
        (SELECT length(d.payload) FROM delivery d WHERE d.seq = f.seq)
 FROM foreign_letter f WHERE f.seq IN (SELECT value FROM json_each(?1))
 

@@ -18,6 +18,8 @@ CAPTURED: Final = "celery"
 TASK_SUCCEEDED: Final = "task_succeeded"
 """Transition kind of a replayed Celery task that its worker has completed."""
 UNKNOWN_ORIGIN: Final = "?"
+SILENT_PREFIX: Final = "no result of "
+"""Start of the foreign ID of a dead letter that stands in for the missing result of a replayed Celery task."""
 _READ_BYTES: Final = 16 * 2**20
 """Size after which no more payloads are added to one query."""
 
@@ -50,6 +52,8 @@ class ImportedDeadLetter(NamedTuple):
     """The RabbitMQ routing key with which the message reached its origin."""
     is_incomplete: bool = False
     """Whether it is a captured Celery task whose arguments could not be stored."""
+    may_be_queued: bool = False
+    """Whether it is a replayed Celery task that has reported no result."""
 
 
 class _Row(NamedTuple):
@@ -60,6 +64,7 @@ class _Row(NamedTuple):
     reason: str
     expires_at: int | None
     replays: int
+    foreign_id: str
     size: int | None
     """Length of the payload, or None once ledger retention has deleted it."""
 
@@ -96,6 +101,7 @@ def find(tx: Tx, seqs: Collection[int]) -> dict[int, ImportedDeadLetter]:
             row.expires_at,
             row.replays,
             is_incomplete=(row.reason, row.origin) == (Category.JOB_FAILED, UNKNOWN_ORIGIN),
+            may_be_queued=row.foreign_id.startswith(SILENT_PREFIX),
         )
         for row in rows
     }
