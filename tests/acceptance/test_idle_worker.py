@@ -18,13 +18,12 @@ from redrive import Context, Redrive
 from redrive.worker.settings import WorkerSettings
 
 STATEMENT = re.compile(r"LOG:  (?:statement|execute [^:]*): ")
-COUNTED_S = 8.0
+COUNTED_S = 15.0
 MAX_STATEMENTS_PER_S = 5
 """Statements a second."""
 
 
 @pytest.mark.promise("worker-idle")
-@pytest.mark.full
 def test_idle_worker_sends_fewer_than_five_statements_a_second(own_postgres: PostgresServer) -> None:
     own_postgres.set("log_statement", "all")
     with Redrive(own_postgres.url(own_postgres.create_database())) as app:
@@ -37,7 +36,9 @@ def test_idle_worker_sends_fewer_than_five_statements_a_second(own_postgres: Pos
 
         async def main() -> int:
             async with running_worker(app):
-                delivery_id = app.enqueue("job", key=1).delivery_id
+                app.tenant_schedules.set("yearly", tenant="acme", handler="job", cron="@yearly")
+                app.enqueue("job", key="later", delay="1d", pool="reports")
+                delivery_id = app.enqueue("job", key=1, pool="mail").delivery_id
                 await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
                 await asyncio.sleep(2)  # the last reports and plans
                 before = len(own_postgres.log())

@@ -49,7 +49,7 @@ def test_operator_retries_a_backlog_through_the_console_behind_nginx(
             ann = PageDriver(page, keyboard=False)
             ann.press("Overview", "link")
             expect(page.locator("main")).to_contain_text("503")
-            ann.press("View orders", "link")
+            ann.press("orders", "link", "#failures")
             expect(page.get_by_role("link", name="Retry now")).to_have_count(0)
             backoff_ends = max(app.operations.show(delivery_id).available_at for delivery_id in ids)
             failures, endpoint.answers["/orders"] = len(endpoint.seen), 200

@@ -24,6 +24,7 @@ from redrive.domain.ports import Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.signals import read_signals
 from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import is_postgres
 from redrive.ledger.tables.retention import record_explicit_rules
@@ -64,7 +65,7 @@ from redrive.webhooks.sender import Sender
 from redrive.worker.children import STOP_SIGNALS, original_signals, restore_signals
 from redrive.worker.engine import Worker
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S
-from redrive.worker.maintenance import Maintenance, MaintenanceTask, in_thread
+from redrive.worker.maintenance import Maintenance, MaintenanceTask, in_thread, on_signals
 from redrive.worker.middleware import with_middleware
 from redrive.worker.registration import run_unless_stopped
 from redrive.worker.siblings import Siblings
@@ -348,7 +349,10 @@ async def _work(
         if scheduler is not None:
             jobs.append(MaintenanceTask("scheduling", SCHEDULE_INTERVAL_S, in_thread(scheduler.tick)))
         jobs = jobs if recycler is None else without_start_delay(jobs)
-        jobs = jobs if ticket_worker is None else ticket_worker.jobs(jobs, scheduler)
+        if ticket_worker is not None:
+            jobs = ticket_worker.jobs(jobs, scheduler)
+        elif is_postgres(app.url):  # SQLite's polls cost no round trip
+            jobs = on_signals(jobs, partial(read_signals, ledger))
         maintenance = Maintenance(jobs, app.random, partial(try_acquire_turn, ledger))
         side_tasks = []
         if stop is not None:

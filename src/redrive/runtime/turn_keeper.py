@@ -11,6 +11,7 @@ from typing import Final
 
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import turns
+from redrive.ledger.maintenance.signals import Signal
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.maintenance import MaintenanceTask
 
@@ -45,7 +46,9 @@ class TurnKeeper:
     @property
     def task(self) -> MaintenanceTask:
         """The maintenance task that runs this keeper."""
-        return MaintenanceTask("advancing locks and sequences", IDLE_POLL_S, self._run, urgent=self._changed)
+        return MaintenanceTask(
+            "advancing locks and sequences", IDLE_POLL_S, self._run, urgent=self._changed, signal=Signal.ORDERING
+        )
 
     def wake(self) -> None:
         """Check the ledger soon, because there may be new work. Call this in the event loop."""

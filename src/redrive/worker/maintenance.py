@@ -5,16 +5,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass, replace
 from typing import Final, TypeVar
 
+from redrive.ledger.maintenance.signals import Signal
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.failures import FailureStreak
 
 T = TypeVar("T")
 START_DELAY_S: Final = 60.0
 """Average seconds before the first run of a task whose interval is longer than this."""
+SIGNAL_INTERVAL_S: Final = 1.5
+"""Average seconds between two reads of the signals."""
+_SIGNALLED_INTERVAL_S: Final = 600.0
+"""Average seconds after which a task runs without its signal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +38,25 @@ class MaintenanceTask:
     """An event that triggers an immediate run."""
     per_worker: bool = False
     """Whether every worker runs the task even when the mechanism is a broker. Otherwise only the relay does."""
+    signal: Signal | None = None
+    """The signal that triggers a run instead of ``every_s``, if the tasks are passed through :func:`on_signals`."""
+
+
+def on_signals(tasks: Sequence[MaintenanceTask], read: Callable[[], Collection[Signal]]) -> list[MaintenanceTask]:
+    """Replace the intervals of the tasks that have a signal with one task that calls the blocking function ``read``."""
+    events = {task.signal: task.urgent or asyncio.Event() for task in tasks if task.signal is not None}
+
+    async def trigger() -> None:
+        for signal in events.keys() & await in_thread(lambda stop: read())():
+            events[signal].set()
+
+    return [
+        MaintenanceTask("checking for maintenance work", SIGNAL_INTERVAL_S, trigger),
+        *(
+            task if task.signal is None else replace(task, every_s=_SIGNALLED_INTERVAL_S, urgent=events[task.signal])
+            for task in tasks
+        ),
+    ]
 
 
 def in_thread(function: Callable[[threading.Event], T]) -> Callable[[], Awaitable[T]]:
