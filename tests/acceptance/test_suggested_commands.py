@@ -48,6 +48,8 @@ def usage_error(line: str) -> str | None:
     command, words = ROOT_COMMAND, shlex.split(line)
     try:
         while hasattr(command, "commands") and words and not words[0].startswith("-"):
+            if words[0] not in command.commands and hasattr(command, "default_command"):
+                break
             command = command.commands[words.pop(0)]
         if "--help" not in words:
             command.make_context("redrive", words)

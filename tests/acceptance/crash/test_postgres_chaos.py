@@ -64,6 +64,8 @@ def wait_for_progress(rig: Rig, attempts: int = 60) -> None:
 def under_load(rig: Rig, workers: list[Process]) -> Iterator[None]:
     """Work is handed over all the time. When the faults in the body are over, everything ends, and is sound."""
     producer = rig.start("stream")
+    # A worker that cannot open the ledger exits, so the faults must not begin while one is starting.
+    until(lambda: len(rig.rows("SELECT 1 FROM worker")) >= len(workers), "every worker starts", TIMEOUT_S, 0.05)
     wait_for_progress(rig)
     yield
     (rig.folder / STOP_FILE).touch()
