@@ -165,7 +165,8 @@ def test_repeated_failure_to_store_outcomes_logs_one_error(tmp_path: Path, caplo
 @pytest.mark.parametrize("call", ["claim", "next_due", "overdue", "extend_sync"])
 @pytest.mark.full_except("overdue")
 def test_a_ledger_that_fails_for_a_while_does_not_end_the_worker(tmp_path: Path, call: str) -> None:
-    settings = WorkerSettings(slots=2, reap_s=0.02, poll_s=0.05, lease_s=0.3)
+    poll_s = 0.5 if call == "next_due" else 0.05  # a worker that is about to claim anyway skips that query
+    settings = WorkerSettings(slots=2, reap_s=0.02, poll_s=poll_s, lease_s=0.3)
     with make_app(tmp_path, worker=settings) as app:
         ledger = inject_faulty_ledger(app)
 
