@@ -654,8 +654,9 @@ def query_plan(harness: LedgerHarness, statement: Any) -> list[str]:
 )
 @pytest.mark.full_except("filters2-SEARCH delivery USING INDEX delivery_by_tenant-False-sqlite")
 def test_common_searches_start_from_an_index(
-    with_deliveries: LedgerHarness, filters: dict[str, Any], index: str, analyzed: bool
+    with_deliveries: LedgerHarness, filters: dict[str, Any], index: str, analyzed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("redrive.ledger.queries.builder._is_small", lambda *arguments: False)
     if analyzed:
         with contextlib.closing(sqlite3.connect(with_deliveries.path)) as conn:
             conn.execute("ANALYZE")
@@ -668,6 +669,16 @@ def test_common_searches_start_from_an_index(
     assert not any(step.split()[:2] == ["SCAN", "delivery"] for step in steps)
     # Statistics of a table with one row make a scan of it look free, and it is.
     assert analyzed or not any("SCAN" in step for step in steps[1:])
+
+
+@only_sqlite
+@pytest.mark.parametrize("scope", ["tenant", "destination"])
+def test_search_of_a_small_tenant_or_destination_starts_from_its_index(
+    with_deliveries: LedgerHarness, scope: str
+) -> None:
+    filters = DeliveryFilter(dispositions=[Disposition.WAITING], **{scope: "small"})
+    statement = with_deliveries.ledger.read_sync(lambda tx: search.delivery_statement(tx, filters, 1000, 50))
+    assert f"USING INDEX delivery_by_{scope}" in query_plan(with_deliveries, statement)[0]
 
 
 @only_sqlite

@@ -525,12 +525,12 @@ from redrive.ledger.tables.retention import RetentionRules
 def die(*arguments):
     os.kill(os.getpid(), signal.SIGKILL)
 if {where == "within"}:
-    delete, calls = page._delete, []
+    delete, calls = page.delete_deliveries, []
     def deleting(*arguments):
         emptied = delete(*arguments)
         calls.append(1)
         return emptied if len(calls) < 2 else die()
-    page._delete = deleting
+    page.delete_deliveries = deleting
 left = [1]
 ledger = open_ledger({ledger_harness.url!r}, "test", lambda: {ledger_harness.now})
 rules = RetentionRules.parse({str(ALL)!r})
