@@ -5,10 +5,10 @@
     tools/run_mutants.py NAME NAME       these
     tools/run_mutants.py --list          says what there is, runs nothing
 
-First the named tests must pass in the unchanged copy: a test that is red anyway notices nothing. A mutant
-is killed when a test fails or runs out of time. One that survives, or that merely breaks the import or the
-collection of its tests, makes the exit status 1. A mutant that survives while one of its tests lacks a service is
-reported as not run. Two run at once, each in a copy of its own.
+A mutant is killed when a test fails or runs out of time. That test must then pass in the unchanged copy, because a
+test that fails anyway notices nothing. A mutant that survives, or that merely breaks the import or the collection of
+its tests, makes the exit status 1. A mutant that survives while one of its tests lacks a service is reported as not
+run. Two run at once, each in a copy of its own.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from queue import SimpleQueue
+from xml.etree import ElementTree
 
 from environment import clean_environ
 from known_tests import TestIndex
@@ -35,6 +36,7 @@ from mutants import Mutant, load
 
 ROOT = Path(__file__).resolve().parent.parent
 PARALLEL_RUNS = 2
+BASELINE_TIMEOUT_S = 1800.0
 REPORT = "build/mutant.xml"
 NOT_RUN = "not run: needs "
 # When each planted text was last changed, in seconds since 1970: bytecode belongs to a file's size and second, and
@@ -71,14 +73,29 @@ def run_tests(tree: Path, tests: list[str], timeout: float) -> tuple[int | None,
     return process.returncode, output
 
 
-def check_baseline(tree: Path, mutants: list[Mutant], timeout: float) -> None:
-    """The named tests pass before anything is planted, and they test the copy."""
+def check_imports_copy(tree: Path) -> None:
+    """Exit unless the tests would import redrive from the copy."""
     probe = [sys.executable, "-c", "import redrive; print(redrive.__file__)"]
     environ = {**clean_environ(), "PYTHONPATH": str(tree / "src")}
     process = subprocess.run(probe, cwd=tree, env=environ, capture_output=True, text=True, check=False)
     if not Path(process.stdout.strip() or "/").is_relative_to(tree):
         raise SystemExit(f"mutants: the copy of redrive is not what would be tested: {process.stdout}{process.stderr}")
-    code, output = run_tests(tree, sorted({test for mutant in mutants for test in mutant.tests}), timeout)
+
+
+def failed_tests(report: Path, mutant: Mutant) -> list[str]:
+    """Return the ID of the case that failed in a JUnit report, or all of the mutant's tests if it is unknown."""
+    for case in ElementTree.parse(report).iter("testcase") if report.exists() else ():
+        if case.find("failure") is not None or case.find("error") is not None:
+            function, bracket, parameters = case.attrib["name"].partition("[")
+            names = {test.partition("[")[0] for test in mutant.tests}
+            if matches := [name for name in names if name.endswith(f"::{function}")]:
+                return [matches[0] + bracket + parameters] if len(matches) == 1 else list(mutant.tests)
+    return list(mutant.tests)
+
+
+def check_baseline(tree: Path, tests: set[str], timeout: float) -> None:
+    """Exit unless the tests that killed a mutant pass without it."""
+    code, output = run_tests(tree, sorted(tests), timeout) if tests else (0, "")
     if code != 0:
         raise SystemExit(f"mutants: the named tests do not pass without a mutant:\n{output}")
 
@@ -90,6 +107,7 @@ def verdict(tree: Path, mutant: Mutant, timeout: float) -> tuple[str, str]:
     file.write_text(mutant.apply(original), encoding="utf-8")
     mtime = next(_fake_mtimes)
     os.utime(file, (mtime, mtime))
+    (tree / REPORT).unlink(missing_ok=True)
     try:
         code, output = run_tests(tree, list(mutant.tests), timeout)
     finally:
@@ -101,7 +119,8 @@ def verdict(tree: Path, mutant: Mutant, timeout: float) -> tuple[str, str]:
 
 
 def run_all(tree: Path, mutants: list[Mutant], timeout: float) -> dict[str, str]:
-    """Run each mutant and print its verdict, in order. Return the verdicts by name."""
+    """Run each mutant and print its verdict, in order, and then check the baseline. Return the verdicts by name."""
+    killing_tests: set[str] = set()
     trees: SimpleQueue[Path] = SimpleQueue()
     trees.put(tree)
     for number in range(1, min(PARALLEL_RUNS, len(mutants))):
@@ -110,7 +129,10 @@ def run_all(tree: Path, mutants: list[Mutant], timeout: float) -> dict[str, str]
     def run(mutant: Mutant) -> tuple[str, str, float]:
         tree_copy, started = trees.get(), time.monotonic()
         try:
-            return *verdict(tree_copy, mutant, timeout), time.monotonic() - started
+            result, output = verdict(tree_copy, mutant, timeout)
+            if result.startswith("killed"):
+                killing_tests.update(failed_tests(tree_copy / REPORT, mutant))
+            return result, output, time.monotonic() - started
         finally:
             trees.put(tree_copy)
 
@@ -121,6 +143,7 @@ def run_all(tree: Path, mutants: list[Mutant], timeout: float) -> dict[str, str]
             verdicts[mutant.name] = result
             if not result.startswith(("killed", NOT_RUN)):
                 print("\n".join(f"    {line}" for line in output.strip().splitlines()[-12:]))
+    check_baseline(tree, killing_tests, max(BASELINE_TIMEOUT_S, timeout))
     return verdicts
 
 
@@ -156,7 +179,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="redrive-mutants-") as scratch:
         tree = Path(scratch).resolve() / "tree"
         copy_tree(root, tree)
-        check_baseline(tree, mutants, max(600.0, options.timeout))
+        check_imports_copy(tree)
         verdicts = run_all(tree, mutants, options.timeout)
     killed = sum(result.startswith("killed") for result in verdicts.values())
     skipped = {name: result.removeprefix(NOT_RUN) for name, result in verdicts.items() if result.startswith(NOT_RUN)}
