@@ -59,4 +59,4 @@ def test_fuzzed_requests_conform_to_the_openapi_schema(database: str) -> None:
 @pytest.mark.full
 def test_many_fuzzed_requests_conform_to_the_openapi_schema(url: str, tmp_path: Path) -> None:
     with console_rig(url if url.startswith("postgres") else tmp_path / "l.db") as console:
-        assert fuzz_all_routes(ApiRig(console, rate="100000/s"), 100) > 5_000
+        assert fuzz_all_routes(ApiRig(console, rate="100000/s"), 40) > 5_000

@@ -7,13 +7,13 @@ import fcntl
 import os
 import pty
 import re
-import select
 import signal
 import subprocess
 import sys
 import termios
 import time
 from collections.abc import Callable, Iterator
+from multiprocessing import connection
 from pathlib import Path
 
 import pytest
@@ -412,7 +412,7 @@ def at_terminal(
         if not sent and wait_for in output and ready(process.pid):
             os.write(main_fd, typed.encode())
             sent = True
-        if select.select([main_fd], [], [], 0.05)[0]:
+        if connection.wait([main_fd], 0.05):
             try:
                 piece = os.read(main_fd, 65536)
             except OSError:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import importlib
 import os
-import select
 import shutil
 import signal
 import socket
@@ -13,6 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from multiprocessing.connection import wait
 from pathlib import Path
 from typing import Any
 
@@ -171,8 +171,7 @@ def test_postgres_test_server_is_cleaned_up_when_its_parent_process_is_killed() 
         [sys.executable, "-c", script], cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as starter:
         assert starter.stdout is not None
-        ready, _, _ = select.select([starter.stdout], [], [], 60)
-        assert ready, "no server within a minute"
+        assert wait([starter.stdout], 60), "no server within a minute"
         home, port = starter.stdout.readline().split()
         assert Path(home).is_dir()
         assert accepts(int(port))

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import selectors
 import socket
 import socketserver
 import threading
 from collections.abc import Iterator
 from pathlib import Path
-from select import select
 from typing import Any
 
 import pytest
@@ -63,7 +63,10 @@ def primary_endpoint(ports: list[int]) -> Iterator[str]:
         def handle(self) -> None:
             with socket.create_connection(("127.0.0.1", ports[-1])) as server, contextlib.suppress(OSError):
                 peers = {self.request: server, server: self.request}
-                while data := (source := select(list(peers), [], [])[0][0]).recv(65536):
+                selector = selectors.PollSelector()  # select() fails for descriptors above 1023
+                for peer in peers:
+                    selector.register(peer, selectors.EVENT_READ)
+                while data := (source := selector.select()[0][0].fileobj).recv(65536):
                     peers[source].sendall(data)
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Forwarder) as proxy:

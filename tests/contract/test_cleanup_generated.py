@@ -41,6 +41,8 @@ def sweep_to_completion(swept: Swept, app: Redrive, scenario: Scenario, name: st
         # Each sweep needs its own time. No generated age lies in the minutes that this skips.
         sweep = app.sweeps.run(name, DUE - timedelta(minutes=number)).id
         app.run(burst=True)
+        if any("25P03" in (tenant.problem or "") for tenant in app.sweeps.tenants(sweep)):
+            app.run(until_idle=True)  # a starved machine exceeded the idle timeout, so wait for the retry
         deleted, report = scenario.deleted(swept.engine), app.sweeps.show(sweep)
 
         assert scenario.describe(deleted - allowed) == [], f"{name} deleted rows that had to stay"

@@ -213,7 +213,7 @@ releases.halt = lambda *arguments: set()
 """,
     "replay": """
 from redrive.domain import gates
-gates.tokens = lambda *arguments: 100
+gates.available_tokens = lambda *arguments: 100
 """,
     "rejection": """
 from dataclasses import replace

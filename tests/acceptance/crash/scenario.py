@@ -20,6 +20,7 @@ import sys
 import time
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field, replace
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -139,11 +140,12 @@ def application(folder: Path, scenario: Scenario) -> Redrive:
             threads=scenario.threads,
         ),
     )
-    effects = EffectsLog(folder / "effects.jsonl")
+    effects = cache(lambda: EffectsLog(folder / "effects.jsonl"))  # a test that only produces would leak the file
+    (folder / "effects.jsonl").touch()
     policy = scenario.policy()
 
     def note(ctx: Context, step: str) -> None:
-        effects.note(step, ctx.delivery_id, ctx.generation, ctx.attempt, ctx.fence)
+        effects().note(step, ctx.delivery_id, ctx.generation, ctx.attempt, ctx.fence)
 
     @app.handler("plain", policy=policy)
     async def plain(ctx: Context, payload: Any) -> None:
