@@ -13,6 +13,8 @@ from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
 from tests.acceptance.cli_rig import ok, run
 from tests.wording import mentions
 
+from redrive.cleanup.target import describe_violation
+
 TENANTS = 'tenants = { table = "agency", column = "id" }\n'
 
 
@@ -155,6 +157,17 @@ def test_sweep_report_distinguishes_a_deleted_tenant_from_a_tenant_without_rows(
     assert {row["tenant"]: row["state"] for row in report["tenants"]} == {"left": "gone", "quiet": "empty"}
     deliveries = ok("delivery", "list", "-o", "json").json["items"]
     assert {(delivery["disposition"], delivery["attempt"]) for delivery in deliveries} == {("no_op", 1)}
+
+
+@pytest.mark.promise("sweep-tells-nothing-of-rows")
+@pytest.mark.parametrize("url", ["postgres"], indirect=True)
+def test_constraint_violation_is_described_without_the_rows_key(shop: Shop) -> None:
+    shop.do("CREATE TABLE parent (id INTEGER PRIMARY KEY)", "CREATE TABLE child (id INTEGER REFERENCES parent)")
+    shop.do("INSERT INTO parent VALUES (7070001)", "INSERT INTO child VALUES (7070001)")
+    with pytest.raises(sa.exc.IntegrityError, match="7070001") as error:
+        shop.do("DELETE FROM parent")
+    description = describe_violation(error.value) or ""
+    assert ("child_id_fkey" in description, "7070001" in description) == (True, False)
 
 
 @pytest.mark.promise("sweep-tells-nothing-of-rows")

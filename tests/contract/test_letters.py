@@ -9,7 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import psycopg
 import pytest
+from tests.acceptance.cli_rig import until
 from tests.contract.reads_support import LEDGERS, POLICY, REFUSED, UNSURE, LedgerHarness, ledger_location, opened
 from tests.wording import mentions
 
@@ -131,7 +133,7 @@ def test_only_one_of_a_concurrent_replay_and_discard_wins(harness: LedgerHarness
     def hold(tx: Any, now: int) -> Any:
         step_result = step(tx, now)
         first_started.set()
-        may_commit.wait(1)  # the other one is waiting for the delivery by then
+        may_commit.wait(60)
         return step_result
 
     releases = Releases(harness.ledger)
@@ -145,10 +147,15 @@ def test_only_one_of_a_concurrent_replay_and_discard_wins(harness: LedgerHarness
         first_future = threads.submit(harness.ledger.transact_sync, hold, "operator")
         first_started.wait(10)
         second_future = threads.submit(second)
-        may_commit.wait(0.2)
+        if harness.dialect == "sqlite":
+            may_commit.wait(0.2)
+        else:
+            with psycopg.connect(harness.url.partition("?")[0], autocommit=True) as observer:
+                until(lambda: observer.execute("SELECT 1 FROM pg_locks WHERE NOT granted").fetchone())
         may_commit.set()
         first_future.result()
-        assert first == "discard" or second_future.result() == 0
+        second_result = second_future.result()
+        assert first == "discard" or second_result == 0
     (dead_letter,) = Operations(harness.ledger).dead_letters(DeadLetterFilter(state=None)).items
     assert dead_letter.state == ("redriven" if first == "release" else "discarded")
     assert Plans(harness.ledger).show(plan.id).progress.released == (first == "release")
