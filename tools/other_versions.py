@@ -1,7 +1,7 @@
 """Runs what may differ between Pythons on the newest supported one that is present, beside the main one.
 
-That is what stands on the standard library's SQLite, event loop and sockets; with `--full`, all unit and contract tests
-on every version.
+That is what stands on the standard library's SQLite, event loop and sockets; with `--full`, the unit and contract tests
+on every version. The long tests run only on the main version.
 Each version gets its own environment, `.venv-3.12` and so on. Says what ran on which version, and which are absent;
 fails if any run fails.
 """
@@ -38,7 +38,7 @@ def run(python: Path, version: str, tests: list[str], reports: Path) -> str:
         fail(str(error))
     pytest_options = [
         "-m",
-        "" if tests is ALL else "not full",
+        "not full",
         "-q",
         "-n",
         "2",
@@ -58,7 +58,7 @@ def report_not_run(full: bool, reports: Path) -> None:
     """Record the tests that a second Python would have run. In CI, fail instead."""
     if in_ci():
         raise SystemExit(f"other Pythons: {Missing([SECOND_PYTHON])}")
-    selection = ALL if full else ["-m", "not full", *TESTS]
+    selection = ["-m", "not full", *(ALL if full else TESTS)]
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *selection, *PYTEST_FILTERS]
     listing = subprocess.check_output(command, cwd=ROOT, text=True)
     tests = {line: SECOND_PYTHON.name for line in listing.splitlines() if "::" in line}
