@@ -136,7 +136,12 @@ def test_broker_messages_with_the_same_body_are_deduplicated_only_if_they_have_t
     assert sorted(payload for _, payload in attempts) == [1, 2, 2, 3, 3]
 
 
-@pytest.mark.parametrize(("messages", "kills"), [(60, 3), pytest.param(10_000, 20, marks=pytest.mark.full)])
+@pytest.mark.parametrize(
+    ("source", "messages", "kills"),
+    # Each request to the SQS emulator takes time in proportion to the queue's length.
+    [*((kind, 60, 3) for kind in FIXTURES), ("rabbitmq", 10_000, 20), ("redis-stream", 10_000, 20), ("sqs", 2000, 20)],
+    indirect=["source"],
+)
 @pytest.mark.promise("consume-loses-nothing")
 @pytest.mark.full
 def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, messages: int, kills: int) -> None:

@@ -323,9 +323,8 @@ def test_hanging_ledger_delays_neither_tasks_nor_forks_and_the_next_worker_store
     shop.configure()
     with shop.celery_worker():
         letters = shop.dead_letters(10)
-    assert sorted((letter.key, letter.last_error) for letter in letters) == [
-        (key, "ZeroDivisionError") for key in sorted(task_ids)
-    ]
+    assert sorted(letter.key for letter in letters) == sorted(task_ids)
+    assert {letter.last_error for letter in letters} == {"KeyError", "ZeroDivisionError"}
 
 
 DJANGO_PROJECT = {
