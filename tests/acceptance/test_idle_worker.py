@@ -11,10 +11,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.acceptance.cli_rig import until as wait_until
 from tests.acceptance.engine_support import make_app, running_worker, until
 from tests.services.postgres import PostgresServer
 
-from redrive import Context, Redrive
+from redrive import Context, JobSpec, Permanent, Redrive
+from redrive.ledger.maintenance.signals import WorkSignal, read_signals
+from redrive.recovery.preview import Selection
 from redrive.worker.settings import WorkerSettings
 
 STATEMENT = re.compile(r"LOG:  (?:statement|execute [^:]*): ")
@@ -72,3 +75,33 @@ def test_idle_worker_writes_only_its_heartbeat_to_sqlite(tmp_path: Path) -> None
                     return len(versions) - 1
 
         assert asyncio.run(main()) <= 1
+
+
+def test_each_kind_of_maintenance_work_sets_its_signal(database: str) -> None:
+    with Redrive(database) as app:
+        app.init()
+
+        @app.handler("job")
+        async def job(context: Context, payload: Any) -> None:
+            raise Permanent("policy")
+
+        app.enqueue("job", key="dead")
+        app.run(until_idle=True)
+        app.enqueue("job", key="later", delay="1d", pool="reports")
+        app.tenant_schedules.set("yearly", tenant="acme", handler="job", cron="@yearly")
+        expected: set[WorkSignal] = set()
+        assert read_signals(app.ledger) == expected
+        causes = {
+            WorkSignal.REPLAYS: lambda: app.plans.create(Selection(), reason="fixed", start=True),
+            WorkSignal.POOLS: lambda: app.enqueue("job", key="now", pool="mail"),
+            WorkSignal.ORDERING: lambda: app.enqueue("job", key="first", sequence="order"),
+            WorkSignal.BATCHES: lambda: app.batch([JobSpec("job", key="member")], key="batch"),
+            WorkSignal.TENANT_SCHEDULES: lambda: app.ledger.transact_sync(
+                lambda tx, now: tx.run("UPDATE redrive.tenant_schedule SET check_at = 0")
+            ),
+        }
+        for signal, cause in causes.items():
+            cause()
+            expected.add(signal)
+            wait_until(lambda: read_signals(app.ledger) == expected)  # the ledger's time is an estimate
+        assert expected == set(WorkSignal)

@@ -13,7 +13,7 @@ from redrive.errors import LedgerBusy, LedgerVersion
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.batches import Awaits, advance
 from redrive.ledger.maintenance.election import try_acquire_turn
-from redrive.ledger.maintenance.signals import Signal
+from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Row, Tx
 from redrive.worker.maintenance import MaintenanceTask, in_thread
@@ -34,7 +34,7 @@ _log = logging.getLogger("redrive.batches")
 def watching_batches(app: Application) -> MaintenanceTask:
     """Return the maintenance task that enqueues callbacks."""
     poll = in_thread(lambda stop: _poll(app.ledger, stop))
-    return MaintenanceTask("enqueuing batch callbacks", TURN_S, poll, signal=Signal.BATCHES)
+    return MaintenanceTask("enqueuing batch callbacks", TURN_S, poll, signal=WorkSignal.BATCHES)
 
 
 def _poll(ledger: Ledger, stop: threading.Event) -> None:

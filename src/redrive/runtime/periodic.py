@@ -12,7 +12,7 @@ from redrive.errors import ConfigError
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge
-from redrive.ledger.maintenance.signals import Signal
+from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.statements import sql
 from redrive.runtime.batch_watcher import watching_batches
 from redrive.scheduling.tenant_scheduler import TenantScheduler
@@ -70,7 +70,7 @@ def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTa
         MaintenanceTask("reconciling held deliveries", RECONCILE_INTERVAL_S, in_thread(app.destinations.reconcile)),
         watching_batches(app),
         MaintenanceTask(
-            "running replays", REPLAY_INTERVAL_S, in_thread(partial(_advance_replays, app)), signal=Signal.REPLAYS
+            "running replays", REPLAY_INTERVAL_S, in_thread(partial(_advance_replays, app)), signal=WorkSignal.REPLAYS
         ),
         MaintenanceTask("counting failures", FAILURES_INTERVAL_S, in_thread(partial(_count_failures, app))),
     ]
@@ -80,7 +80,7 @@ def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTa
                 "running tenants' schedules",
                 TENANT_SCHEDULES_INTERVAL_S,
                 in_thread(partial(_run_tenant_schedules, app)),
-                signal=Signal.TENANT_SCHEDULES,
+                signal=WorkSignal.TENANT_SCHEDULES,
             )
         )
     if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):

@@ -8,7 +8,7 @@ from contextvars import ContextVar
 from dataclasses import replace
 from typing import Final
 
-from redrive.ledger.maintenance.signals import Signal
+from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.worker.maintenance import MaintenanceTask
 from redrive.worker.pool_routes import DISCOVERY_INTERVAL_S, PoolRoutes
 from redrive.worker.settings import WorkerSettings
@@ -42,7 +42,9 @@ def discovery_task(
         if not is_dormant() and await routes.discover():
             wake()
 
-    return MaintenanceTask("looking for pools", DISCOVERY_INTERVAL_S, discover, per_worker=True, signal=Signal.POOLS)
+    return MaintenanceTask(
+        "looking for pools", DISCOVERY_INTERVAL_S, discover, per_worker=True, signal=WorkSignal.POOLS
+    )
 
 
 def finishing_pools(routes: PoolRoutes, more: Callable[[], Awaitable[bool]]) -> Callable[[], Awaitable[bool]]:

@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import turns
-from redrive.ledger.maintenance.signals import Signal
+from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.maintenance import MaintenanceTask
 
@@ -47,7 +47,7 @@ class TurnKeeper:
     def task(self) -> MaintenanceTask:
         """The maintenance task that runs this keeper."""
         return MaintenanceTask(
-            "advancing locks and sequences", IDLE_POLL_S, self._run, urgent=self._changed, signal=Signal.ORDERING
+            "advancing locks and sequences", IDLE_POLL_S, self._run, urgent=self._changed, signal=WorkSignal.ORDERING
         )
 
     def wake(self) -> None:

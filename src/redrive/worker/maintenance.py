@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, TypeVar
 
-from redrive.ledger.maintenance.signals import Signal
+from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.failures import FailureStreak
 
@@ -38,11 +38,11 @@ class MaintenanceTask:
     """An event that triggers an immediate run."""
     per_worker: bool = False
     """Whether every worker runs the task even when the mechanism is a broker. Otherwise only the relay does."""
-    signal: Signal | None = None
+    signal: WorkSignal | None = None
     """The signal that triggers a run instead of ``every_s``, if the tasks are passed through :func:`on_signals`."""
 
 
-def on_signals(tasks: Sequence[MaintenanceTask], read: Callable[[], Collection[Signal]]) -> list[MaintenanceTask]:
+def on_signals(tasks: Sequence[MaintenanceTask], read: Callable[[], Collection[WorkSignal]]) -> list[MaintenanceTask]:
     """Replace the intervals of the tasks that have a signal with one task that calls the blocking function ``read``."""
     events = {task.signal: task.urgent or asyncio.Event() for task in tasks if task.signal is not None}
 

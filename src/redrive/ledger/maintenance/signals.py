@@ -8,7 +8,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 
 
-class Signal(enum.Enum):
+class WorkSignal(enum.Enum):
     """A kind of work that a maintenance task waits for, in the order of the query's columns."""
 
     BATCHES = enum.auto()
@@ -18,7 +18,7 @@ class Signal(enum.Enum):
     TENANT_SCHEDULES = enum.auto()
 
 
-def read_signals(ledger: Ledger) -> set[Signal]:
+def read_signals(ledger: Ledger) -> set[WorkSignal]:
     """Return the kinds of work that a PostgreSQL ledger may have. Each task then checks for itself. Blocks."""
     (row,) = ledger.peek_sync(lambda tx: tx.rows(sql("maintenance_signals"), (ledger.estimate(),)))
-    return {signal for signal, is_set in zip(Signal, row, strict=True) if is_set}
+    return {signal for signal, is_set in zip(WorkSignal, row, strict=True) if is_set}

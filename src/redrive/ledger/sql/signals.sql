@@ -1,7 +1,7 @@
 -- The one query with which a worker learns which of its maintenance tasks have work.
 
 -- name: maintenance_signals (postgres)
--- A boolean for each ledger.maintenance.signals.Signal, in order. $1 now
+-- A boolean for each ledger.maintenance.signals.WorkSignal, in order. $1 now
 WITH RECURSIVE handlers (handler) AS (
   SELECT (SELECT handler FROM {schema}.tenant_schedule ORDER BY handler LIMIT 1)
   UNION ALL
