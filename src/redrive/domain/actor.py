@@ -204,8 +204,6 @@ def require_permission(
     if role < least:
         raise Forbidden(f"{role.person} cannot {doing}", param="actor", hint=f"this requires the {least.label} role")
     allowed_tenants = actor.tenants if isinstance(actor, Actor) else None
-    if allowed_tenants is not None and None in tenants:
-        raise Forbidden(f"{actor} cannot {doing}, because that requires access to all tenants", param="tenant")
     if allowed_tenants is not None and not allowed_tenants.issuperset(tenants):
         raise Forbidden(
             f"{actor} may only {doing} for these tenants: {', '.join(sorted(allowed_tenants))}", param="tenant"

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from redrive.access.messages import require_message_permission
-from redrive.domain.actor import Role, require_permission
+from redrive.domain.actor import is_unrestricted_actor
 from redrive.domain.identity import to_text
 from redrive.domain.message_copy import MAX_CORRECTED_BODY, ConfiguredQueue
 from redrive.domain.payload import canonical_json
-from redrive.errors import Conflict, PayloadInvalid, PayloadTooLarge
+from redrive.errors import Conflict, Forbidden, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import foreign_letters, message_copies, redrives
 from redrive.ledger.tables.message_copies import Original
@@ -74,7 +74,8 @@ def enqueue_corrected_message(
 
 def _check_celery_body(body: bytes, actor: str) -> None:
     """Require a complete Celery body, and access to all tenants, because the arguments decide whom a task acts for."""
-    require_permission(actor, Role.OPERATOR, "correct Celery tasks", None)
+    if not is_unrestricted_actor(actor):
+        raise Forbidden("correcting a Celery task requires access to all tenants", param="tenant")
     with contextlib.suppress(ValueError, RecursionError):
         match json.loads(body):
             case [list(), dict(), dict() | None]:

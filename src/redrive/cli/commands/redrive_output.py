@@ -335,7 +335,7 @@ def format_replay(view: RedriveView, now: int) -> str:
     if state is ReplayState.RELEASING:
         return f"{subject}, replaying at {view.pace}: {progress.released + progress.skipped:,} so far"
     if state is ReplayState.DONE:
-        return f"{subject}, done: {progress.delivered:,} delivered"
+        return f"{subject}, done: {progress.delivered:,} were delivered"
     return f"{subject}, {state}: {progress.remaining:,} not sent" + (
         "" if view.creates_deliveries and view.target_queue is None else " and still dead-lettered"
     )
