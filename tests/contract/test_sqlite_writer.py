@@ -52,17 +52,21 @@ def one_group(subject: SqliteSubject) -> Iterator[list[str]]:
     entered, leave = threading.Event(), threading.Event()
     traced: list[str] = []
 
-    def block(tx: RawTx, now: int) -> None:
+    def wait() -> None:
         entered.set()
         assert leave.wait(10)
+
+    def block(tx: RawTx, now: int) -> None:
         tx.conn.set_trace_callback(traced.append)
+        tx.after_commit.append(wait)
 
     blocked = subject.writer.submit(block, "block")
     assert entered.wait(10)
     yield traced
+    last = subject.writer.submit(lambda tx, now: tx.after_commit.append(lambda: tx.conn.set_trace_callback(None)), "x")
     leave.set()
     blocked.result(10)
-    subject.writer.submit(lambda tx, now: tx.conn.set_trace_callback(None), "x").result(10)
+    last.exception(10)  # waits for the group, which may fail
 
 
 def keys(subject: SqliteSubject) -> list[str]:
@@ -124,6 +128,21 @@ def test_a_result_is_handed_back_only_after_its_commit(subject: SqliteSubject) -
     second.result(10)
     assert done_early == [False]
     assert first.result(10) == 1
+
+
+def test_operations_queued_during_a_transaction_share_its_commit(subject: SqliteSubject) -> None:
+    traced: list[str] = []
+    late: list[Future[int]] = []
+
+    def first(tx: RawTx, now: int) -> int:
+        tx.conn.set_trace_callback(traced.append)
+        late.extend(subject.writer.submit(operation, "enqueue") for operation in (failing("b"), accepting("c")))
+        return accepting("a")(tx, now)
+
+    subject.writer.submit(first, "enqueue").result(10)
+    late[1].result(10)
+    assert isinstance(late[0].exception(10), Fault)
+    assert (traced.count("COMMIT"), keys(subject)) == (1, ["a", "c"])
 
 
 def test_failed_group_commit_fails_every_operation_in_it(subject: SqliteSubject) -> None:

@@ -1,6 +1,6 @@
 """The per-process SQLite writer thread, with group commit.
 
-Operations queued during a commit share the next transaction, so many small writes cost one fsync. Each runs in its own
+Operations that are queued together share a transaction, so many small writes cost one fsync. Each runs in its own
 savepoint, so a failure rolls back only that operation. Results are returned after the commit.
 """
 
@@ -159,28 +159,24 @@ class SqliteWriter:
             self.close_idle()
 
     def _run_loop(self) -> None:
-        while True:
-            job = self._queue.get()
-            should_stop = job is None
-            jobs = [] if job is None else [job]
-            while not should_stop and len(jobs) < _MAX_GROUP_SIZE:
-                try:
-                    job = self._queue.get_nowait()
-                except queue.Empty:
-                    break
-                if job is None:
-                    should_stop = True
-                else:
-                    jobs.append(job)
-            if jobs:
-                try:
-                    self._commit_group(jobs)
-                except Exception:
-                    # The commit succeeded, so callers must still receive their results.
-                    _log.exception("a post-commit action failed; the transaction was committed")
-                self._deliver_results(jobs)
-            if should_stop:
-                return
+        while (job := self._queue.get()) is not None:
+            jobs = [job]
+            self._add_queued(jobs)
+            try:
+                self._commit_group(jobs)
+            except Exception:
+                # The commit succeeded, so callers must still receive their results.
+                _log.exception("a post-commit action failed; the transaction was committed")
+            self._deliver_results(jobs)
+
+    def _add_queued(self, jobs: list[_QueuedWrite[Any]]) -> None:
+        """Move queued operations into a group, up to its size limit. A request to stop stays in the queue."""
+        with contextlib.suppress(queue.Empty):
+            while len(jobs) < _MAX_GROUP_SIZE:
+                if (job := self._queue.get_nowait()) is None:
+                    self._queue.put(None)
+                    return
+                jobs.append(job)
 
     def _deliver_results(self, jobs: list[_QueuedWrite[Any]]) -> None:
         by_loop: dict[asyncio.AbstractEventLoop | None, list[_QueuedWrite[Any]]] = {}
@@ -264,25 +260,37 @@ class SqliteWriter:
     def _run_all(
         self, conn: sqlite3.Connection, jobs: list[_QueuedWrite[Any]]
     ) -> tuple[RawTx, list[_QueuedWrite[Any]]]:
-        """Run the queued writes, and return the transaction and the writes that need a commit.
+        """Run the writes and add those queued meanwhile. Return the transaction and the writes that need a commit."""
+        tx = RawTx(conn)
+        changed_jobs = self._run_each(conn, tx, jobs, is_alone=len(jobs) == 1)
+        # A worker queues its next claim while its outcomes are being written, and both should share one fsync.
+        first_count = len(jobs)
+        self._add_queued(jobs)
+        if late_jobs := jobs[first_count:]:
+            changed_jobs += self._run_each(conn, tx, late_jobs, is_alone=False)
+        for job in changed_jobs:
+            if job.error is None:
+                hit(job.point + ".before_commit")  # tests can crash the process here
+        return tx, changed_jobs
+
+    def _run_each(
+        self, conn: sqlite3.Connection, tx: RawTx, jobs: list[_QueuedWrite[Any]], *, is_alone: bool
+    ) -> list[_QueuedWrite[Any]]:
+        """Run writes at the current time, and return those that need a commit.
 
         A polling operation, such as a claim, needs none if it changed no row. ``job.point`` is the operation's name.
         """
-        tx = RawTx(conn)
         now = self._advance_clock(conn)
         changed_jobs = []
         for job in jobs:
             changes_before = conn.total_changes
-            if len(jobs) == 1:
+            if is_alone:  # its failure rolls back the whole transaction
                 job.result = job.operation(tx, now)
             else:
                 self._in_savepoint(conn, tx, job, now)
             if conn.total_changes > changes_before or job.point not in _POLLING:
                 changed_jobs.append(job)
-        for job in changed_jobs:
-            if job.error is None:
-                hit(job.point + ".before_commit")  # tests can crash the process here
-        return tx, changed_jobs
+        return changed_jobs
 
     def _notify_listeners(self, point: str) -> None:
         for listener in self.on_commit:
