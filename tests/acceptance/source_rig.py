@@ -8,8 +8,8 @@ import io
 import json
 import logging
 import secrets
-import threading
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -113,16 +113,15 @@ class Source:
 
 @contextlib.contextmanager
 def running_worker(app: Redrive) -> Iterator[None]:
-    """Run a worker in a thread for the duration of the block."""
+    """Run a worker in a thread for the duration of the block, and then raise any exception that ended it."""
     stop = asyncio.Event()
-    with contextlib.closing(asyncio.new_event_loop()) as loop:
-        thread = threading.Thread(target=loop.run_until_complete, args=(app.work(stop=stop),))
-        thread.start()
+    with contextlib.closing(asyncio.new_event_loop()) as loop, ThreadPoolExecutor(1) as thread:
+        worker = thread.submit(loop.run_until_complete, app.work(stop=stop))
         try:
             yield
         finally:
             loop.call_soon_threadsafe(stop.set)
-            thread.join()
+            worker.result()
 
 
 @contextlib.contextmanager

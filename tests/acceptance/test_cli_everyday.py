@@ -262,6 +262,27 @@ def test_handler_error_is_logged_after_dict_config_disables_loggers(caplog: pyte
     assert "KeyError: 'street'" in caplog.text
 
 
+def test_worker_starts_while_the_application_creates_loggers(monkeypatch: pytest.MonkeyPatch) -> None:
+    loggers = logging.root.manager.loggerDict.copy()
+
+    class InterruptedLogger(logging.Logger):
+        """Adds a logger whenever it is enabled, as another thread may at that moment."""
+
+        def __setattr__(self, name: str, value: object) -> None:
+            super().__setattr__(name, value)
+            loggers[f"shop{len(loggers)}"] = logging.Logger("shop")
+
+    loggers["redrive.interrupted"] = InterruptedLogger("redrive.interrupted")
+    monkeypatch.setattr(logging.root.manager, "loggerDict", loggers)
+    with Redrive() as app:
+        payloads = []
+        app.handler("bill")(lambda ctx, payload: payloads.append(payload))
+        app.init()
+        app.enqueue("bill", 7, key=1)
+        app.run(burst=True)
+    assert payloads == [7]
+
+
 @pytest.mark.full
 def test_help_shows_no_type_for_boolean_flags() -> None:
     for arguments in (["pause", "--help"], ["limit", "--help"], ["--help"]):

@@ -177,7 +177,7 @@ def enable_logs() -> None:
     By default, ``logging.config.dictConfig`` disables existing loggers, which would hide handler errors from an
     application that configures logging after importing redrive.
     """
-    for name, log in logging.root.manager.loggerDict.items():
+    for name, log in logging.root.manager.loggerDict.copy().items():  # other threads may be creating loggers
         if name.partition(".")[0] == "redrive" and isinstance(log, logging.Logger):
             log.disabled = False
 
