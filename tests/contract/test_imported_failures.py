@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from celery import Celery
 from tests.contract.reads_support import LEDGERS, OK, START, LedgerHarness, ledger_location, opened
 
 from redrive import Redrive
@@ -21,6 +22,7 @@ from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
 from redrive.bridge.message import QueueMessage, decode
 from redrive.bridge.settings import QueueSettings
+from redrive.contrib.celery import FailedTask, capture
 from redrive.contrib.celery.letters import store_results, to_dead_letter
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute, TaskSuccess
 from redrive.domain.actor import Actor, Role
@@ -28,7 +30,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
 from redrive.domain.message_copy import COPY_VERSION
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
-from redrive.errors import Forbidden, PayloadInvalid
+from redrive.errors import ConfigError, Forbidden, PayloadInvalid
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.maintenance.purge import purge
@@ -63,6 +65,10 @@ def task_failure(number: int, **headers: str) -> TaskFailure:
     return TaskFailure("shop.charge", f"task-{number}", all_headers, {}, "application/json", body, None, *described)
 
 
+def tenant_of(task: FailedTask) -> str:
+    return f"t{task.args[0]}"
+
+
 class FailureRig:
     """A ledger on which the test plays the importer, Celery's worker and redrive's worker."""
 
@@ -79,13 +85,15 @@ class FailureRig:
     def report(self, *reports: TaskFailure | TaskSuccess) -> None:
         """Report twice, as a worker does after losing a commit's response."""
         results = [
-            to_dead_letter(report, CELERY, lambda task: f"t{task.args[0]}")
-            if isinstance(report, TaskFailure)
-            else report
+            to_dead_letter(report, CELERY, tenant_of) if isinstance(report, TaskFailure) else report
             for report in reports
         ]
         for _ in range(2):
             self.ledger.transact_sync(partial(store_results, ledger=self.ledger, queue=CELERY, results=results))
+
+    def capture(self) -> None:
+        """Give the application its Celery queue, as loading the module that calls ``capture`` does."""
+        capture(Celery(broker="memory://", set_as_current=False), self.app, name="orders", tenant=tenant_of)
 
     def start(self, canary: int) -> str:
         pacing = Pacing(Rate.parse("1000/s"), canary)
@@ -286,6 +294,28 @@ def test_correcting_a_celery_task_requires_its_whole_body_and_access_to_all_tena
     assert rig.keys() == ["task-1"]
 
 
+def test_correction_of_a_celery_task_cannot_name_another_tenant(rig: FailureRig) -> None:
+    rig.report(task_failure(1))
+    (letter,) = rig.app.operations.dead_letters().items
+    correct = partial(rig.app.dead_letters.correct, letter.delivery, reason="typo", doubts_settled=True)
+    with pytest.raises(ConfigError):  # only the application can tell which tenant a body names
+        correct([[1, "EUR"], {}, {}])
+    rig.capture()
+    with pytest.raises(PayloadInvalid):
+        correct([[2, "EUR"], {}, {}])
+    assert rig.keys() == ["task-1"]
+    assert rig.app.operations.show(correct([[1, "EUR"], {}, {}])).tenant == "t1"
+
+
+def test_correction_can_add_the_missing_tenant_of_a_celery_task(rig: FailureRig) -> None:
+    rig.report(replace(task_failure(1), body=b"[[], {}, {}]"))
+    rig.capture()
+    (letter,) = rig.app.operations.dead_letters().items
+    assert letter.tenant == "default"
+    rig.app.dead_letters.correct(letter.delivery, [[1], {}, {}], reason="no tenant", doubts_settled=True)
+    assert rig.keys() == []
+
+
 def test_celery_task_is_left_out_after_three_replays(rig: FailureRig) -> None:
     rig.report(task_failure(1))
     for _ in range(3):
@@ -309,10 +339,11 @@ def test_captured_celery_tasks_can_be_corrected_and_resent(rig: FailureRig) -> N
     app = rig.app
     rig.report(*map(task_failure, range(3)))
     *resent, corrected = (letter.delivery for letter in app.operations.dead_letters().items)
-    app.dead_letters.correct(corrected, [[7], {}, {}], reason="typo", doubts_settled=True)
+    rig.capture()
+    app.dead_letters.correct(corrected, [[0, 7], {}, {}], reason="typo", doubts_settled=True)
     replay = app.plans.create(Resend(deliveries=tuple(resent)), reason="lost", start=True).id
     copies = {lease.tenant: lease for lease in rig.publish(replay)}
-    assert decode(copies["t0"].payload).body == b"[[7],{},{}]"
+    assert decode(copies["t0"].payload).body == b"[[0,7],{},{}]"
     rig.report(
         TaskSuccess("shop.charge", "task-1", copies["t1"].delivery_id),
         task_failure(2, **{"redrive-id": to_text("dlv", copies["t2"].delivery_id)}),

@@ -49,6 +49,11 @@ def app(tmp_path: Path) -> Iterator[Redrive]:
         yield application
 
 
+def lost_ids(caplog: pytest.LogCaptureFixture) -> list[str]:
+    errors = [record for record in caplog.records if (record.name, record.levelno) == ("redrive.celery", logging.ERROR)]
+    return [record.args[2] for record in errors]
+
+
 def pickled(value: Any, **workflow: Any) -> TaskFailure:
     return replace(FAILURE, content_type="application/x-python-serialize", body=None, payload=((value,), {}, workflow))
 
@@ -103,33 +108,55 @@ def test_unavailable_ledger_fills_a_bounded_buffer_and_every_loss_is_logged(
     monkeypatch.setattr(writer, "MAX_BUFFERED", 2)
     monkeypatch.setattr(writer, "FLUSH_TIMEOUT_S", 0.05)
     reports = writer.ReportWriter(app, app.queues["celery"], None, NO_BACKUP)
-
-    def lost_ids() -> list[str]:
-        errors = [
-            record for record in caplog.records if (record.name, record.levelno) == ("redrive.celery", logging.ERROR)
-        ]
-        return [record.args[2] for record in errors]
-
     for number in range(3):
         reports.add(replace(FAILURE, id=f"task-{number}", report_id=str(number)))
-    assert lost_ids() == ["task-2"]
+    assert lost_ids(caplog) == ["task-2"]
     reports.flush()
-    assert lost_ids() == ["task-2", "task-0", "task-1"]
+    assert lost_ids(caplog) == ["task-2", "task-0", "task-1"]
     app.init()
     assert until(lambda: len(app.operations.dead_letters().items) == 2)
 
 
-@pytest.mark.promise("celery-shutdown-keeps-failures")
-def test_failures_that_a_stopping_worker_cannot_store_are_stored_once_by_the_next(
-    app: Redrive, redis_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    backup = BrokerBackup(Celery(broker=redis_url, set_as_current=False), secrets.token_hex(4))
-    monkeypatch.setattr(writer, "FLUSH_TIMEOUT_S", 1.0)
-    with Redrive(f"sqlite:///{tmp_path}/unavailable.db") as unavailable:
+def stop_without_ledger(app: Redrive, backup: BrokerBackup, folder: Path, *failures: TaskFailure) -> None:
+    """Report failures from a worker whose ledger is unavailable, and stop that worker."""
+    with Redrive(f"sqlite:///{folder}/unavailable.db") as unavailable, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(writer, "FLUSH_TIMEOUT_S", 0.1)
+        patch.setattr(writer, "call_within", lambda timeout_s, back_up: back_up())  # however busy the machine is
         stopping = writer.ReportWriter(unavailable, app.queues["celery"], lambda task: "acme", backup)
-        stopping.add(FAILURE)
+        for failure in failures:
+            stopping.add(failure)
         stopping.flush()
         unavailable.init()  # ends the writer's retries
+
+
+def sqs_backup(sqs_url: str) -> BrokerBackup:
+    options = {"region": "us-east-1", "is_secure": False}
+    celery_app = Celery(broker=sqs_url.replace("http", "sqs"), broker_transport_options=options, set_as_current=False)
+    return BrokerBackup(celery_app, secrets.token_hex(4))
+
+
+def test_failure_above_the_size_limit_of_sqs_does_not_lose_the_others(
+    app: Redrive, sqs_url: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    backup, large_body = sqs_backup(sqs_url), b'[["%b"], {}, {}]' % (b"x" * 2**21)
+    stop_without_ledger(app, backup, tmp_path, replace(FAILURE, id="large", report_id="0", body=large_body), FAILURE)
+    restored = []
+    backup.restore(restored.append)
+    assert [letter.key for letter in restored] == [FAILURE.id]
+    assert lost_ids(caplog) == ["large"]
+
+
+@pytest.mark.promise("celery-shutdown-keeps-failures")
+@pytest.mark.parametrize("broker", ["redis_url", "rabbitmq_url", "sqs_url"])
+def test_failures_that_a_stopping_worker_cannot_store_are_stored_once_by_the_next(
+    app: Redrive, broker: str, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
+    url = request.getfixturevalue(broker)
+    if broker == "sqs_url":
+        backup = sqs_backup(url)
+    else:
+        backup = BrokerBackup(Celery(broker=url, set_as_current=False), secrets.token_hex(4))
+    stop_without_ledger(app, backup, tmp_path, FAILURE)
     app.init()
     starting = writer.ReportWriter(app, app.queues["celery"], None, backup)
     starting.register_queue()

@@ -8,13 +8,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from redrive.access.messages import require_message_permission
-from redrive.domain.actor import is_unrestricted_actor
+from redrive.domain.actor import DEFAULT_TENANT, is_unrestricted_actor
 from redrive.domain.identity import to_text
+from redrive.domain.message import QueueMessage
 from redrive.domain.message_copy import MAX_CORRECTED_BODY, ConfiguredQueue
 from redrive.domain.payload import canonical_json
-from redrive.errors import Conflict, Forbidden, PayloadInvalid, PayloadTooLarge
+from redrive.errors import ConfigError, Conflict, Forbidden, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import foreign_letters, message_copies, redrives
+from redrive.ledger.tables.foreign_letters import ImportedQueue
 from redrive.ledger.tables.message_copies import Original
 from redrive.ledger.tx import Tx
 from redrive.recovery.copy_release import enqueue_copy
@@ -68,8 +70,28 @@ def enqueue_corrected_message(
         queues[target.name].check_body(body)
     copy = message_copies.prepare(tx, now, original, target, body)
     require_message_permission(actor, queues.get(target.name), copy.message)
+    if original.tenant != DEFAULT_TENANT:
+        _check_same_tenant(original, target, queues.get(target.name), copy.message)
     enqueue_copy(tx, now, ledger, copy)
     return to_text("dlv", copy.delivery.delivery_id)
+
+
+def _check_same_tenant(
+    original: Original, target: ImportedQueue, queue: ConfiguredQueue | None, message: QueueMessage
+) -> None:
+    """Refuse a body that names another tenant, because the original's tenant can read the correction."""
+    if queue is None and target.source == foreign_letters.CAPTURED:
+        raise ConfigError(
+            f"correcting {original.id} requires the application that decides the tenant of a Celery task",
+            param="app",
+            hint="pass --app with the module that calls capture",
+        )
+    if queue and queue.find_tenants and queue.find_tenants(message) - {original.tenant, DEFAULT_TENANT}:
+        raise PayloadInvalid(
+            f"the corrected body names another tenant, but {original.id} belongs to {original.tenant}",
+            param="payload",
+            hint="keep the tenant, or discard the dead letter and send a new message from your application",
+        )
 
 
 def _check_celery_body(body: bytes, actor: str) -> None:

@@ -48,10 +48,10 @@ def location_of(text: str, function: str) -> str:
 class Shop:
     """The application in the current directory, with a producer and a view of its ledger."""
 
-    def __init__(self, broker: str) -> None:
+    def __init__(self, broker: str, **settings: Any) -> None:
         shutil.copy(SHOP, "shop.py")
         self.queue = f"q{secrets.token_hex(4)}"
-        self.settings = {"broker_url": broker, "task_default_queue": self.queue}
+        self.settings = {"broker_url": broker, "task_default_queue": self.queue, **settings}
         self.producer = Celery("shop", set_as_current=False, **self.settings)
         self.app = Redrive()
         self.configure()
@@ -261,6 +261,18 @@ def test_replay_on_rabbitmq_returns_only_to_the_queue_in_which_the_task_failed(s
             assert rabbit.replay().delivered == 1
         with rabbit.producer.connection_for_read() as connection:
             assert queues[1](connection.default_channel).queue_declare(passive=True).message_count == 1
+
+
+@pytest.mark.full
+def test_task_on_sqs_is_captured_and_replayed(shop: Shop, sqs_url: str) -> None:
+    options = {"region": "us-east-1", "is_secure": False, "wait_time_seconds": 1}
+    with closing(Shop(sqs_url.replace("http", "sqs"), broker_transport_options=options)) as sqs:
+        with sqs.celery_worker(), sqs.redrive_worker():
+            task_id = sqs.send("charge", 2)
+            assert [letter.key for letter in sqs.dead_letters(1)] == [task_id]
+            Path("fixed").touch()
+            assert sqs.replay().delivered == 1
+        assert sqs.completed() == [[task_id, 2, "euro"]]
 
 
 @pytest.mark.full

@@ -109,7 +109,7 @@ def describe_queues(queues: Mapping[str, QueueSettings]) -> dict[str, Configured
             queue.idempotent,
             max_bytes(queue) if queue.kind in KINDS else MAX_CORRECTED_BODY,
             partial(check_body, queue),
-            partial(find_tenants, consumers) if (consumers := _find_consumers(queue, queues)) else None,
+            partial(find_tenants, consumers) if (consumers := _find_consumers(queue, queues)) else queue.find_tenants,
         )
         for name, queue in queues.items()
     }

@@ -20,13 +20,16 @@ from redrive.errors import ConfigError
 
 _log = logging.getLogger("redrive.celery")
 TaskResult = BrokerDeadLetter | TaskSuccess
-_DRIVERS: Final = ("amqp", "redis")
-"""The brokers on which a worker can check whether a queue exists without creating it."""
+_TRANSPORT_OPTIONS: Final[dict[str, dict[str, int]]] = {
+    "amqp": {"confirm_publish": True},
+    "sqs": {"wait_time_seconds": 1},
+}
+"""Options by kind of broker, so that publishing is confirmed and reading an empty queue ends soon."""
 _CONNECT_TIMEOUT_S: Final = 3.0
 
 
 class BrokerBackup:
-    """The queue ``redrive.NAME.unsaved`` on Celery's broker. It is created when a worker first needs it."""
+    """The queue ``redrive.NAME.unsaved`` on Celery's broker."""
 
     def __init__(self, celery_app: Any, name: str) -> None:
         self._celery_app = celery_app
@@ -36,8 +39,8 @@ class BrokerBackup:
     def open(self) -> Iterator[Callable[[TaskResult], None]]:
         """Connect, and yield a function that adds one result. Raises an exception if the broker cannot keep results."""
         with self._connection() as connection:
-            if connection.transport.driver_type not in _DRIVERS:
-                raise ConfigError("only Redis and RabbitMQ can keep task results")
+            if connection.transport.driver_type == "memory":
+                raise ConfigError("a broker in the worker's memory cannot keep task results")
             connection.ensure_connection(max_retries=0)
             Queue(self.queue_name).declare(channel=connection.default_channel)
             producer = Producer(connection, routing_key=self.queue_name)
@@ -46,12 +49,10 @@ class BrokerBackup:
     def restore(self, store: Callable[[TaskResult], None]) -> None:
         """Pass each kept result to ``store``, and remove it from the broker only when that call has ended."""
         with self._connection() as connection:
-            if connection.transport.driver_type not in _DRIVERS:
-                return
             connection.ensure_connection(max_retries=0)
             queue = Queue(self.queue_name, channel=connection.default_channel)
             try:
-                queue.queue_declare(passive=True)
+                queue.queue_declare(passive=True)  # creates the queue, except on Redis and RabbitMQ
             except connection.channel_errors:  # there is no such queue
                 return
             while (message := queue.get(no_ack=False)) is not None:
@@ -62,8 +63,9 @@ class BrokerBackup:
                 message.ack()
 
     def _connection(self) -> Any:
-        options = {"confirm_publish": True}
-        return self._celery_app.connection_for_write(connect_timeout=_CONNECT_TIMEOUT_S, transport_options=options)
+        connection = self._celery_app.connection_for_write(connect_timeout=_CONNECT_TIMEOUT_S)
+        options = _TRANSPORT_OPTIONS.get(connection.get_transport_cls().driver_type, {})
+        return connection.clone(transport_options={**connection.transport_options, **options})
 
 
 def _encode(result: TaskResult) -> bytes:

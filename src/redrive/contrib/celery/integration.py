@@ -14,7 +14,7 @@ from redrive.bridge.letters.formats import MAX_BODY
 from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery.adapter import CeleryAdapter
 from redrive.contrib.celery.backup import BrokerBackup
-from redrive.contrib.celery.letters import TenantFunction
+from redrive.contrib.celery.letters import TenantFunction, find_tenants
 from redrive.contrib.celery.tracking import RequestObserver
 from redrive.contrib.celery.writer import ReportWriter
 from redrive.domain.values import check_slug, duration_us
@@ -65,6 +65,7 @@ def capture(
         watch=watch_us / 1e6,
         store_error_message=store_error_message,
         adapter=partial(CeleryAdapter, celery_app),
+        find_tenants=partial(find_tenants, tenant),
     )
     app.add_queues({name: queue})
     _connect_signals(celery_app, ReportWriter(app, queue, tenant, BrokerBackup(celery_app, name)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import logging
 import os
@@ -18,9 +19,9 @@ from redrive.bridge.letters.silent_tasks import close_reopened_tasks
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import insert_dead_letters
 from redrive.bridge.settings import QueueSettings
-from redrive.contrib.celery.messages import decode_payload, to_stored
+from redrive.contrib.celery.messages import decode_payload, from_stored, to_stored
 from redrive.contrib.celery.reports import FailedTask, TaskFailure, TaskSuccess
-from redrive.domain.message import ID_HEADER, encode
+from redrive.domain.message import ID_HEADER, QueueMessage, encode
 from redrive.domain.ordering import key_name
 from redrive.domain.outcome import Category
 from redrive.domain.stack import ExceptionTrace, Stack, StackFrame
@@ -81,6 +82,18 @@ def store_results(
         ):
             record_transition(tx, now, seq, TASK_SUCCEEDED, generation, fence)
             close_reopened_tasks(tx, now, queue, [success.delivery_id], "success")
+
+
+def find_tenants(tenant: TenantFunction | None, message: QueueMessage) -> set[str]:
+    """Return the tenant that a stored task would get if it failed."""
+    name = None
+    if tenant is not None:
+        with contextlib.suppress(Exception):  # the application's function can raise anything
+            task = from_stored(message, "")
+            args, kwargs, _ = task.payload
+            failed_task = FailedTask(task.headers["task"], task.headers["id"], args, kwargs, task.headers)
+            name = key_name(tenant(failed_task), "tenant")
+    return {name or _DEFAULT_TENANT}
 
 
 def _find_tenant(failure: TaskFailure, tenant: TenantFunction) -> str:

@@ -60,6 +60,7 @@ class ReportWriter:
         self._thread: threading.Thread | None = None
         self._needs_registration = False
         self._is_flushing = False
+        self._is_backup_readable = True
         self._has_timed_out = False
         """Whether a flush has timed out, and the ledger has not responded since."""
 
@@ -102,17 +103,25 @@ class ReportWriter:
     def _back_up(self, reports: deque[TaskReport]) -> None:
         """Move reports to the broker, removing each one that it has accepted."""
         with contextlib.suppress(Exception), self._backup.open() as keep:  # each transport has its own exceptions
-            while reports:
-                if (result := self._convert(reports[0])) is not None:
-                    keep(result)
-                reports.popleft()
+            for _ in range(len(reports)):
+                try:
+                    if (result := self._convert(reports[0])) is not None:
+                        keep(result)
+                except Exception:  # a result above the broker's size limit must not block the others
+                    reports.rotate(-1)
+                else:
+                    reports.popleft()
 
     def _restore_backup(self) -> None:
         """Store the results that stopped workers have left in the broker."""
         try:
             self._backup.restore(lambda result: self._write([result]))
         except Exception as error:
-            _log.warning("reading the broker's queue %s raised %s", self._backup.queue_name, type(error).__name__)
+            if self._is_backup_readable:
+                _log.warning("reading the broker's queue %s raised %s", self._backup.queue_name, type(error).__name__)
+            self._is_backup_readable = False
+        else:
+            self._is_backup_readable = True
 
     def _wake_thread(self) -> None:
         self._condition.notify_all()
