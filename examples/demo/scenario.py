@@ -37,7 +37,8 @@ ANSWERS: dict[str, Any] = {
     "/flaky": {
         "share": {
             "0.30": [{"status": 503, "delay_s": 0.02}, {"status": 200, "delay_s": SLOW_S}],
-            "0.25": [{"status": 429, "headers": {"Retry-After": "1"}}, {"status": 200, "delay_s": SLOW_S}],
+            # Each 429 blocks the whole destination for a second, so this share bounds the length of the demo.
+            "0.06": [{"status": 429, "headers": {"Retry-After": "1"}}, {"status": 200, "delay_s": SLOW_S}],
             # The receiver processes the request but never responds, so the outcome is unknown to the sender.
             "0.20": [{"hang_s": 3, "effect": True}, {"status": 200}],
             "0.05": [{"status": 503}],

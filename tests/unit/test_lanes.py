@@ -33,3 +33,14 @@ def test_successive_claims_take_turns_requesting_only_new_jobs_only_retries_or_o
     lanes = Lanes(0.25)
     claims = [lanes.wants(20) for _ in range(8)]
     assert claims == [*[LaneDemand(20)] * 3, LaneDemand(0, 20, 0), LaneDemand(0, 0, 20), *[LaneDemand(20)] * 3]
+
+
+@pytest.mark.promise("retry-share")
+@pytest.mark.parametrize("empty_claims", [1, 3, 7])
+def test_retries_keep_their_share_when_empty_claims_recur_in_a_fixed_pattern(empty_claims: int) -> None:
+    lanes, served = Lanes(0.25), []
+    for _ in range(16):
+        served.append(lanes.wants(20))
+        for _ in range(empty_claims):
+            lanes.refund(lanes.wants(20))
+    assert [sum(lane) for lane in zip(*served, strict=True)] == [240, 40, 40]

@@ -534,7 +534,7 @@ class Worker:
         on_granted = partial(self._slots.grant, lease_clock() + self._settings.lease_s)
         worker = self._outcome_writer.worker = self.number
         try:
-            return await self._mechanism.receive(
+            claim = await self._mechanism.receive(
                 worker,
                 plan.routes,
                 lane_demand,
@@ -549,6 +549,9 @@ class Worker:
         except Exception:
             self._slots.discard_unstarted()
             raise
+        if not (is_isolated or claim.leases or claim.more):
+            self._lanes.refund(lane_demand)
+        return claim
 
     async def reap(self) -> None:
         """Process expired leases and deliveries. This is a maintenance task."""

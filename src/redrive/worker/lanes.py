@@ -35,3 +35,12 @@ class Lanes:
             return LaneDemand(0, count, 0)
         self._replay_credit -= count
         return LaneDemand(0, 0, count)
+
+    def refund(self, demand: LaneDemand) -> None:
+        """Undo the accounting for a claim that found nothing, so that its lane keeps the turn.
+
+        A throttled destination makes empty claims recur in a fixed pattern, which could take every turn of one lane.
+        """
+        earned = sum(demand) * self._share / 2
+        self._retry_credit += demand.retry - earned
+        self._replay_credit += demand.redrive - earned
