@@ -363,6 +363,23 @@ def test_destination_backoff_after_a_retry_after_is_capped_by_the_retry_policy(t
         assert 0.3 <= calls[1] - calls[0] < 15
 
 
+@pytest.mark.promise("retry-share")
+def test_retries_get_their_share_of_a_destination_that_is_blocked_after_every_attempt(tmp_path: Path) -> None:
+    attempts: list[int] = []
+    with make_breaker_app(tmp_path, worker={"slots": 1}) as app:
+
+        @app.handler("job", policy=Policy(max_attempts=100, base="1ms", cap="2ms"))
+        async def job(context: Context, payload: int) -> None:
+            attempts.append(context.attempt)
+            if len(attempts) < 24:
+                raise Retry("30ms", block=True)
+
+        enqueue_to_destination(app, 30)
+        drain(app)
+        retries_in_any_eight = {sum(attempt > 1 for attempt in attempts[start : start + 8]) for start in range(16)}
+        assert retries_in_any_eight == {2}
+
+
 # --- figures
 
 
