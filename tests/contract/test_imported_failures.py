@@ -301,8 +301,9 @@ def test_correction_of_a_celery_task_cannot_name_another_tenant(rig: FailureRig)
     with pytest.raises(ConfigError):  # only the application can tell which tenant a body names
         correct([[1, "EUR"], {}, {}])
     rig.capture()
-    with pytest.raises(PayloadInvalid):
-        correct([[2, "EUR"], {}, {}])
+    for body in ([[2, "EUR"], {}, {}], [[], {"account": 2}, {}]):
+        with pytest.raises(PayloadInvalid):
+            correct(body)
     assert rig.keys() == ["task-1"]
     assert rig.app.operations.show(correct([[1, "EUR"], {}, {}])).tenant == "t1"
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import enum
 import logging
 import secrets
 import socket
+import threading
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, date, datetime
@@ -117,16 +119,34 @@ def test_unavailable_ledger_fills_a_bounded_buffer_and_every_loss_is_logged(
     assert until(lambda: len(app.operations.dead_letters().items) == 2)
 
 
-def stop_without_ledger(app: Redrive, backup: BrokerBackup, folder: Path, *failures: TaskFailure) -> None:
+def stop_without_ledger(
+    app: Redrive, backup: BrokerBackup, folder: Path, *failures: TaskFailure, broker_timeout_s: float = 60
+) -> None:
     """Report failures from a worker whose ledger is unavailable, and stop that worker."""
     with Redrive(f"sqlite:///{folder}/unavailable.db") as unavailable, pytest.MonkeyPatch.context() as patch:
         patch.setattr(writer, "FLUSH_TIMEOUT_S", 0.1)
-        patch.setattr(writer, "call_within", lambda timeout_s, back_up: back_up())  # however busy the machine is
+        patch.setattr(writer, "BROKER_TIMEOUT_S", broker_timeout_s)
         stopping = writer.ReportWriter(unavailable, app.queues["celery"], lambda task: "acme", backup)
         for failure in failures:
             stopping.add(failure)
         stopping.flush()
         unavailable.init()  # ends the writer's retries
+
+
+@pytest.mark.promise("celery-shutdown-keeps-failures")
+def test_stopping_worker_waits_for_a_slow_broker_until_it_stops_responding(
+    app: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    has_stopped = threading.Event()
+
+    def publish_slowly(letter):
+        has_stopped.wait(60 if letter.key == "task-29" else 0.05)
+
+    monkeypatch.setattr(NO_BACKUP, "open", lambda: contextlib.nullcontext(publish_slowly))
+    failures = [replace(FAILURE, id=f"task-{number}", report_id=str(number)) for number in range(30)]
+    stop_without_ledger(app, NO_BACKUP, tmp_path, *failures, broker_timeout_s=1)
+    has_stopped.set()
+    assert lost_ids(caplog) == ["task-29"]
 
 
 def sqs_backup(sqs_url: str) -> BrokerBackup:

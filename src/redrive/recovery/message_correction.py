@@ -80,15 +80,18 @@ def _check_same_tenant(
     original: Original, target: ImportedQueue, queue: ConfiguredQueue | None, message: QueueMessage
 ) -> None:
     """Refuse a body that names another tenant, because the original's tenant can read the correction."""
-    if queue is None and target.source == foreign_letters.CAPTURED:
+    is_celery_task = target.source == foreign_letters.CAPTURED
+    if queue is None and is_celery_task:
         raise ConfigError(
             f"correcting {original.id} requires the application that decides the tenant of a Celery task",
             param="app",
             hint="pass --app with the module that calls capture",
         )
-    if queue and queue.find_tenants and queue.find_tenants(message) - {original.tenant, DEFAULT_TENANT}:
+    # A task whose tenant is no longer recognized can still act for another one, such as through a positional argument.
+    allowed_tenants = {original.tenant} if is_celery_task else {original.tenant, DEFAULT_TENANT}
+    if queue and queue.find_tenants and queue.find_tenants(message) - allowed_tenants:
         raise PayloadInvalid(
-            f"the corrected body names another tenant, but {original.id} belongs to {original.tenant}",
+            f"the corrected body does not name {original.tenant}, the tenant of {original.id}",
             param="payload",
             hint="keep the tenant, or discard the dead letter and send a new message from your application",
         )

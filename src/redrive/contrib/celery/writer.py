@@ -22,7 +22,7 @@ from redrive.errors import LedgerError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger
 from redrive.process import fork
-from redrive.process.threads import call_within, start_thread
+from redrive.process.threads import start_thread
 from redrive.worker.failures import FailureStreak
 
 if TYPE_CHECKING:
@@ -32,6 +32,8 @@ _log = logging.getLogger("redrive.celery")
 MAX_BUFFERED: Final = 10_000
 MAX_BUFFERED_BYTES: Final = 64 * 2**20
 FLUSH_TIMEOUT_S: Final = 5.0
+BROKER_TIMEOUT_S: Final = 5.0
+"""Time without progress after which a stopping worker gives up on the broker."""
 _BATCH_SIZE: Final = 100
 _BATCH_BYTES: Final = 8 * 2**20
 _LINGER_S: Final = 0.05
@@ -92,13 +94,21 @@ class ReportWriter:
             unsaved = self._reports.copy()
         if count := len(unsaved):
             with contextlib.suppress(RuntimeError):  # no thread can be started
-                call_within(FLUSH_TIMEOUT_S, partial(self._back_up, unsaved))
+                self._back_up_until_stalled(unsaved)
             lost_reports = list(unsaved.copy())
             if kept_count := count - len(lost_reports):
                 message = "the ledger is unavailable, so %d task results wait in the broker's queue %s"
                 _log.warning(message, kept_count, self._backup.queue_name)
             for report in lost_reports:
                 _log_lost(report, "neither the ledger nor the broker accepted it before the worker stopped")
+
+    def _back_up_until_stalled(self, reports: deque[TaskReport]) -> None:
+        """Move reports to the broker for as long as it keeps accepting them. A full buffer can take many seconds."""
+        thread = start_thread(partial(self._back_up, reports), "redrive-celery-backup")
+        remaining_count = None
+        while thread.is_alive() and len(reports) != remaining_count:
+            remaining_count = len(reports)
+            thread.join(BROKER_TIMEOUT_S)
 
     def _back_up(self, reports: deque[TaskReport]) -> None:
         """Move reports to the broker, removing each one that it has accepted."""
