@@ -462,6 +462,7 @@ def test_conflicting_ledger_settings_are_an_error(
         ("import gone_package\n", "bad_app:app", "importing it needs the module 'gone_package'"),
         ("raise RuntimeError('whsec_inside')\n", "bad_app:app", "importing it raised RuntimeError at bad_app.py:1"),
         ("raise SystemExit(3)\n", "bad_app:app", "importing it raised SystemExit"),
+        ("import redrive\nredrive.Policy(max_attempts=0)\n", "bad_app:app", "max_attempts"),
         ("x = 1\n", "bad_app:app", "bad_app has no attribute 'app'"),
         ("app = 5\n", "bad_app:app", "it is a int, not a Redrive"),
     ],

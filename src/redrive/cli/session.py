@@ -17,7 +17,7 @@ from redrive.cli.output import Output, OutputMode
 from redrive.config.settings import Settings, load
 from redrive.domain.actor import Actor, Role
 from redrive.domain.units import UnitWarning
-from redrive.errors import ConfigError, Conflict
+from redrive.errors import ConfigError, Conflict, RedriveError
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
@@ -245,6 +245,7 @@ class CliSession:
             sys.path.insert(0, cwd)
         app_label = f"app {name} (from {self.settings.origin('app')})"
         hint = "check --app, or set the ledger, environment and address settings to run without the application"
+        traceback_hint = "run with -v for the traceback"
         try:
             target: Any = importlib.import_module(module_name)
         except ModuleNotFoundError as exc:
@@ -253,6 +254,8 @@ class CliSession:
             raise ConfigError(
                 f"{app_label}: there is no module {module_name!r} in {cwd}", param="app", hint=hint
             ) from exc
+        except RedriveError as exc:  # unlike the application's own exceptions, these contain no secrets
+            raise ConfigError(f"{app_label}: {exc.message}", param="app", hint=exc.hint or traceback_hint) from exc
         except (Exception, SystemExit) as exc:
             frame = traceback.extract_tb(exc.__traceback__)[-1]
             location = f"{Path(frame.filename).name}:{frame.lineno}"
@@ -261,7 +264,7 @@ class CliSession:
             raise ConfigError(
                 f"{app_label}: importing it raised {type(exc).__name__} at {location}",
                 param="app",
-                hint="run with -v for the traceback",
+                hint=traceback_hint,
             ) from exc
         for part in attribute.split("."):
             if not hasattr(target, part):

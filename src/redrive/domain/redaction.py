@@ -9,7 +9,7 @@ _SECRETS = (
     re.compile(r"\b(bearer|basic)\s+[^\s\"',;]+", re.IGNORECASE),
     re.compile(
         r"((?:token|secret|passw[a-z]{0,4}|passphrase|api[_-]?key|access[_-]?key|authorization|signature|cookie"
-        r"|session|credentials?|jwt|pin|otp)[A-Za-z0-9_-]{0,40}[\"']?\s{0,4}[:=]\s{0,4})(?:\"[^\"]*+\"?|'[^']*+'?|[^\s,;&}\]]+)",
+        r"|session|credentials?|pwd|jwt|pin|otp)[A-Za-z0-9_-]{0,40}[\"']?\s{0,4}[:=]\s{0,4})(?:\"[^\"]*+\"?|'[^']*+'?|[^\s,;&}\]]+)",
         re.IGNORECASE,
     ),
     re.compile(r"()whs(?:ec|k)_[A-Za-z0-9+/=]*"),

@@ -340,6 +340,7 @@ def test_response_body_excerpt_is_kept_only_for_failures_and_only_when_enabled()
         (b'{"password":"hunter 2 with spaces"}', "spaces"),
         (b'{"password":"hunter2', "hunter2"),
         (b"password=hunter2&x=1", "hunter2"),
+        (b"Server=db;User Id=sa;Pwd=hunter2;", "hunter2"),
         (b"Authorization: Bearer abc.def", "abc"),
         (b"bad basic dXNlcjpwYXNz here", "dXNlcjpwYXNz"),
         (b"api_key: k-123", "k-123"),

@@ -16,7 +16,7 @@ from redrive.cli.session import CliSession
 from redrive.domain.actor import Role, require_permission
 
 if TYPE_CHECKING:
-    from redrive.bridge.settings import QueueSettings
+    from redrive.bridge.letters.source import DeadLetterSource
 
 Queue = Annotated[str, typer.Argument(help="Name of a queue in redrive.toml", metavar="NAME")]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the dead letters in the broker, without reading them")]
@@ -68,15 +68,16 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False, limit: Im
         if limit is not None:
             session.out.note(f"would import at most {min(limit, counts['depth']):,} of them")
     else:
-        _print_report(session, source.queue, counts)
+        _print_report(session, source, counts)
         if counts["imported"] == limit:
             session.out.note(f"stopped at --limit {limit}; a replay of {name} imports any remaining dead letters too")
     return 0
 
 
-def _print_report(session: CliSession, queue: QueueSettings, counts: Mapping[str, int]) -> None:
-    output = session.out
-    output.line(f"imported {plural(counts['imported'], 'dead letter')} of {queue.name}", style="bold")
+def _print_report(session: CliSession, source: DeadLetterSource, counts: Mapping[str, int]) -> None:
+    output, queue = session.out, source.queue
+    names = [origin.name for origin in source.origins]
+    output.line(f"imported {plural(counts['imported'], 'dead letter')} of {' or '.join(names)}", style="bold")
     for counter, text in _NOTES.items():
         if counts[counter]:
             output.note(f"{counts[counter]:,} {text}")
@@ -89,7 +90,8 @@ def _print_report(session: CliSession, queue: QueueSettings, counts: Mapping[str
         return
     if queue.dead:
         output.note(f'alarms on {queue.dead} no longer see them; alert on redrive_deliveries{{disposition="dead"}}')
-    output.note(f"preview a replay: redrive replay --destination {queue.name}")
+    for name in names:
+        output.note(f"preview a replay: redrive replay --destination {name}")
 
 
 def peek(session: CliSession, name: Queue, limit: PeekLimit = 10, dry_run: DryRun = False) -> int | None:

@@ -97,6 +97,8 @@ def init(session: CliSession) -> int | None:
             'retention = { delivered = "30d", no_op = "30d", cancelled = "30d", dead = "90d" }'
         )
     _note_pending_migrations(session, pending_migrations)
+    if session.settings.origin("app").startswith("flag "):
+        session.out.note(f'other commands also need --app, unless you add app = "{session.settings.app}" to {FILE}')
     session.out.note("next, to send webhooks:")
     session.out.note("  redrive destination add orders https://example.com/hooks --generate-secret orders.secret")
     session.out.note("  redrive publish order.paid '{\"order\": 1}' --event-id order-1")
