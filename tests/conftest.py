@@ -59,6 +59,12 @@ def _default_cases(cases: list[pytest.Function], case_id: str) -> list[pytest.Fu
     return matches
 
 
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Show a failure of a parallel run at once, because its summary can be an hour away."""
+    if report.failed and hasattr(report, "node"):
+        sys.stderr.write(f"\nFAILED {report.nodeid}\n{report.longreprtext[-3000:]}\n")
+
+
 def pytest_collection_finish() -> None:
     """Sets aside what is there, the tests above all, as each worker would that a test starts."""
     gc.collect()
