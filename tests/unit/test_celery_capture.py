@@ -130,7 +130,9 @@ def stop_without_ledger(
         for failure in failures:
             stopping.add(failure)
         stopping.flush()
-        unavailable.init()  # ends the writer's retries
+        unavailable.init()
+        # The writer's thread would retry for ever if the folder were deleted first.
+        until(lambda: len(unavailable.operations.dead_letters().items) == len(failures))
 
 
 @pytest.mark.promise("celery-shutdown-keeps-failures")
