@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import quote
 
+import psycopg
 import pytest
 from standardwebhooks import Webhook
 from tests.acceptance.cli_rig import ok, run, until
@@ -213,6 +214,27 @@ def test_rekey_under_a_running_worker_loses_no_concurrent_change(saas, monkeypat
         if index >= 8:
             Webhook(new_secrets[int(path[1:])]).verify(body, headers)
             assert (headers["x-a"], headers["x-b"]) == (endpoint.id, "b")
+
+
+@pytest.mark.parametrize("saas", ["postgres"], indirect=True)
+@pytest.mark.parametrize("operation", ["rekey", "update", "rotate", "remove"])
+def test_changes_lock_the_registry_before_any_secret_so_that_they_cannot_deadlock(saas, operation):
+    endpoint = saas.acme.create(saas.hooks.url("/"), headers={"X-A": "a"})
+    waiting = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+    with saas.application(secret_keys=[NEW_KEY, KEY]) as app, ThreadPoolExecutor(1) as pool:
+        changes = {
+            "rekey": app.destinations.rekey,
+            "update": lambda: saas.acme.update(endpoint, headers={}),
+            "rotate": lambda: saas.acme.rotate_secret(endpoint, overlap=0),
+            "remove": lambda: saas.acme.remove(endpoint),
+        }
+        with psycopg.connect(saas.url) as other_change:
+            other_change.execute("UPDATE redrive.ledger SET registry = 1")
+            change = pool.submit(changes[operation])
+            until(lambda: execute(saas.url, waiting))
+            unlocked = other_change.execute("SELECT 1 FROM redrive.stored_secret FOR UPDATE SKIP LOCKED").fetchall()
+        change.result()
+    assert len(unlocked) == 2
 
 
 @pytest.mark.full_except("sqlite")

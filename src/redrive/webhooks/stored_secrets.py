@@ -74,7 +74,9 @@ class StoredSecrets:
     def keep_only(self, tx: Tx, refs: Iterable[str]) -> None:
         """Delete every secret except those in ``refs``."""
         unused = [self._ciphertexts.pop(ref)[0] for ref in self._ciphertexts.keys() - set(refs)]
-        for number in sorted(unused):  # the order in which rekey locks the rows
+        if unused:
+            destinations.bump_revision(tx)
+        for number in unused:
             self._values.pop(stored_ref(number), None)
             tx.run(sql("stored_secret_delete"), (self._destination_id, number))
 
@@ -102,8 +104,8 @@ def rekey(ledger: Ledger, keys: SecretKeys, actor: str, reason: str | None) -> R
     encrypted = unreadable = 0
 
     def save(tx: Tx, now: int, replacements: list[tuple[str, int, str, str]]) -> int:
-        count = tx.many(sql("stored_secret_replace"), replacements)
         destinations.bump_revision(tx)
+        count = tx.many(sql("stored_secret_replace"), replacements)
         details = json.dumps({"key_id": key_id, "secrets": count})
         append_audit(tx, now, actor, "secrets.rekeyed", "ledger", reason, None, details)
         return count

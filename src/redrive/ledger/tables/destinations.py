@@ -55,7 +55,10 @@ def revision(tx: Tx) -> int:
 
 
 def bump_revision(tx: Tx) -> None:
-    """Set a new registry revision to invalidate caches."""
+    """Set a new registry revision to invalidate caches.
+
+    This locks the ledger's row. To avoid deadlocks, call it before you change or delete a stored secret.
+    """
     tx.run(sql("registry_touch"), (secrets.randbits(62),))
 
 
@@ -90,10 +93,10 @@ def remove(tx: Tx, now: int, row: DestinationRow, reason: str) -> str:
     if find_by_name(tx, row.tenant, name) is not None:
         name += f"-{row.destination_id[-8:]}"
     tx.run(sql("destination_remove"), (row.destination_id, name, reason, now))
-    tx.run(sql("stored_secret_clear"), (row.destination_id,))
     tx.run(sql("subscription_clear"), (row.destination_id,))
     tx.run(sql("subscription_insert"), (row.destination_id, f"redrive.removed.{row.destination_id}"))
     bump_revision(tx)
+    tx.run(sql("stored_secret_clear"), (row.destination_id,))
     return name
 
 
