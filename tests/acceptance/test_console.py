@@ -606,6 +606,7 @@ def test_error_of_a_background_replay_query_is_shown_until_the_user_retries(
     assert "awaiting approval" in visible(
         wait_for_page(ops, press(ops, error_page, "Request approval to replay 12"))
     ), "with what was filled in"
+    assert "1 awaiting approval" in visible(ops.get("/").text)
     (plan,) = testbed.app.plans.list()
     fail_next_call(monkeypatch, "diff")
     error_page = wait_for_page(ops, ops.get(link(ops.get(f"/redrives/{plan.id}").text, "Check for changes")).text)

@@ -317,6 +317,12 @@ def test_correction_can_add_the_missing_tenant_of_a_celery_task(rig: FailureRig)
     assert rig.keys() == []
 
 
+def test_preview_gives_the_range_of_failure_times_whatever_the_order_of_arrival(rig: FailureRig) -> None:
+    rig.report(*(replace(task_failure(hours), at=START - hours * HOUR) for hours in (2, 1, 4, 3)))
+    preview = rig.app.plans.preview(ORDERS)
+    assert (preview.oldest_at, preview.newest_at) == (START - 4 * HOUR, START - HOUR)
+
+
 def test_celery_task_is_left_out_after_three_replays(rig: FailureRig) -> None:
     rig.report(task_failure(1))
     for _ in range(3):

@@ -490,10 +490,11 @@ class PreviewBuilder:
         self.last_dead_at[dead_letter.destination] = max(
             dead_letter.died_at, self.last_dead_at.get(dead_letter.destination, 0)
         )
-        self.first = self.first or dead_letter
-        self.last = dead_letter
-        self.sample.setdefault("newest", dead_letter.delivery)
-        self.sample["oldest"] = dead_letter.delivery
+        # Imported messages are not stored in the order in which they failed.
+        if self.first is None or dead_letter.died_at > self.first.died_at:
+            self.first, self.sample["newest"] = dead_letter, dead_letter.delivery
+        if self.last is None or dead_letter.died_at <= self.last.died_at:
+            self.last, self.sample["oldest"] = dead_letter, dead_letter.delivery
         if in_doubt:
             self.sample.setdefault("in doubt", dead_letter.delivery)
             since = self.ambiguous_counts.get(dead_letter.destination, dead_letter.first_queued_at)

@@ -25,6 +25,7 @@ from redrive.console.formatting import (
     shell_quote,
     shorten_timestamps,
 )
+from redrive.console.pages.redrives import count_unapproved
 from redrive.console.request_context import UserContext
 from redrive.console.time_charts import overall_throughput
 from redrive.domain.gates import Gate, GateKind
@@ -83,6 +84,8 @@ def show(visit: UserContext) -> Response:
         explained_pauses.add(str(blocking_pause.number))
     throughput = overall_throughput(visit, window_us)
     has_attempts = throughput is not None and bool(throughput.succeeded or throughput.failed)
+    # Listing a restricted user's replays can read those of every tenant, which is too slow for this page.
+    recent_replays = visit.app.plans.list(actor=visit.actor) if visit.actor.is_unrestricted else ()
     return visit.page(
         "home.html",
         "home",
@@ -94,6 +97,7 @@ def show(visit: UserContext) -> Response:
         headline=headline(visit, summary),
         failures=build_table(visit, report, report.groups, report.total),
         worst=worst,
+        unapproved_count=count_unapproved(recent_replays, visit.now),
         blocked=[health for health in summary.standings if HealthLevel.WORKS < health.does < HealthLevel.FAILS],
         sign=status_badge,
         throughput=throughput,

@@ -37,6 +37,11 @@ class PreflightCheck(NamedTuple):
     text: str
 
 
+def count_unapproved(replays: Iterable[RedriveView], now: int) -> int:
+    """Count the plans that still await approval."""
+    return sum(view.awaits_approval and view.standing(now) is ReplayState.PLANNED for view in replays)
+
+
 def list_replays(visit: UserContext) -> Response:
     """List replays, newest first."""
     after, before = visit.param("after"), None
@@ -44,7 +49,7 @@ def list_replays(visit: UserContext) -> Response:
         before = visit.app.plans.show(after, actor=visit.actor).number
     replays = visit.app.plans.list(before=before, limit=_PAGE_SIZE, actor=visit.actor)
     running_count = sum(view.standing(visit.now) is ReplayState.RELEASING for view in replays)
-    unapproved_count = sum(view.awaits_approval and view.standing(visit.now) is ReplayState.PLANNED for view in replays)
+    unapproved_count = count_unapproved(replays, visit.now)
     parts = [f"{plural(running_count, 'replay')} running"] if running_count else []
     parts += [f"{unapproved_count} awaiting approval"] if unapproved_count else []
     return visit.page(
