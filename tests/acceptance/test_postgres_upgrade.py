@@ -10,7 +10,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.test_rolling_deploy import LATEST, RELEASES, Release, current_release
+from tests.acceptance.test_rolling_deploy import DEFAULT_BUILD, RELEASES, Release, current_release
 from tests.compatibility.record import extract
 from tests.services.postgres import PostgresServer
 
@@ -138,7 +138,7 @@ def fresh_catalogue(postgres: PostgresServer) -> Iterator[dict[str, list[Any]]]:
 
 
 @pytest.mark.promise("deploy-earlier-ledger", "postgres-functions")
-@pytest.mark.full_except(LATEST)
+@pytest.mark.full_except(DEFAULT_BUILD)
 def test_upgraded_ledger_has_the_same_schema_as_a_new_one(
     old: Release, new: Release, database: str, fresh_catalogue: dict[str, list[Any]]
 ) -> None:
@@ -165,7 +165,7 @@ def test_upgraded_ledger_has_the_same_schema_as_a_new_one(
 
 
 @pytest.mark.promise("postgres-functions")
-@pytest.mark.full_except(LATEST)
+@pytest.mark.full_except(DEFAULT_BUILD)
 def test_older_version_runs_jobs_on_the_current_schema_without_altering_it(
     old: Release, database: str, fresh_catalogue: dict[str, list[Any]]
 ) -> None:

@@ -174,7 +174,8 @@ def build(directory: Path, release: dict[str, str]) -> Path:
 
 
 RELEASES = [{"version": version, "commit": commit} for version, commit in commits().items()]
-LATEST = max(commits(), key=Version)
+DEFAULT_BUILD = "0.6.0.dev0+1167db8"
+"""The build that ``make test`` upgrades from. Its schema is older than the current one, so the upgrade migrates."""
 
 
 @pytest.fixture(scope="module", params=RELEASES, ids=lambda release: release["version"])
@@ -224,7 +225,7 @@ def new(folder: Path) -> Iterator[Release]:
 
 
 @pytest.mark.promise("identity-across-versions", "deploy-earlier-ledger")
-@pytest.mark.full_except(LATEST)
+@pytest.mark.full_except(DEFAULT_BUILD)
 def test_old_and_new_versions_can_share_one_ledger(
     earlier_release: tuple[str, Path], old: Release, new: Release, folder: Path
 ) -> None:
@@ -273,7 +274,7 @@ def test_old_and_new_versions_can_share_one_ledger(
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
-@pytest.mark.full_except(LATEST)
+@pytest.mark.full_except(DEFAULT_BUILD)
 def test_worker_refuses_to_start_after_a_newer_breaking_migration(old: Release, new: Release, folder: Path) -> None:
     from tests.acceptance.fleet_support import insert_unknown_migration
 

@@ -10,6 +10,7 @@ from typing import Any
 from tests.compatibility import transcript
 
 from redrive import Redrive
+from redrive.errors import Conflict
 
 
 def read(app: Redrive) -> dict[str, Any]:
@@ -18,7 +19,7 @@ def read(app: Redrive) -> dict[str, Any]:
     snapshot: dict[str, Any] = {
         view.id: {
             **view.as_dict(),
-            "payload": operations.payload(view.id)[1].decode(),
+            "payload": payload(app, view.id),
             "attempts": [attempt.as_dict() for attempt in operations.attempts(view.id)],
             "timeline": [entry.as_dict() for entry in operations.timeline(view.id)],
         }
@@ -49,8 +50,27 @@ def read(app: Redrive) -> dict[str, Any]:
             schedule.name: [run.as_dict() for run in app.schedules.history(schedule.name)]
             for schedule in app.schedules.list()
         }
+    if hasattr(app, "batches"):
+        snapshot["batches"] = [
+            {**batch.as_dict(), "members": app.batches.members(batch.id).as_dict()}
+            for batch in app.batches.list().items
+        ]
+        snapshot["tenant schedules"] = [schedule.as_dict() for schedule in app.tenant_schedules.list().items]
+        snapshot["endpoints"] = [
+            {**endpoint.as_dict(), "rotation_overlaps": None}  # depends on the formats that the process declares
+            for tenant in sorted({destination.tenant for destination in app.destinations.list()})
+            for endpoint in app.endpoints(tenant).list()
+        ]
     plain: dict[str, Any] = json.loads(json.dumps(snapshot))
     return plain
+
+
+def payload(app: Redrive, delivery_id: str) -> str | None:
+    """Return a delivery's payload, or None if it was erased."""
+    try:
+        return app.operations.payload(delivery_id)[1].decode()
+    except Conflict:
+        return None
 
 
 def save(app: Redrive) -> None:

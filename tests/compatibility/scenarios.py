@@ -37,10 +37,12 @@ class Needs:
 
 
 NEEDS: Final = {
+    "celery": Needs(("redis_url",)),
     "client": Needs(),
     "copy": Needs(("database", "rabbitmq_url"), dialects=("sqlite",)),
     "django": Needs(django=True),
     "import": Needs(("rabbitmq_url", "sqs_url", "redis_url")),
+    "messages": Needs(("rabbitmq_url",)),
     "rehearse": Needs(("redis_url",)),
     "relay": Needs(("redis_url",)),
 }

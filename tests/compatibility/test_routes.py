@@ -109,8 +109,10 @@ def test_api_keeps_every_route_and_field_of_earlier_versions(release: str) -> No
 
 
 @pytest.mark.promise("earlier-names")
-def test_api_accepts_every_request_that_released_versions_accepted() -> None:
-    before, now = json.loads(released("0.6.0.dev0+1167db8")), openapi()
+@pytest.mark.parametrize("release", commits(since="0.6.0.dev0+1167db8"))
+@pytest.mark.full_except("0.6.0.dev0+1167db8")
+def test_api_accepts_every_request_that_released_versions_accepted(release: str) -> None:
+    before, now = json.loads(released(release)), openapi()
     assert sorted(restrictions(before, now)) == []
     assert before["components"]["schemas"].keys() <= now["components"]["schemas"].keys(), "generated clients use them"
 

@@ -15,6 +15,8 @@ CASES = [
     for path in sorted(record.HERE.glob("*/*/session.txt"))
     for dialect in scenarios.NEEDS[path.parent.name].dialects
 ]
+RELEASED_CASES = [case for case in CASES if case.values[0].parent.name in record.commits()]
+"""Leaves out the scenarios of a release in preparation, which has no commit to run yet."""
 IMPORTED_FAILURE = re.compile(
     r"`redrive dead list --destination (orders|invoices|mails) -o json`: items\[0\]\.last_(at|error|location) was None"
     r"|`redrive dead show \$ID -o json`: entries was .* and is .*'category': 'consumer_rejected'"
@@ -43,7 +45,7 @@ def test_client_django_and_cli_commands_recorded_on_an_earlier_version_give_the_
 
 @pytest.mark.full
 @pytest.mark.promise("deploy-earlier-ledger")
-@pytest.mark.parametrize(("scenario", "dialect"), CASES)
+@pytest.mark.parametrize(("scenario", "dialect"), RELEASED_CASES)
 def test_current_code_interoperates_with_processes_running_an_earlier_version(
     scenario: Path, dialect: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:

@@ -70,5 +70,5 @@ def test_cli_transcript_of_an_earlier_version_produces_the_same_output_on_postgr
 def test_every_cli_command_of_earlier_versions_appears_in_a_recorded_transcript() -> None:
     lists = "".join(path.read_text() for path in HERE.glob("*/command_line.txt"))
     commands = {line for line in lists.splitlines() if line[0] != " "}
-    typed = "".join(path.read_text() for path in HERE.glob("*/session.txt"))
+    typed = "".join(path.read_text() for path in HERE.rglob("session.txt"))
     assert [command for command in sorted(commands - {"redrive"}) if f"\n$ {command} " not in typed] == []

@@ -13,7 +13,9 @@ from tests.compatibility.test_sessions import SOURCE
 
 from redrive.cli.main import app
 
-RECORDS = sorted(Path(__file__).parent.glob("*/library.pyi"))
+ALL_RECORDS = sorted(Path(__file__).parent.glob("*/library.pyi"))
+RECORDS = [path for path in ALL_RECORDS if Version(path.parent.name) <= record.LAST_WITH_INTERNALS]
+PUBLIC_RECORDS = [path for path in ALL_RECORDS if path not in RECORDS]
 
 _NIGHT = "jobs were given up after half a minute, and outlive a night now"
 _WIDER_ARGUMENTS = (
@@ -52,18 +54,30 @@ def current_library(library: str) -> str:
     return surface.library(imports, called_names)
 
 
+def changes_since(folder: Path) -> dict[str, str]:
+    """Describe each breaking change to the library and the command line that are recorded in a folder."""
+    library = (folder / "library.pyi").read_text(encoding="utf-8")
+    commands = (folder / "command_line.txt").read_text(encoding="utf-8")
+    changes = dict(differences.library(library, current_library(library)))
+    return changes | dict(differences.command_line(commands, surface.command_line(app)))
+
+
 @pytest.mark.promise("earlier-names")
 def test_released_python_and_cli_interfaces_are_unchanged() -> None:
     changes: dict[str, str] = {}
     for path in RECORDS:
-        library = path.read_text(encoding="utf-8")
-        commands = path.with_name("command_line.txt").read_text(encoding="utf-8")
-        changes |= dict(differences.library(library, current_library(library)))
-        changes |= dict(differences.command_line(commands, surface.command_line(app)))
+        changes |= changes_since(path.parent)
     unexpected = [f"{sentence}  [{item}]" for item, sentence in changes.items() if item not in ON_PURPOSE]
     assert RECORDS
     assert not unexpected, "users of earlier releases would miss:\n" + "\n".join(unexpected)
     assert ON_PURPOSE.keys() <= changes.keys(), "these are as they were: take them off the list"
+
+
+@pytest.mark.full
+@pytest.mark.promise("earlier-names")
+@pytest.mark.parametrize("path", PUBLIC_RECORDS, ids=lambda path: path.parent.name)
+def test_public_interfaces_of_releases_since_0_6_0_are_unchanged(path: Path) -> None:
+    assert changes_since(path.parent) == {}
 
 
 def test_public_api_snapshot_excludes_engine_and_console_internals() -> None:
@@ -78,24 +92,21 @@ def test_public_api_snapshot_excludes_engine_and_console_internals() -> None:
 
 
 @pytest.mark.full
-def test_python_api_and_cli_stay_compatible_with_the_source_of_the_latest_version(tmp_path: Path) -> None:
-    commits = record.commits()
-    latest = max(commits, key=Version)
-    record.extract(commits[latest], tmp_path / "source")
-    record.surface(tmp_path / "source", tmp_path, public_only=Version(latest) > record.LAST_WITH_INTERNALS)
-    library = (tmp_path / "library.pyi").read_text(encoding="utf-8")
-    commands = (tmp_path / "command_line.txt").read_text(encoding="utf-8")
-    assert dict(differences.library(library, current_library(library))).keys() <= {
-        *_WIDER_ARGUMENTS,
-        *_WIDER_ATTRIBUTES,
-    }
-    assert dict(differences.command_line(commands, surface.command_line(app))).keys() <= {"redrive tune --target"}
+@pytest.mark.parametrize("version", sorted({str(record.LAST_WITH_INTERNALS), max(record.commits(), key=Version)}))
+def test_python_api_and_cli_stay_compatible_with_the_source_of_the_latest_version(version: str, tmp_path: Path) -> None:
+    """Also covers the last build whose internal classes are guaranteed, which has no recording of its own."""
+    public_only = Version(version) > record.LAST_WITH_INTERNALS
+    record.extract(record.commits()[version], tmp_path / "source")
+    record.surface(tmp_path / "source", tmp_path, public_only=public_only)
+    allowed = set() if public_only else {*_WIDER_ARGUMENTS, *_WIDER_ATTRIBUTES, "redrive tune --target"}
+    assert changes_since(tmp_path).keys() <= allowed
 
 
 @pytest.mark.promise("earlier-names")
-def test_django_api_and_every_released_module_path_still_exist() -> None:
+@pytest.mark.parametrize("version", record.commits(since="0.6.0.dev0+1167db8"))
+@pytest.mark.full_except("0.6.0.dev0+1167db8")
+def test_django_api_and_every_released_module_path_still_exist(version: str, tmp_path: Path) -> None:
     """Runs with Django 6, without which some modules cannot be imported."""
-    version = "0.6.0.dev0+1167db8"
     listing = ["git", "ls-tree", "-r", "--name-only", f"{record.commits()[version]}:src"]
     files = subprocess.check_output(listing, cwd=record.ROOT, text=True).splitlines()
     modules = [
@@ -104,8 +115,13 @@ def test_django_api_and_every_released_module_path_still_exist() -> None:
         if file.endswith(".py") and not file.endswith("__main__.py")
     ]
     assert "redrive.contrib.django.backend.calls" in modules
-    before = (record.HERE / version / "django" / "library.pyi").read_text(encoding="utf-8")
-    now = record.run(SOURCE.parent, "django_surface", "redrive", *modules, interpreter=scenarios.django6_python())
+    python = scenarios.django6_python()
+    if (recording := record.HERE / version / "django" / "library.pyi").exists():
+        before = recording.read_text(encoding="utf-8")
+    else:
+        record.extract(record.commits()[version], tmp_path)
+        before = record.run(tmp_path, "django_surface", "redrive.contrib.django", interpreter=python)
+    now = record.run(SOURCE.parent, "django_surface", "redrive", *modules, interpreter=python)
     assert [sentence for item, sentence in differences.library(before, now)] == []
 
 

@@ -31,15 +31,17 @@ PROSE_FIELDS: Final = frozenset({"message", "hint", "text", "explanation", "deta
 """Sentences may be put better; the fields beside them say the same to programs."""
 SOMETIMES_PROSE: Final = frozenset(
     {"did", "what", "whose", "why", "value", "destinations", "notes", "problem"}
-    | {"title", "evidence", "change", "effect", "next_step", "over_limit"}
+    | {"title", "evidence", "change", "effect", "next_step", "over_limit", "cause", "changes", "warning"}
 )
 """These fields hold either a code, which is compared, or a phrase, which is not."""
 HOST_DEPENDENT: Final = frozenset(
     {"host", "pid", "python", "sqlite", "sqlite_defect", "wal_defect", "redrive", "version", "schema_version", "steps"}
 )
 """What says where, and with which release, it ran."""
-TIME_DEPENDENT: Final = frozenset({"next_at", "next_due_at", "tenant_minute", "worker_minute", "work_counter"})
-"""A schedule's next run, and the row counts of statistics tables. They can be equal in every run of a recording."""
+TIME_DEPENDENT: Final = frozenset(
+    {"next_at", "next_due_at", "tenant_minute", "worker_minute", "work_counter", "series"}
+)
+"""A schedule's next run, and counts that are split by period. They can be equal in every run of a recording."""
 
 
 @dataclass(frozen=True)

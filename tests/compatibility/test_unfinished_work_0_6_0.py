@@ -1,0 +1,118 @@
+"""The current code finishes the sequences, batches, schedules and webhooks in the ledgers that 0.6.0 wrote."""
+
+from __future__ import annotations
+
+import hmac
+import json
+import runpy
+import time
+from pathlib import Path
+from uuid import UUID
+
+import psycopg
+import pytest
+from tests.acceptance.cli_rig import receiver
+from tests.acceptance.test_ledger_copy import execute
+from tests.compatibility import evidence, record, transcript
+from tests.compatibility.test_copied_ledgers import migrate_and_copy, restore
+from tests.compatibility.test_ledgers import soon_after
+
+from redrive.domain.actor import Role
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.receiver import verify
+from redrive.recovery.preview import Selection
+
+pytestmark = [pytest.mark.full, pytest.mark.promise("deploy-earlier-ledger")]
+RECORDING = record.HERE / "0.6.0"
+
+
+def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
+    """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
+    before = json.loads(description)
+    unfinished = {
+        delivery["key"]: name
+        for name, delivery in before.items()
+        if name.startswith("dlv_") and delivery["disposition"] in ("waiting", "dead") and delivery["tenant"] == "globex"
+    }
+    assert unfinished.keys() == {
+        "charge",
+        "invoice",
+        "thank",
+        "count",
+        "recount",
+        "retrying",
+        "later",
+        "pending",
+        "3",
+        "4",
+    }
+    monkeypatch.chdir(folder)
+    with receiver() as server:
+        monkeypatch.setenv("REDRIVE_LEDGER", url)
+        monkeypatch.setenv("PORT", str(server.port))
+        shop = runpy.run_path(str(RECORDING / "shop.py"), run_name="shop")
+        if shop_url != url:
+            for policy in shop["CLEANUP"].values():
+                policy["database"] = shop_url
+        with shop["build"](clock=soon_after(before))[0] as app:
+            app.init()
+            assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+            checkpoint = app.audit.verify().checkpoint
+            ((token,),) = execute(shop_url, "SELECT secret FROM api_token")
+            customer = app.tokens.actor(token)
+            assert (customer.role, customer.tenants) == (Role.CUSTOMER, {"globex"})
+            (endpoint,) = app.endpoints("globex").list(actor=customer)
+            assert endpoint.status == "failing"
+            app.endpoints("globex").update(endpoint.id, url=server.url("/200"), actor=customer)
+
+            app.run(until_idle=True)
+            assert [app.operations.show(unfinished[key]).hold for key in ("invoice", "thank")] == ["blocked"] * 2
+            replay = app.plans.create(Selection(DeadLetterFilter(handler="step")), reason="fixed", start=True)
+            deadline = time.monotonic() + 60
+            while app.releases.going_out():
+                assert time.monotonic() < deadline
+                app.releases.step(replay.id)
+                app.run(until_idle=True)
+
+            assert {app.operations.show(name).disposition for name in unfinished.values()} == {"delivered"}
+            assert app.results.wait(unfinished["pending"], 10) == f"{UUID(int=8)!r} {{'request': 8}}"
+            assert [batch.state for batch in app.batches.list(tenant="globex").items] == ["succeeded"]
+            assert app.endpoints("globex").get(endpoint.id).status != "failing"
+            assert app.sweeps.restore("notes:2026-01-01T00:00Z", reason="mistake").restored == 1
+            assert app.operations.verify().problems == ()
+            assert app.audit.verify(checkpoint).ok
+
+    lines = (folder / "trace").read_text().splitlines()
+    steps = [line.removeprefix("step ") for line in lines if line.startswith("step ")]
+    assert steps == ["count", "recount", "charge", "invoice", "thank"]
+    assert sorted(line for line in lines if line.endswith("]")) == ["complete [5, 6]", "success [5, 6]"]
+    assert {line for line in lines if line.startswith("digest ")} == {"digest hourly digest"}
+    assert sorted(execute(shop_url, "SELECT id FROM note")) == [(1,), (2,)]
+    assert [json.loads(body)["order"] for _, _, body in server.seen] == [3, 4]
+    for _, headers, body in server.seen:
+        for secret in (shop["SECRET"], shop["NEXT_SECRET"]):
+            verify(secret, headers, body, now=int(headers["webhook-timestamp"]))
+        assert headers["x-hook-signature"] == hmac.digest(shop["NEXT_SECRET"].encode(), body, "sha512").hex()
+        assert headers["x-api-key"] == "their-key"
+
+
+def test_unfinished_work_of_0_6_0_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    url, description = restore(RECORDING, tmp_path)
+    check_upgrade(url, description, tmp_path, monkeypatch, url)
+
+
+def test_unfinished_work_of_0_6_0_completes_on_postgres(
+    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with psycopg.connect(database) as connection:
+        connection.execute((RECORDING / "postgresql.sql").read_bytes())
+    description = (RECORDING / "postgresql.json").read_text(encoding="utf-8")
+    check_upgrade(database, description, tmp_path, monkeypatch, database)
+
+
+def test_unfinished_work_of_0_6_0_completes_after_a_ledger_copy(
+    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, description = restore(RECORDING, tmp_path)
+    migrate_and_copy(url, description, database)
+    check_upgrade(database, description, tmp_path, monkeypatch, url)
