@@ -47,6 +47,19 @@ def test_a_backlog_drains_at_maximum_throughput(
     assert (result.minimum_drain_us / SECOND, result.drain_us / SECOND) == (minimum_s, drain_s)
 
 
+@pytest.mark.parametrize("share", [0.25, 0.5])
+def test_retries_get_their_whole_share_while_first_attempts_are_waiting(share: float) -> None:
+    # Only a retry can succeed, and there is time for 200 attempts before the backlog expires.
+    result = run(
+        "arrivals.count = 1000",
+        f"workers = {{ slots = 1, retry_share = {share} }}",
+        "failures.recovery = { share = 1, attempts = 1 }",
+        "breaker.enabled = false",
+        "policies.p.max_age = 200",
+    )
+    assert result.delivered / result.attempts == pytest.approx(share, abs=0.02)
+
+
 def test_invalid_payloads_are_not_retried() -> None:
     result = run("arrivals.count = 5", "failures.invalid = 1")
     assert (result.attempts, result.operator_touches, result.p50_us) == (5, 5, None)

@@ -157,7 +157,8 @@ class _SimulationRun:
                 if self._fleet.unstarted:
                     self._fleet.scale_up(min(len(first_attempts) + len(retries), self._throttle.available_capacity()))
                 return
-            elif retries and (not first_attempts or self._lanes.wants(1).retry):
+            elif retries and (not first_attempts or not self._lanes.wants(1).fresh):
+                # There are no replays, so their turns go to retries, as they do in the ledger.
                 self._start(retries.popleft())
             else:
                 self._start(first_attempts.popleft())
