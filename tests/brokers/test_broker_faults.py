@@ -23,8 +23,10 @@ from tests.services.needs import required
 from tests.services.process import free_port
 
 from redrive import ConfigError, Policy, Redrive, RedriveError
+from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import BrokerError
 from redrive.bridge.message import QueueMessage
+from redrive.bridge.settings import parse_queues
 from redrive.queues.broker import TicketBroker
 
 MESSAGE = QueueMessage(b"{}")
@@ -251,6 +253,26 @@ def test_redis_cluster_and_sentinel_urls_are_refused(url: str, topology: str) ->
         with pytest.raises(ConfigError, match=topology) as caught:
             Redrive(**options)
         assert "hunter2" not in str(caught.value)
+
+
+def test_a_redis_receive_can_be_cancelled_at_any_point(request: pytest.FixtureRequest) -> None:
+    settings = parse_queues({"orders": new_queue(request, "redis-stream")})["orders"]
+
+    async def ignores_cancellation(loop_iterations: int) -> bool:
+        broker = open_broker(settings)
+        try:
+            await broker.receive(1, 0)
+            receiving = asyncio.create_task(broker.receive(1, 0.1))
+            for _ in range(loop_iterations):
+                await asyncio.sleep(0)
+            was_running = receiving.cancel()
+            await asyncio.wait({receiving})
+            assert await broker.receive(1, 0) == []  # no reply to the cancelled command is left on the connection
+            return was_running and not receiving.cancelled()
+        finally:
+            await broker.close()
+
+    assert [iterations for iterations in range(30) if asyncio.run(ignores_cancellation(iterations))] == []
 
 
 class ClusterNode(RedisServer):
