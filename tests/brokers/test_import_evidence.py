@@ -84,6 +84,26 @@ def test_thirty_bullmq_jobs_with_two_errors_form_two_groups(app: Redrive, redis_
     ok("verify")
 
 
+def test_bullmq_job_belongs_to_the_tenant_that_sent_it_unless_its_data_changed(redis_url: str) -> None:
+    table = {"kind": "bullmq", "url": redis_url, "queue": secrets.token_hex(4)}
+
+    async def change_data(job_id: str) -> None:
+        queue = bullmq.Queue(table["queue"], {"connection": redis_url})
+        await (await bullmq.Job.fromId(queue, job_id)).updateData({"order": 9})
+        await queue.close()
+
+    configure(orders=table)
+    with Redrive(queues={"orders": table}) as app:
+        bodies = {"acme": {"order": 1}, "globex": '{ "order": 2, "name": "Zoë" }', "initech": {"order": 3}}
+        ids = [app.send("orders", body, key="order", tenant=tenant).delivery_id for tenant, body in bodies.items()]
+        app.run(burst=True)
+        asyncio.run(change_data(ids[-1]))
+        node_worker(table, 3, "bugs", version=5)
+        assert import_letters()["imported"] == 3
+        tenants = {letter.key: letter.tenant for letter in app.operations.dead_letters().items}
+    assert [tenants[job_id] for job_id in ids] == ["acme", "globex", "default"]
+
+
 def test_python_bullmq_worker_failure_has_its_class_and_line(app: Redrive, redis_url: str) -> None:
     table = {"kind": "bullmq", "url": redis_url, "queue": secrets.token_hex(4)}
 

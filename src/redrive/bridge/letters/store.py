@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter
+from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter, parse_delivery_id
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.message import CONTENT_TYPE, decode
 from redrive.bridge.settings import QueueSettings
@@ -120,22 +120,36 @@ def _new_entries(tx: Tx, source: DeadLetterSource, dead_letters: Sequence[Broker
         batch_counts[dead_letter.foreign_id] += 1
         ordinal, parent, replays = stored_rows[0] if stored_rows else (0, None, 0)
         copy_of = _Lineage(parent, replays) if stored_rows and dead_letter.redelivered else None
-        if source.key != foreign_letters.CAPTURED and (tenant := _find_sender_tenant(tx, dead_letter)):
+        if source.key != foreign_letters.CAPTURED and (tenant := _find_sender_tenant(tx, queue, dead_letter)):
             dead_letter = replace(dead_letter, tenant=tenant)
         entries.append(_PendingImport(dead_letter, queue, ordinal + batch_counts[dead_letter.foreign_id], copy_of))
     return entries
 
 
-def _find_sender_tenant(tx: Tx, dead_letter: BrokerDeadLetter) -> str | None:
+def _find_sender_tenant(tx: Tx, queue: QueueSettings, dead_letter: BrokerDeadLetter) -> str | None:
     """Return the tenant for which this ledger published the message, if it did and still has the payload.
 
     The body must be unchanged, because a consumer can copy the ``redrive-id`` header to another tenant's message.
     """
-    for seq, tenant in tx.rows(sql("foreign_sender"), (dead_letter.sent_as,)) if dead_letter.sent_as else ():
+    # A BullMQ job has no headers. Its job ID is the delivery ID.
+    sent_as = parse_delivery_id(dead_letter.key) if queue.kind == "bullmq" else dead_letter.sent_as
+    for seq, tenant in tx.rows(sql("foreign_sender"), (sent_as,)) if sent_as else ():
         for content_type, payload in tx.rows(sql("payload"), (seq,)) if tenant != dead_letter.tenant else ():
-            if payload is not None and decode(bytes(payload), content_type).body == decode(dead_letter.payload).body:
+            if payload is not None and _is_same_body(
+                queue, decode(bytes(payload), content_type).body, decode(dead_letter.payload).body
+            ):
                 return str(tenant)
     return None
+
+
+def _is_same_body(queue: QueueSettings, sent: bytes, received: bytes) -> bool:
+    """Compare two message bodies. BullMQ's client encodes a job's JSON again, so its formatting is ignored."""
+    if queue.kind != "bullmq":
+        return sent == received
+    try:
+        return json.dumps(json.loads(sent)) == json.dumps(json.loads(received))
+    except (ValueError, RecursionError):
+        return False
 
 
 def _to_delivery(entry: _PendingImport) -> NewDelivery:
