@@ -30,7 +30,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
 from redrive.domain.message_copy import COPY_VERSION
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
-from redrive.errors import ConfigError, Forbidden, PayloadInvalid
+from redrive.errors import ConfigError, Conflict, Forbidden, PayloadInvalid
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.maintenance.purge import purge
@@ -58,6 +58,11 @@ def message(number: int, at: int = START - DAY, line: int = 42, group: str | Non
     return ReceivedMessage(content, f"id-{number}{headers.get('redrive-id', '')}", attributes=attributes)
 
 
+def failed_again(lease: Any) -> Any:
+    published = decode(lease.payload)
+    return message(int(published.body), group=published.group, **{"redrive-id": to_text("dlv", lease.delivery_id)})
+
+
 def task_failure(number: int, **headers: str) -> TaskFailure:
     all_headers = {"task": "shop.charge", "id": f"task-{number}", **headers}
     route, body = TaskRoute("emails", "", "emails"), b"[[%d], {}, {}]" % number
@@ -82,6 +87,9 @@ class FailureRig:
         self.ledger.transact_sync(lambda tx, now: tx.run(sql("foreign_queue_save"), (*row, now)))
         self.ledger.transact_sync(lambda tx, now: store(tx, now, self.ledger, source, letters, "ops"))
 
+    def mark_drained(self) -> None:
+        self.ledger.transact_sync(lambda tx, now: tx.run(sql("foreign_queue_drained"), ("orders", now)))
+
     def report(self, *reports: TaskFailure | TaskSuccess) -> None:
         """Report twice, as a worker does after losing a commit's response."""
         results = [
@@ -98,6 +106,12 @@ class FailureRig:
     def start(self, canary: int) -> str:
         pacing = Pacing(Rate.parse("1000/s"), canary)
         return self.app.plans.create(ORDERS, reason="fixed", pacing=pacing, start=True, attended=True).id
+
+    def resend(self, canary: int) -> str:
+        selection = Resend(deliveries=tuple(letter.delivery for letter in self.app.operations.dead_letters().items))
+        return self.app.plans.create(
+            selection, reason="fixed", pacing=Pacing(canary=canary), start=True, attended=True
+        ).id
 
     def publish(self, replay: str) -> list[Any]:
         """Publish everything that the replay releases, and return the leases."""
@@ -367,6 +381,63 @@ def test_fifo_group_is_resent_in_order_even_after_its_first_message_fails_again(
     rig.store(message(0, group="g", **{"redrive-id": to_text("dlv", canary.delivery_id)}))
     rig.publish(replay)
     rig.app.releases.end(replay, reason="still broken")
-    selection = Resend(deliveries=tuple(letter.delivery for letter in rig.app.operations.dead_letters().items))
-    resend = rig.app.plans.create(selection, reason="fixed", pacing=Pacing(canary=0), start=True, attended=True).id
-    assert [int(decode(lease.payload).body) for lease in rig.publish(resend)] == list(range(10))
+    assert [int(decode(lease.payload).body) for lease in rig.publish(rig.resend(canary=0))] == list(range(10))
+
+
+@pytest.mark.promise("import-keeps-group-order")
+@pytest.mark.parametrize("start", [FailureRig.start, FailureRig.resend])
+def test_replay_cannot_resume_ahead_of_a_fifo_message_that_failed_again(rig: FailureRig, start) -> None:
+    rig.store(*(message(number, group="g") for number in range(5)))
+    replay = start(rig, canary=1)
+    rig.store(*map(failed_again, rig.publish(replay)))
+    rig.publish(replay)
+    assert rig.app.plans.show(replay).state == "halted"
+    with pytest.raises(Conflict) as refusal:
+        rig.app.releases.resume(replay, reason="fixed", attended=True)
+    assert f"redrive replay end {replay}" in refusal.value.hint
+    rig.app.releases.end(replay, reason="fixed")
+    assert [int(decode(lease.payload).body) for lease in rig.publish(rig.start(canary=0))] == list(range(5))
+
+
+def test_replay_resumes_once_the_repeated_failure_of_its_fifo_group_is_discarded(rig: FailureRig) -> None:
+    rig.store(*(message(number, group="g") for number in range(5)))
+    replay = rig.start(canary=1)
+    rig.store(*map(failed_again, rig.publish(replay)))
+    rig.publish(replay)
+    failures = Selection(DeadLetterFilter(redrive=replay))
+    second_replay = rig.app.plans.create(failures, reason="fixed", start=True, attended=True).id
+    rig.store(*map(failed_again, rig.publish(second_replay)))
+    rig.publish(second_replay)
+    with pytest.raises(Conflict):
+        rig.app.releases.resume(replay, reason="fixed", attended=True)
+    rig.app.dead_letters.discard(Selection(DeadLetterFilter(redrive=second_replay)), reason="poison")
+    rig.app.releases.resume(replay, reason="fixed", attended=True)
+    assert [decode(lease.payload).body for lease in rig.publish(replay)] == [b"1"]
+
+
+def test_replay_resumes_if_its_failures_are_in_other_fifo_groups(rig: FailureRig) -> None:
+    rig.store(message(0, group="a"), message(1, group="b"), message(2, group="b"))
+    replay = rig.start(canary=1)
+    rig.store(*map(failed_again, rig.publish(replay)))
+    rig.publish(replay)
+    assert rig.app.releases.resume(replay, reason="fixed", attended=True).state == "releasing"
+
+
+@pytest.mark.parametrize("start", [FailureRig.start, FailureRig.resend])
+def test_each_failure_in_a_fifo_group_restarts_the_watch_of_its_later_messages(rig: FailureRig, start) -> None:
+    def results_after(seconds: int) -> tuple[int, int]:
+        rig.app.releases.step(replay)
+        rig.harness.pass_time(seconds * SECOND)
+        rig.mark_drained()
+        rig.app.releases.step(replay)
+        view = rig.app.plans.show(replay)
+        return view.failed, view.delivered
+
+    rig.store(*(message(number, group="g") for number in range(4)), message(4, group="other"))
+    replay = start(rig, canary=0)
+    *failing, _, _ = sorted(rig.publish(replay), key=lambda lease: decode(lease.payload).body)
+    assert results_after(40) == (0, 0)
+    for count, lease in enumerate(failing, 1):
+        rig.store(failed_again(lease))
+        assert results_after(40) == (count, 1)
+    assert results_after(40) == (3, 2)

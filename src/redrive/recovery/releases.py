@@ -35,6 +35,7 @@ from redrive.recovery.copy_release import check_workers
 from redrive.recovery.evidence import unchanged_destinations
 from redrive.recovery.obstacles import Obstacle, Scanner, describe
 from redrive.recovery.plans import audit_facts, begin_release
+from redrive.recovery.sequence_order import check_group_order
 from redrive.recovery.steps import POLL_INTERVAL_S, StepResult, advance_replay, halt, set_state, withdraw_unstarted
 
 _LOCK_WAIT_S: Final = 1.0
@@ -215,7 +216,8 @@ class Releases:
             attended: See :meth:`start`.
 
         Raises:
-            Conflict: The replay is not halted, its approval has expired, or it needs evidence of a fix.
+            Conflict: The replay is not halted, its approval has expired, it needs evidence of a fix, or it would
+                reorder an SQS FIFO group.
             Forbidden: The caller is a job handler or lacks the operator role.
         """
         check_person()
@@ -232,6 +234,7 @@ class Releases:
                     param="id",
                     hint=f"end the replay, then create a new plan: redrive replay end {view.id} --reason ...",
                 )
+            check_group_order(tx, view)
             if view.copies_messages:
                 check_workers(tx, now)
             if rate is not None:

@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from redrive.errors import Conflict
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.obstacles import ReleaseCandidate
 
@@ -29,3 +31,18 @@ def in_sequence_order(
         batch += (ReleaseCandidate(*row) for row in tx.rows(sql("order_replay_items"), (replay_number, key_id, count)))
     displaced = {row.number for row in candidates} - {row.number for row in batch}
     return batch, min(displaced, default=None)
+
+
+def check_group_order(tx: Tx, view: RedriveView) -> None:
+    """Raise :class:`Conflict` if resuming a replay would overtake messages of a FIFO group that failed again in it.
+
+    Those messages are new dead letters, which the replay's plan does not include.
+    """
+    for key_id, group in tx.rows(sql("foreign_failed_groups"), (view.number,)) if view.progress.remaining else ():
+        # A copy joins its sequence only when it is released, so any remaining copy may belong to the group.
+        if view.copies_messages or tx.rows(sql("order_replay_items"), (view.number, key_id, 1)):
+            raise Conflict(
+                f"cannot resume: messages of the FIFO group {group!r} failed again, and later ones would overtake them",
+                param="id",
+                hint=f"end the replay, then create a new plan: redrive replay end {view.id} --reason ...",
+            )

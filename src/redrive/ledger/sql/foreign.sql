@@ -182,9 +182,11 @@ WHERE f.foreign_id = $2::text AND f.queue = $1::text AND x.seq = f.seq AND x.sta
 -- name: foreign_settled
 -- Published messages that have a result: the dead letter, release time and the reason of the new failure. The reason is
 -- null if the dead-letter queue was read to its end after the watch period without finding the message.
+-- An SQS FIFO message waits behind the failing messages of its group, so each of their failures restarts its watch.
+-- The conditions on state and why (SQS's two reasons) let the index redrive_item_reasons skip earlier failures.
 -- $1 redrive $2 limit
 SELECT dead_letter, at, reason FROM (
-  SELECT i.dead_letter, i.at,
+  SELECT i.dead_letter, i.seq, i.at,
          (SELECT min(c.reason) FROM {schema}.foreign_letter c WHERE c.parent = i.seq) AS reason,
          (SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = i.seq) AS published_at,
          (SELECT q.drained_at - q.watch_us FROM {schema}.foreign_letter f CROSS JOIN {schema}.foreign_queue q
@@ -194,5 +196,22 @@ SELECT dead_letter, at, reason FROM (
     AND (SELECT g.redrive_item FROM {schema}.delivery_state s CROSS JOIN {schema}.generation g
          WHERE s.seq = i.seq AND s.disposition IN (2, 3) AND g.seq = i.seq AND g.generation = s.generation) = i.redrive
 ) published
-WHERE reason IS NOT NULL OR published_at <= watched_until
+WHERE reason IS NOT NULL OR (published_at <= watched_until AND NOT EXISTS (
+  SELECT 1 FROM {schema}.order_member m
+  WHERE m.seq = published.seq
+    AND (SELECT count(*) FROM {schema}.redrive_item f
+         WHERE f.redrive = $1::bigint AND f.state IN ('failed', 'skipped') AND f.state = 'failed'
+           AND f.why IN ('delivery_limit', 'unspecified') AND f.at > published.watched_until
+           AND (SELECT count(*) FROM {schema}.order_member n WHERE n.seq = f.seq AND n.key_id = m.key_id) > 0) > 0))
 ORDER BY dead_letter LIMIT $2::bigint
+
+-- name: foreign_failed_groups
+-- The FIFO groups with an open dead letter that a replay published and that failed again, then or in a later replay:
+-- the key ID and name of each. $1 redrive
+WITH RECURSIVE failure (seq) AS (
+  SELECT c.seq FROM {schema}.redrive_item i CROSS JOIN {schema}.foreign_letter c
+  WHERE i.redrive = $1::bigint AND i.state IN ('under_way', 'delivered', 'failed') AND c.parent = i.seq
+  UNION SELECT c.seq FROM failure CROSS JOIN {schema}.foreign_letter c WHERE c.parent = failure.seq
+)
+SELECT DISTINCT m.key_id, m.name FROM failure CROSS JOIN {schema}.order_member m CROSS JOIN {schema}.dead_letter x
+WHERE m.seq = failure.seq AND x.seq = failure.seq AND x.state || '' = 'open'

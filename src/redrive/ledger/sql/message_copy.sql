@@ -22,7 +22,7 @@ ORDER BY i.dead_letter LIMIT $2::bigint
 -- name: copy_settled
 -- Published copies that have a result, with the columns of foreign_settled. $1 redrive $2 limit
 SELECT dead_letter, at, reason FROM (
-  SELECT i.dead_letter, i.at,
+  SELECT i.dead_letter, i.seq, i.at,
          (SELECT min(c.reason) FROM {schema}.foreign_letter c WHERE c.parent = i.seq) AS reason,
          (SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = i.seq) AS published_at,
          (SELECT q.drained_at - q.watch_us FROM {schema}.foreign_queue q WHERE q.queue = i.destination) AS watched_until
@@ -30,7 +30,13 @@ SELECT dead_letter, at, reason FROM (
   WHERE i.redrive = $1::bigint AND i.state = 'under_way'
     AND (SELECT s.generation FROM {schema}.delivery_state s WHERE s.seq = i.seq AND s.disposition IN (2, 3)) = 0
 ) published
-WHERE reason IS NOT NULL OR published_at <= watched_until
+WHERE reason IS NOT NULL OR (published_at <= watched_until AND NOT EXISTS (
+  SELECT 1 FROM {schema}.order_member m
+  WHERE m.seq = published.seq
+    AND (SELECT count(*) FROM {schema}.redrive_item f
+         WHERE f.redrive = $1::bigint AND f.state IN ('failed', 'skipped') AND f.state = 'failed'
+           AND f.why IN ('delivery_limit', 'unspecified') AND f.at > published.watched_until
+           AND (SELECT count(*) FROM {schema}.order_member n WHERE n.seq = f.seq AND n.key_id = m.key_id) > 0) > 0))
 ORDER BY dead_letter LIMIT $2::bigint
 
 -- name: copy_pending
