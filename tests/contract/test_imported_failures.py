@@ -441,3 +441,10 @@ def test_each_failure_in_a_fifo_group_restarts_the_watch_of_its_later_messages(r
         rig.store(failed_again(lease))
         assert results_after(40) == (count, 1)
     assert results_after(40) == (3, 2)
+
+
+@pytest.mark.parametrize("chord", [None, {"task": "shop.total"}])
+def test_timeline_warns_about_the_callback_of_a_chord_member(rig: FailureRig, chord) -> None:
+    rig.report(replace(task_failure(1, group="g"), body=json.dumps([[1], {}, {"chord": chord}]).encode()))
+    (letter,) = rig.app.operations.dead_letters().items
+    assert ("chord" in str(rig.app.operations.timeline(letter.delivery))) == bool(chord)

@@ -48,6 +48,8 @@ def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFun
     if problem:
         summary += f" and cannot be replayed, because {problem}"
         _log.warning("Celery task %s[%s] is stored but cannot be replayed, because %s", name, task_id, problem)
+    elif _is_chord_member(message):
+        summary += "; it belongs to a chord, whose callback does not run after a replay"
     return BrokerDeadLetter(
         payload=encode(message),
         body_hash=hashlib.sha256(message.body).hexdigest(),
@@ -94,6 +96,11 @@ def find_tenants(tenant: TenantFunction | None, message: QueueMessage) -> set[st
             failed_task = FailedTask(task.headers["task"], task.headers["id"], args, kwargs, task.headers)
             name = key_name(tenant(failed_task), "tenant")
     return {name or _DEFAULT_TENANT}
+
+
+def _is_chord_member(message: QueueMessage) -> bool:
+    payload = decode_payload(message.body) if message.headers.get("group") else None
+    return bool(payload and payload[2] and payload[2].get("chord"))
 
 
 def _find_tenant(failure: TaskFailure, tenant: TenantFunction) -> str:
