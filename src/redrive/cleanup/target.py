@@ -80,6 +80,34 @@ class SqliteWriteLock:
         self._lock.release()
 
 
+class _StatementCache:
+    """A policy's statements for one reading of the schema.
+
+    Each thread builds its own. Compiling a statement creates the ``__dict__`` of hundreds of its objects, and CPython
+    3.11 corrupts memory if two threads create the same one during a garbage collection.
+    """
+
+    def __init__(self, rows: Rows) -> None:
+        self._policy, self._graph = rows.policy, rows.graph
+        self._expires_at = time.monotonic() + SCHEMA_CACHE_TTL_S
+        self._rows_by_thread = {threading.get_ident(): rows}
+        column_types = [column_type for types in rows.graph.types.values() for column_type in types.values()]
+        for column_type in (*column_types, *rows.graph.expression_types.values()):
+            vars(column_type)  # the threads share the types, so create each __dict__ now
+
+    def is_stale(self) -> bool:
+        """Return whether the schema must be read again, because of its age or because any thread saw a change."""
+        return time.monotonic() > self._expires_at or any(
+            rows.outdated for rows in self._rows_by_thread.copy().values()
+        )
+
+    def for_this_thread(self) -> Rows:
+        thread_id = threading.get_ident()
+        if thread_id not in self._rows_by_thread:
+            self._rows_by_thread[thread_id] = Rows(self._policy, self._graph)
+        return self._rows_by_thread[thread_id]
+
+
 class SweptDatabase:
     """One swept database. Thread-safe."""
 
@@ -89,8 +117,7 @@ class SweptDatabase:
             if is_postgres(url)
             else _sqlite_engine(url, is_ledger_file=_is_ledger_file(url, ledger))
         )
-        self._rows: dict[RetentionPolicy, tuple[float, Rows]] = {}
-        """Each policy's cached SQL statements, as (monotonic expiry time, statements)."""
+        self._statements: dict[RetentionPolicy, _StatementCache] = {}
         self._write_turn: AbstractContextManager[Any] = nullcontext() if is_postgres(url) else SqliteWriteLock()
         """Held during each write transaction. Only SQLite needs a lock."""
         self._url = url
@@ -161,12 +188,12 @@ class SweptDatabase:
 
     def rows(self, policy: RetentionPolicy) -> Rows:
         """Return the policy's statements. Raises :class:`ConfigError` if the policy does not fit the live schema."""
-        cached = self._rows.get(policy)
-        if cached is None or time.monotonic() > cached[0] or cached[1].outdated:
+        cache = self._statements.get(policy)
+        if cache is None or cache.is_stale():
             with self.read_transaction() as db:
                 check_installed(db, policy)
-                cached = self._rows[policy] = time.monotonic() + SCHEMA_CACHE_TTL_S, Rows.reflect(db, policy)
-        return cached[1]
+                cache = self._statements[policy] = _StatementCache(Rows.reflect(db, policy))
+        return cache.for_this_thread()
 
     def close(self, *, inherited: bool = False) -> None:
         """Close all connections. With ``inherited``, discard them instead, because the parent process uses them."""
