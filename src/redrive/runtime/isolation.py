@@ -283,9 +283,9 @@ def locate_app(application: object) -> AppLocation | None:
     effects such as starting a console. The main script is listed first but used only as a last resort.
     """
     location = None
-    for module, module_object in list(sys.modules.items()):
+    for module, module_object in sys.modules.copy().items():  # other threads may be importing
         # sys.modules can contain arbitrary objects.
-        for name, value in list(getattr(module_object, "__dict__", {}).items()):
+        for name, value in dict(getattr(module_object, "__dict__", {})).items():
             if value is application and locate_module(module) != (None, None):
                 location = AppLocation(*locate_module(module), name)
                 if module not in _MAIN_MODULES:
