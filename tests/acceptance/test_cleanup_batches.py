@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from contextlib import suppress
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ import sqlalchemy as sa
 from tests.acceptance.cleanup_rig import Shop
 
 from redrive import Redrive
+from redrive.cleanup import cleaner
 from redrive.cleanup.batch import process_batch
 
 HOLDS = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"}
@@ -50,22 +52,22 @@ def test_batch_resumes_from_the_previous_cursor(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-gives-way")
 @pytest.mark.full
-def test_batch_size_adapts_to_the_target_duration(shop: Shop) -> None:
+def test_batch_size_adapts_to_the_target_duration(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
     sizes: list[int] = []
+    durations_s: list[float] = []
+    monkeypatch.setattr(cleaner, "time", SimpleNamespace(monotonic=lambda: sum(durations_s), sleep=time.sleep))
 
     def delete(db: sa.Connection, keys: Any) -> None:
         sizes.append(len(keys))
-        time.sleep(0.4 if len(keys) == 100 and sizes.count(100) == 1 else 0)  # the first full batch is slow
+        durations_s.append(0.4 if len(keys) == 100 and sizes.count(100) == 1 else 0.01)  # the first full batch is slow
         db.execute(sa.delete(shop.note).where(shop.note.c.id.in_(list(map(int, keys)))))
 
     shop.add("acme", 200, 900)
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": delete, "batch": 100}}) as app:
         app.sweeps.run("notes")
         app.run(burst=True)
-    assert sizes[:3] == [10, 20, 40]
-    slow = sizes.index(100)
-    assert 50 <= sizes[slow + 1] < 80, "a quarter of a second's worth"
-    assert max(sizes[slow + 2 :]) == 100, "and more again once it goes quickly"
+    assert sizes[:7] == [10, 20, 40, 80, 100, 62, 100], "62 rows take a quarter of a second at the slow batch's rate"
+    assert max(sizes) == 100
     assert sum(sizes) == 900
 
 
