@@ -219,6 +219,23 @@ def test_bullmq_adds_reads_and_retries_jobs_of_a_node_worker(request: pytest.Fix
         assert node_worker(table, 1, version=version) == expected
 
 
+@pytest.mark.parametrize("version", [5, 6])
+@pytest.mark.full
+def test_bullmq_parent_is_retried_only_after_its_children_complete(
+    request: pytest.FixtureRequest, version: int
+) -> None:
+    table = new_queue(request, "bullmq")
+    node_worker(table, 2, "flow", version)
+    with connect(table) as client:
+        child, parent = (item.message for item in client.take(2, dead=True))
+        assert client.send(parent, child, parent) == ["retryable/retry_requested", OK, "retryable/retry_requested"]
+        assert client.depth() == (1, 1)
+        assert [job["id"] for job in node_worker(table, 1, version=version)] == ["child"]
+        assert client.send(parent) == [OK]
+        assert [job["id"] for job in node_worker(table, 1, version=version)] == ["parent"]
+        assert client.depth() == (0, 0)
+
+
 def test_bullmq_paging_survives_ties_removals_and_clock_skew(request: pytest.FixtureRequest) -> None:
     table = new_queue(request, "bullmq")
     key = f"bull:{table['queue']}:"

@@ -27,6 +27,7 @@ from redrive.bridge.broker import OutgoingMessage
 from redrive.bridge.message import QueueMessage
 from redrive.console import Console
 from redrive.domain.actor import Role
+from redrive.recovery.resend import Resend
 
 WAIT = ("--wait", f"{TIMEOUT_S}s")
 CONFIRM = ("--reason", "fixed", "--yes", "-o", "json")
@@ -328,3 +329,24 @@ def test_bullmq_job_is_replayed_to_another_queue_and_corrected_there(app: Redriv
         ("charge", {"order": 7}, 1),
     ]
     ok("verify")
+
+
+@pytest.mark.full
+def test_bullmq_flow_jobs_are_copied_only_after_redis_has_lost_them(app: Redrive, redis_url: str) -> None:
+    table, other = ({"kind": "bullmq", "url": redis_url, "queue": secrets.token_hex(4)} for _ in range(2))
+    node_worker(table, 2, "flow")
+    configure(orders={**table, "idempotent": True}, spare={**other, "idempotent": True})
+    import_letters()
+    original = newest_dead_letter()
+    resend = ("delivery", "resend", original, *CONFIRM, "--dry-run")
+    assert run(*REPLAY, "--to", "spare", "--dry-run").json["left_out"] == {"in_flow": 2}
+    assert run(*resend).json["left_out"] == {"in_flow": 1}
+    assert run("dead", "correct", original, "{}", "--reason", "typo").code == 6
+    assert newest_dead_letter() == original
+
+    with redis.Redis.from_url(redis_url) as server:
+        server.delete(*server.keys(f"bull:{table['queue']}:*"))
+    with worker():
+        replay = run("replay", original, *CONFIRM, "--wait", "0s").json["id"]
+        until(lambda: app.plans.show(replay).failed, TIMEOUT_S)
+    assert app.plans.preview(Resend(deliveries=(original,))).selected == 1

@@ -120,6 +120,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
         "Failed in an unknown or unconfigured queue",
         "Update [queues] and import again, or choose a target queue",
     ),
+    ExclusionReason.IN_FLOW: ("Part of a BullMQ flow", "Replay them without a target queue"),
     ExclusionReason.NOT_IMPORTED: ("Not imported from a broker", "Replay them without a target queue"),
     ExclusionReason.TOO_LARGE: ("Larger than the target queue allows", "Choose another queue"),
 }

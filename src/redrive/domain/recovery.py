@@ -52,6 +52,8 @@ class ExclusionReason(enum.StrEnum):
     """The URL of a backfill's destination has received the event through another destination, or is about to."""
     PAYLOAD_DELETED = "payload_deleted"
     """Ledger retention has deleted the payload of the event to resend."""
+    IN_FLOW = "in_flow"
+    """The job is part of a BullMQ flow, and a copy would run outside that flow."""
     NOT_IMPORTED = "not_imported"
     """The dead letter was not imported from a broker, so it cannot be replayed to another queue."""
     TOO_LARGE = "too_large"

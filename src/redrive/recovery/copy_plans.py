@@ -15,6 +15,7 @@ from redrive.domain.delivery import DeadLetterCause, Disposition
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.message import decode
 from redrive.domain.message_copy import COPY_VERSION, ConfiguredQueue, check_move
+from redrive.domain.outcome import Category
 from redrive.domain.recovery import ExclusionReason, ReplayEligibility
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
@@ -146,6 +147,12 @@ class _CopyBuilder(PreviewBuilder):
             served=not self.served_routes or (handler, COPY_VERSION) in self.served_routes,
         )
 
+    def _exclude_flow_job(self, facts: ReplayEligibility, seq: int, dead_letter: DeadLetterView) -> ReplayEligibility:
+        """Exclude a job of a BullMQ flow, unless a replay has found that Redis no longer has it."""
+        if facts.obstacle is None and dead_letter.category != Category.GONE and message_copies.is_in_flow(self.tx, seq):
+            return facts._replace(obstacle=ExclusionReason.IN_FLOW)
+        return facts
+
     def build_copies(self) -> CopyPlanPreview:
         """Build the preview, with the oldest message first."""
         preview = self.build()
@@ -203,6 +210,8 @@ class _MoveBuilder(_CopyBuilder):
         self.copies[seq] = CopyItem(dead_letter.tenant, self.target.name, dead_letter.delivery)
         obstacle = ExclusionReason.TOO_LARGE if seq in self.oversized else facts.obstacle
         facts = facts._replace(obstacle=obstacle, recognised=facts.recognised and self.target.idempotent)
+        if source.kind == "bullmq":
+            facts = self._exclude_flow_job(facts, seq, dead_letter)
         return self._with_target(facts, self.target.name, dead_letter.tenant)
 
     def _failures_by_destination(self) -> Iterator[FailureBaseline]:
@@ -223,7 +232,7 @@ class _ResendBuilder(_CopyBuilder):
         if (queue := self._origin_name(dead_letter.destination, self.imported[seq].origin)) is None:
             return facts
         self.copies[seq] = CopyItem(dead_letter.tenant, queue, dead_letter.delivery)
-        return self._with_target(facts, queue, dead_letter.tenant)
+        return self._with_target(self._exclude_flow_job(facts, seq, dead_letter), queue, dead_letter.tenant)
 
     def _add_not_dead(self) -> None:
         """Include the listed messages that were delivered, and count the others as excluded."""

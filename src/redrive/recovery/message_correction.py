@@ -55,6 +55,12 @@ def enqueue_corrected_message(
             param="id",
             hint="send the task again from your application",
         )
+    if message_copies.is_in_flow(tx, original.seq):
+        raise Conflict(
+            f"{original.id} is part of a BullMQ flow, and a corrected copy would run outside that flow",
+            param="id",
+            hint=f"change the job with BullMQ's job.updateData, then run: redrive replay {original.id}",
+        )
     # Lock first, so that a concurrent step of a replay has committed its copy before the check.
     redrives.lock_dead_letters(tx, [original.open_dead_letter or 0])
     if original.id in message_copies.in_flight(tx):

@@ -26,6 +26,11 @@ _SKEW_MS: Final = 60_000
 """The failed set is ordered by the workers' clocks, so a job can appear this far behind the newest one."""
 _FAILURE_FIELDS: Final = ("failedReason", "stacktrace")
 _JOB_REMOVED: Final = Outcome(OutcomeKind.PERMANENT, Category.GONE)
+_UNFINISHED_CHILDREN: Final = ("dependencies", "unsuccessful")
+"""The keys that list a parent's pending children, and those that failed with ``failParentOnFailure``."""
+_FINISHED_CHILDREN: Final = ("processed", "failed")
+"""The keys that list a parent's completed children, and those whose failure it ignores."""
+_AWAITS_CHILDREN: Final = Outcome(OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED, error="UnfinishedChildren")
 _KEPT_OPTIONS: Final = (
     "attempts",
     "backoff",
@@ -107,6 +112,9 @@ class BullMqAdapter:
                     return _JOB_REMOVED
                 if int(job.finishedOn or 0) != origin["finished_on"]:
                     return NO_OP
+                # BullMQ would run a retried parent at once, without its children's results.
+                if await self._client.exists(*self._job_keys(job.id, _UNFINISHED_CHILDREN)):
+                    return _AWAITS_CHILDREN
                 written = True
                 try:
                     await job.retry()
@@ -117,6 +125,9 @@ class BullMqAdapter:
         except BrokerError as error:
             return self._failures.outcome(error, written=written)
         return DELIVERED
+
+    def _job_keys(self, job_id: str, suffixes: Sequence[str]) -> list[str]:
+        return [self._key(f"{job_id}:{suffix}") for suffix in suffixes]
 
     async def _restore_job(self, message: QueueMessage, origin: Mapping[str, Any]) -> Outcome:
         """Add a job with the ID and creation time in ``origin``, by which an import recognises its next failure."""
@@ -169,7 +180,7 @@ class BullMqAdapter:
         pipeline = self._client.pipeline()
         for item in batch:
             pipeline.hmget(self._key(item.id), ["opts", "parentKey"])
-            pipeline.exists(self._key(f"{item.id}:processed"), self._key(f"{item.id}:dependencies"))
+            pipeline.exists(*self._job_keys(str(item.id), _FINISHED_CHILDREN + _UNFINISHED_CHILDREN))
         replies, jobs = await pipeline.execute(), []
         for item, (options, parent), children in zip(batch, replies[::2], replies[1::2], strict=True):
             details = {"options": _kept_options(options), "in_flow": bool(parent or children)}

@@ -53,6 +53,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.UNKNOWN_ORIGIN: (
         "failed in an unknown or unconfigured queue: update [queues] and import again, or pass --to QUEUE"
     ),
+    ExclusionReason.IN_FLOW: "are part of a BullMQ flow, which a copy cannot join: use redrive replay without --to",
     ExclusionReason.NOT_IMPORTED: "were not imported from a broker: replay them without --to",
     ExclusionReason.TOO_LARGE: "exceed the size limit of the target queue",
     ExclusionReason.ARGUMENTS_NOT_STORED: "are Celery tasks whose arguments could not be stored: send them again",

@@ -65,6 +65,12 @@ def claimed(tx: Tx, now: int, besides: int = 0) -> set[str]:
     return in_flight(tx, besides) | {original for (original,) in tx.rows(sql("copy_pending"), (now, besides))}
 
 
+def is_in_flow(tx: Tx, seq: int) -> bool:
+    """Return whether an imported message is a job of a BullMQ flow, in which a copy cannot replace it."""
+    payloads = (payload for _, payload in tx.rows(sql("payload"), (seq,)) if payload)
+    return any((decode(bytes(payload)).origin or {}).get("in_flow") for payload in payloads)
+
+
 def prepare(tx: Tx, now: int, original: Original, target: ImportedQueue, body: bytes | None = None) -> PreparedCopy:
     """Build the delivery that publishes a message to ``target``, with a corrected ``body`` if one is given."""
     imported = foreign_letters.find(tx, [original.seq])[original.seq]
