@@ -1,6 +1,5 @@
 // Usage: node worker.js PACKAGE PORT QUEUE COUNT succeed|fail|bugs|flow
 // Runs COUNT jobs with a real BullMQ worker, and prints each as a line of JSON.
-// The mode "flow" first adds a parent and a child, and fails both.
 const [library, port, name, count, mode] = process.argv.slice(2);
 const { FlowProducer, Queue, Worker } = require(library);
 const connection = { host: "127.0.0.1", port: Number(port) };
@@ -15,6 +14,7 @@ async function run(job) {
 async function main() {
   await new Queue(name, { connection }).getJobCounts(); // opening the queue records BullMQ's version
   if (mode === "flow") {
+    // Add a parent that fails with its child.
     const child = { name: "child", queueName: name, opts: { jobId: "child", failParentOnFailure: true } };
     await new FlowProducer({ connection }).add({ name: "parent", queueName: name, opts: { jobId: "parent" }, children: [child] });
   }
