@@ -62,7 +62,7 @@ def _default_cases(cases: list[pytest.Function], case_id: str) -> list[pytest.Fu
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """Show a failure of a parallel run at once, because its summary can be an hour away."""
     if report.failed and hasattr(report, "node"):
-        sys.stderr.write(f"\nFAILED {report.nodeid}\n{report.longreprtext[-3000:]}\n")
+        sys.stderr.write(f"\nFAILED {report.nodeid}\n{report.longreprtext}\n")
 
 
 def pytest_collection_finish() -> None:
