@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
-from tests.acceptance.cli_rig import ok, run, until
+from tests.acceptance.cli_rig import ok, run, spawn, until, wait_for_exit
 from tests.services.postgres import PostgresServer
 
 from redrive import Redrive, Retry
@@ -304,6 +304,17 @@ def test_sweep_attempt_that_lost_its_lease_deletes_nothing(shop: Shop) -> None:
         with pytest.raises(LeaseLost), target.write_transaction() as db:
             process_batch(db, rows, rule, partition.delivery, 1, 1, lambda: 0)
     assert len(shop.notes()) == len(notes) - 1
+
+
+def test_superseded_sweep_attempt_stops_without_a_traceback(shop: Shop) -> None:
+    notes = shop.add("acme", 200, 3)
+    ok("sweep", "run", "notes", "--at", AT)
+    with shop.engine.begin() as db:
+        delivery_id = db.execute(sa.text("UPDATE redrive_partition SET fence = 100 RETURNING delivery")).scalar_one()
+    log = wait_for_exit(spawn("worker", "--burst", cwd=shop.folder)).err
+    assert f"WARNING redrive.cleanup: {delivery_id}" in log
+    assert "Traceback" not in log
+    assert shop.notes() == set(notes)
 
 
 @pytest.mark.promise("sweep-waits-for-health")

@@ -40,7 +40,7 @@ from redrive.domain.signals import NoOp, Permanent, Postponed, Retry
 from redrive.errors import ConfigError
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
-from redrive.worker.context import Context
+from redrive.worker.context import Context, LeaseLost
 
 MIN_BATCH_SIZE: Final = 50
 """The usual minimum batch size, so that fixed costs such as network latency do not shrink batches to one row."""
@@ -136,6 +136,9 @@ class Cleaner:
         target, is_transient = self._targets.for_policy(policy), False
         try:
             result = self._clean_partition(context, target, policy, job["sweep"])
+        except LeaseLost:
+            _log.warning("%s: stopping because a later attempt has taken over", context.delivery_id)
+            raise Retry from None
         except ConfigError as exc:
             problem = exc.message
         except Undone:
