@@ -26,7 +26,7 @@ from redrive.cli.main import app
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 LOCAL = 'allow_http = true\nallowed_private = ["127.0.0.0/8"]\nallowed_ports = [{port}]\n'
 APP = """
-import os, signal, time
+import os, pathlib, signal, time
 from redrive import NoOp, Permanent, Policy, Redrive, Retry
 
 app = Redrive(worker=__import__("redrive.worker.settings", fromlist=["x"]).WorkerSettings(lease_s=1.0, reap_s=0.05))
@@ -52,6 +52,10 @@ def die(ctx, payload):
 def hang(ctx, payload):
     with open("hanging", "a") as file:
         file.write(f"{os.getpid()}\\n")
+    # Wait until HANG_PROCESSES processes have a job, so that the first to start cannot take every job.
+    processes, deadline = int(os.environ.get("HANG_PROCESSES", 1)), time.monotonic() + 30
+    while len(set(pathlib.Path("hanging").read_text().split())) < processes and time.monotonic() < deadline:
+        time.sleep(0.02)
     time.sleep(payload)
 """
 

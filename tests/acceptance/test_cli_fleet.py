@@ -96,8 +96,8 @@ def test_exiting_worker_reports_work_due_for_other_handlers(ledger: str, tmp_pat
 @pytest.mark.full
 def test_burst_worker_with_several_processes_prints_one_summary(ledger: str, tmp_path: Path) -> None:
     for number in range(4):
-        enqueue(str(number), handler="hang", payload="0.3")
-    result = call("worker", *JOBS, "--burst", "--processes", "2", "--slots", "1", cwd=tmp_path)
+        enqueue(str(number), handler="hang", payload="0")
+    result = call("worker", *JOBS, "--burst", "--processes", "2", "--slots", "1", cwd=tmp_path, HANG_PROCESSES="2")
     assert (result.code, result.out) == (0, "no pending deliveries\n")
     assert len(set((tmp_path / "hanging").read_text().split())) == 2
     assert ok("status", "-o", "json").json["dispositions"]["delivered"]["count"] == 4

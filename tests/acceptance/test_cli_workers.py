@@ -131,9 +131,8 @@ def pids_of(folder: Path) -> set[int]:
 @pytest.mark.promise("worker-processes", "cli-commands")
 def test_worker_processes_split_the_jobs_and_exit_when_idle(folder: Path) -> None:
     for number in range(4):
-        enqueue(folder, "hang", "1.5", str(number))
-    # Long enough for the second process to have begun before the first could do it all.
-    result = call("worker", "--processes", "2", "--slots", "1", "--until-idle", cwd=folder)
+        enqueue(folder, "hang", "0", str(number))
+    result = call("worker", "--processes", "2", "--slots", "1", "--until-idle", cwd=folder, HANG_PROCESSES="2")
     assert result.code == 0
     assert result.err.startswith("redrive worker: 2 processes, each: sqlite:///redrive.db")
     assert len(pids_of(folder)) == 2
@@ -147,7 +146,7 @@ def test_signal_to_the_supervisor_shuts_down_every_worker_process_gracefully(
 ) -> None:
     for number in range(2):
         enqueue(folder, "hang", "1.5", str(number))
-    process = spawn("worker", "--processes", "2", "--slots", "1", cwd=folder)
+    process = spawn("worker", "--processes", "2", "--slots", "1", cwd=folder, HANG_PROCESSES="2")
     running.append(process)
     until(lambda: len(pids_of(folder)) == 2)
     pids = children(process.pid)
@@ -170,7 +169,7 @@ def test_sigterm_to_all_worker_processes_at_once_still_shuts_down_gracefully(
     """As from ``systemctl stop``: the children get it from there and from their supervisor."""
     for number in range(2):
         enqueue(folder, "hang", "3", str(number))
-    process = spawn("worker", "--processes", "2", "--slots", "1", cwd=folder)
+    process = spawn("worker", "--processes", "2", "--slots", "1", cwd=folder, HANG_PROCESSES="2")
     running.append(process)
     until(lambda: len(pids_of(folder)) == 2)
     pids = [process.pid, *children(process.pid)]

@@ -45,7 +45,7 @@ def test_worker_runs_only_its_pool(shop):
 
 @row("`worker --concurrency`")
 def test_concurrency_is_slots_times_processes(shop):
-    jobs = [shop.report.enqueue(seconds=3) for _ in range(5)]
+    jobs = [shop.report.enqueue(seconds=3, processes=2) for _ in range(5)]
     assert work("--burst", "--slots", "2", "--processes", "2") == 0
     runs = [job.result(timeout=1) for job in jobs]
     assert len({pid for pid, _, _ in runs}) == 2

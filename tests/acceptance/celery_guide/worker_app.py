@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import time
+from pathlib import Path
 
 from redrive import Context, Redrive, WorkerSettings
 
@@ -13,9 +14,12 @@ leaked: list[bytes] = []
 
 
 @app.task(name="report")
-def report(seconds: float = 0, leak_mib: int = 0) -> tuple[int, float, float]:
-    """Return the process ID, and the start and end times."""
+def report(seconds: float = 0, leak_mib: int = 0, processes: int = 1) -> tuple[int, float, float]:
+    """Return the process ID, and the start and end times. First wait until ``processes`` processes have a job."""
     started_at = time.time()
+    Path(f"{os.getpid()}.pid").touch()
+    while len(list(Path().glob("*.pid"))) < processes and time.time() < started_at + 30:
+        time.sleep(0.02)
     leaked.append(b"x" * leak_mib * 2**20)
     time.sleep(seconds)
     return os.getpid(), started_at, time.time()
