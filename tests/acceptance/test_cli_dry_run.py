@@ -162,7 +162,7 @@ def test_dry_run_of_every_changing_command_predicts_it_and_changes_nothing(opera
 
 
 def check_destinations(cli: Operator) -> None:
-    add = f"destination add hooks {cli.hooks.url('/hooks')} --allow-http --max-attempts 2"
+    add = f"destination add hooks {cli.hooks.url('/hooks')} --allow-http --max-attempts 2 --floor 1h"
     cli(add if cli.is_remote else f"{add} --generate-secret hooks.secret")
     cli.fails(add)
     cli.fails("destination add other http://example.com/")

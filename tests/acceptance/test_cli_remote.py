@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import logging
+import re
 import tomllib
 from collections.abc import Iterator
 from functools import cache
@@ -91,11 +93,10 @@ class RemoteCli:
         self.app.run(**options)
 
     def same(self, *arguments: str) -> Any:
-        """Return the command's JSON, after checking that direct database access gives the same result."""
-        remote_json = self(*arguments, "-o", "json").json
-        direct = ok(*arguments, "-o", "json", env={"REDRIVE_LEDGER": self.shop.url}).json
-        if remote_json != direct:  # a relative time, such as "1 s ago", may have advanced between the two calls
-            remote_json = self(*arguments, "-o", "json").json
+        """Return the command's JSON without ages, after checking that direct database access gives the same result."""
+        results = self(*arguments, "-o", "json"), ok(*arguments, "-o", "json", env={"REDRIVE_LEDGER": self.shop.url})
+        # An age, such as "(1 s ago)", can advance between two commands.
+        remote_json, direct = (json.loads(re.sub(r"\((now|[\w ]+ ago)\)", "(age)", result.out)) for result in results)
         assert remote_json == direct
         return remote_json
 

@@ -311,7 +311,7 @@ def test_failures_are_stored_when_a_locked_ledger_recovers(shop: Shop) -> None:
         for order in range(10):
             shop.send("charge", order)
             shop.send("note", order)
-        until(lambda: len(shop.completed()) == 10)
+        until(lambda: len(shop.completed()) == 10, TIMEOUT_S)  # Celery can take 5 s to replace each child
         assert not shop.app.operations.dead_letters().items
         connection.rollback()
         assert len(shop.dead_letters(10)) == 10
