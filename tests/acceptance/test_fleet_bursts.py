@@ -30,6 +30,7 @@ from redrive import Context, Retry
 from redrive.app import JobSpec
 from redrive.errors import InvalidInput
 from redrive.runtime.runner import BurstResult
+from redrive.scheduling.scheduler import Scheduler
 
 
 @pytest.mark.promise("worker-burst")
@@ -152,3 +153,25 @@ def test_burst_worker_returns_none_when_it_is_stopped_early(url: str) -> None:
         for options in ({"burst": True, "until_idle": True}, {"linger": 1}, {"burst": True, "linger": -1}):
             with pytest.raises(InvalidInput):
                 asyncio.run(app.work(**options))  # type: ignore[arg-type]
+
+
+@pytest.mark.promise("worker-burst")
+@pytest.mark.parametrize("mode", ["burst", "until_idle"])
+def test_worker_runs_a_job_that_the_background_scheduler_enqueues_during_the_exit_check(
+    url: str, mode: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    requests, runs = ["report"], []
+    tick_now = Scheduler.tick_now
+
+    def tick_after_the_background_task(scheduler: Scheduler) -> bool:
+        tick_now(scheduler)  # stores the schedule
+        if requests:
+            app.schedules.run(requests.pop())
+            tick_now(scheduler)
+        return tick_now(scheduler)
+
+    monkeypatch.setattr(Scheduler, "tick_now", tick_after_the_background_task)
+    with make_fleet_app(url) as app:
+        app.schedule("report", every="365d")(lambda context, payload: runs.append(context.attempt))
+        asyncio.run(asyncio.wait_for(app.work(**{mode: True}), DEADLINE_S))
+    assert runs == [1]

@@ -100,6 +100,8 @@ class Consumers:
         """Return whether an idle worker should continue. If not, stop, so that no job is enqueued as it exits."""
         if self._take_received_flag() or (self._has_more_work is not None and await self._has_more_work()):
             return True
+        if self._stopping.is_set():
+            return False
         async with contextlib.AsyncExitStack() as locks:
             for consumer in self._consumers:
                 await locks.enter_async_context(consumer.lock)

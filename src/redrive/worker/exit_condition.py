@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from redrive.domain.pools import handler_of
 from redrive.domain.ports import ClaimResult, WorkLedger
@@ -17,7 +18,10 @@ from redrive.worker.slots import Slots
 
 
 class ExitCondition:
-    """Decides when an ``until_idle`` or burst run ends. ``more`` is a final check for work before it does."""
+    """Decides when an ``until_idle`` or burst run ends. ``more`` is a final check for work before it does.
+
+    The ledger is read both before and after ``more``, which misses work that a background task has just enqueued.
+    """
 
     def __init__(
         self,
@@ -90,7 +94,9 @@ class ExitCondition:
         if stuck and not claimed.full and await self._ledger.next_due(self._planner.routes()) is not None:
             return False
         routes = [route for route in self._routes if handler_of(route) not in stuck]
-        return not await self._ledger.outstanding(routes) and not await self._check_for_more_work()
+        if await self._ledger.outstanding(routes) or await self._check_for_more_work():
+            return False
+        return not await self._ledger.outstanding(routes)
 
     async def _is_burst_finished(self, claimed: ClaimResult, blocked_claim: ClaimResult | None) -> bool:
         """Return whether a burst run (which exits once nothing is due) is over, after a last check for work."""
@@ -101,9 +107,10 @@ class ExitCondition:
         # If a concurrency limit is full while an attempt is stuck past its timeout, waiting will not free it. Treat the
         # claim as blocked, with no time at which to try again (``look_at``).
         blocked_claim = claimed._replace(look_at=None) if claimed.full and self._slots.stuck.entries else blocked_claim
-        if not await self._burst.should_exit(blocked_claim, solo=self._is_isolated_child):
+        should_exit = partial(self._burst.should_exit, blocked_claim, solo=self._is_isolated_child)
+        if not await should_exit():
             return False
-        if await self._check_for_more_work():
+        if await self._check_for_more_work() or not await should_exit():
             self._burst.resume()
         return self._burst.is_finished
 
