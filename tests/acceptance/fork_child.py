@@ -191,7 +191,8 @@ def signalled(app: Redrive, url: str, count: int) -> None:
     def on_signal(*_: Any) -> None:
         number = len(pids)
         pids.append(child(lambda: enqueue(app, f"signal-{number}")))
-        signal.setitimer(signal.ITIMER_REAL, 0.001 + random.random() * 0.01)
+        if len(pids) < count:  # cancelling the timer after the loop would race with a pending signal
+            signal.setitimer(signal.ITIMER_REAL, 0.001 + random.random() * 0.01)
 
     enqueue(app, "before")
     signal.signal(signal.SIGALRM, on_signal)
@@ -201,7 +202,6 @@ def signalled(app: Redrive, url: str, count: int) -> None:
         n += 1
         enqueue(app, f"main-{n}")
         app.operations.status()
-    signal.setitimer(signal.ITIMER_REAL, 0)
     wait_for_children(*pids)
 
 
