@@ -91,13 +91,24 @@ def test_console_shows_the_size_only_to_users_of_all_tenants(harness: LedgerHarn
     assert (denied.status_code, eventual_size in denied.text) == (403, False)
 
 
+@pytest.fixture(params=LEDGERS)
+def unvacuumed_location(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path | str]:
+    """The location of a new ledger. Space that a vacuum frees, such as an earlier test's rows, would hide growth."""
+    if request.param == "sqlite":
+        yield tmp_path / "l.db"
+    else:
+        with PostgresServer.start(durable=False, settings={"autovacuum": "off"}) as server:
+            yield server.url(notify="off")
+
+
 @pytest.mark.full_except("sqlite")
-def test_estimated_growth_is_close_to_the_measured_growth(harness: LedgerHarness) -> None:
-    size_before = read_storage(harness.ledger, WEEK).size
-    for _ in range(8):
-        enqueue(harness, 500)
-        harness.end_all([harness.closing(lease, OK) for lease in harness.reserve(500)])
-    storage = read_storage(harness.ledger, WEEK)
+def test_estimated_growth_is_close_to_the_measured_growth(unvacuumed_location: Path | str) -> None:
+    with opened(unvacuumed_location) as harness:
+        size_before = read_storage(harness.ledger, WEEK).size
+        for _ in range(8):
+            enqueue(harness, 500)
+            harness.end_all([harness.closing(lease, OK) for lease in harness.reserve(500)])
+        storage = read_storage(harness.ledger, WEEK)
     assert storage.daily_growth == pytest.approx(storage.size - size_before, rel=0.3)
 
 
