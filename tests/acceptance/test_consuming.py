@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shlex
 import signal
@@ -23,6 +24,7 @@ from redrive import Redrive, Retry
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import LedgerUnavailable
+from redrive.runtime.consuming import Consumers
 
 APP = """
 from redrive import Policy, Redrive
@@ -134,6 +136,26 @@ def test_broker_messages_with_the_same_body_are_deduplicated_only_if_they_have_t
     attempts = record(app)
     app.run(until_idle=True)
     assert sorted(payload for _, payload in attempts) == [1, 2, 2, 3, 3]
+
+
+@pytest.mark.full_except("redis")
+def test_a_job_that_delays_an_idle_workers_exit_does_not_restart_its_consumers(
+    source: Source, app: Redrive, monkeypatch: Any
+) -> None:
+    app.add_queues(source.create())
+    attempts, has_more = record(app), Consumers.has_more
+
+    async def add_work_after_the_last_poll(consumers: Consumers) -> bool:
+        should_continue = await has_more(consumers)
+        if not should_continue and not accepted(app):
+            app.enqueue("ship", "job", key=1)
+            source.publish([1])
+        return should_continue
+
+    monkeypatch.setattr(Consumers, "has_more", add_work_after_the_last_poll)
+    asyncio.run(asyncio.wait_for(app.work(until_idle=True), 60))
+    assert ([payload for _, payload in attempts], accepted(app)) == (["job"], 1)
+    until(lambda: source.remaining() == 1)
 
 
 @pytest.mark.parametrize(
