@@ -29,10 +29,11 @@ SOON_S = 4.0
 WORKER = f"""
 import asyncio, os, sys
 from redrive import Redrive
+from redrive.worker import closer
 from redrive.worker.settings import WorkerSettings
 
-# With this jitter, normal backoff retries an outcome after 3.5 s and 7 s, which is before and after the tests' drain.
-app = Redrive(sys.argv[1], worker=WorkerSettings(slots={JOBS}, lease_s=30, drain_s={DRAIN_S}), random=lambda: 0.6)
+closer._RETRY_FIRST_S = 3600  # only the drain retries an outcome before the test ends
+app = Redrive(sys.argv[1], worker=WorkerSettings(slots={JOBS}, lease_s=30, drain_s={DRAIN_S}))
 
 
 @app.handler("job")
