@@ -89,6 +89,8 @@ class Scenario:
     poll: float = 0.2
     first_byte: float = 0.25
     """Seconds that a destination has for the first byte of its answer."""
+    handlers: list[str] = field(default_factory=list)
+    """The handlers that the worker runs, or all of them if empty."""
 
     def policy(self) -> Policy:
         return Policy(
@@ -138,6 +140,7 @@ def application(folder: Path, scenario: Scenario) -> Redrive:
             poll_s=scenario.poll,
             drain_s=scenario.drain,
             threads=scenario.threads,
+            handlers=scenario.handlers,
         ),
     )
     effects = cache(lambda: EffectsLog(folder / "effects.jsonl"))  # a test that only produces would leak the file

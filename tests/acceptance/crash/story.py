@@ -87,7 +87,11 @@ def run_crash(name: str, kind: str, folder: Path, process: Receiver, ledger: str
             rig.produce()
             if name.startswith("reap."):
                 assert rig.run("work", "reserve.after_commit:1", 1) == KILLED, rig.stderr_tails()
-            assert rig.run("work", f"{name}:1", 1) == KILLED, rig.stderr_tails()
+                # The reaping worker runs another handler, so that it cannot lease the retry before it dies.
+                replace(kill_scenario, handlers=["sync"]).save(folder)
+                assert rig.run("serve", f"{name}:1", 1) == KILLED, rig.stderr_tails()
+            else:
+                assert rig.run("work", f"{name}:1", 1) == KILLED, rig.stderr_tails()
             killed_at = time.time_ns() // 1000
             subject, at_kill, totals = _inspect_after_kill(rig, name, kind)
         full_scenario.save(folder)
