@@ -4991,7 +4991,7 @@ CREATE TABLE redrive_cleanup.redrive_sweep (
 -- Data for Name: api_token; Type: TABLE DATA; Schema: public; Owner: -
 --
 
-INSERT INTO public.api_token VALUES ('redrive_WMu97gaDyDxVUBbtHFN2xj_TG_o1-g2achzYO6Wh_wg');
+INSERT INTO public.api_token VALUES ('redrive_CXvQQ755sHQufgduZvAACZ1q7InNqSqJ-IzV6EksqXM');
 
 
 --
@@ -5011,50 +5011,50 @@ INSERT INTO public.note VALUES (1, 'acme', '1.txt', '2020-01-01 00:00:00');
 -- Data for Name: attempt; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.attempt VALUES (1, 1, 1767231000000000, 1767231000000000, 1974, NULL, NULL, 0, 1, 1, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (2, 1, 1798326879042315, 1798326879059719, 2101, NULL, NULL, 0, 1, 2, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (3, 1, 1798326879093935, 1798326879103681, 808, NULL, NULL, 0, 1, 2, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (4, 1, 1798326879126601, 1798326879130136, 727, NULL, NULL, 0, 1, 2, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (5, 1, 1798326879318843, 1798326879326231, 2053, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (6, 1, 1798326879904579, 1798326879924926, 2332, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (7, 1, 1798326879937587, 1798326879955206, 1013, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (8, 1, 1798326879954251, 1798326879960887, 697, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (9, 1, 1798326880078657, 1798326880089289, 6815, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (11, 1, 1798326880257198, 1798326880264822, 5026, NULL, NULL, 0, 1, 5, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (12, 1, 1798326881192350, 1798326881220136, 12550, NULL, NULL, 0, 1, 6, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (15, 1, 1798326881593040, 1798326881635076, 19753, NULL, NULL, 0, 1, 7, 410, 0, 0, 'permanent', 'gone', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (14, 1, 1798326881639498, 1798326881658531, 7413, NULL, NULL, 0, 1, 7, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (13, 1, 1798326881659155, 1798326881667099, 3340, NULL, NULL, 0, 1, 7, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (16, 1, 1798326881765548, 1798326881770286, 1210, NULL, NULL, 0, 1, 7, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (17, 1, 1798326882793701, 1798326882817186, 5550, NULL, 1798330482817186, 0, 1, 8, NULL, 0, 0, 'retryable', 'handler_error', 'ConnectionError', 'shop.py:59 in mail', NULL, 1744180639670295300);
-INSERT INTO redrive.attempt VALUES (18, 1, 1798326882822941, 1798326882831074, 2393, NULL, NULL, 0, 1, 8, NULL, 0, 0, 'permanent', 'handler_error', 'KeyError', 'shop.py:59 in mail', NULL, 756192121522110445);
-INSERT INTO redrive.attempt VALUES (17, 2, 1798326883366221, 1798326883392508, 696, NULL, NULL, 0, 2, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (18, 2, 1798326883392387, 1798326883397316, 598, NULL, NULL, 1, 1, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (19, 1, 1798326884317849, 1798326884339824, 3572, NULL, NULL, 0, 1, 10, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (20, 1, 1798326884345654, 1798326884351315, 1291, NULL, NULL, 0, 1, 10, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (21, 1, 1798326884355080, 1798326884360635, 1271, NULL, NULL, 0, 1, 10, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (22, 1, 1798326884507393, 1798326884532095, 11550, NULL, NULL, 0, 1, 10, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (24, 1, 1798326884839861, 1798326884850719, 7392, NULL, NULL, 0, 1, 11, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (25, 1, 1798326885852053, 1798326885928026, 57666, NULL, NULL, 0, 1, 12, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (27, 1, 1798326886406489, 1798326886446164, 10180, NULL, NULL, 0, 1, 13, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (28, 1, 1798326886446391, 1798326886496203, 21375, NULL, NULL, 0, 1, 13, 410, 0, 0, 'permanent', 'gone', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (26, 1, 1798326886492352, 1798326886504042, 6895, NULL, NULL, 0, 1, 13, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (29, 1, 1798326886603537, 1798326886609347, 1608, NULL, NULL, 0, 1, 13, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (30, 1, 1798326887545064, 1798326887569234, 5505, NULL, 1798330487569234, 0, 1, 14, NULL, 0, 0, 'retryable', 'handler_error', 'ConnectionError', 'shop.py:59 in mail', NULL, 1744180639670295300);
-INSERT INTO redrive.attempt VALUES (31, 1, 1798326887575599, 1798326887581621, 2358, NULL, NULL, 0, 1, 14, NULL, 0, 0, 'permanent', 'handler_error', 'KeyError', 'shop.py:59 in mail', NULL, 756192121522110445);
-INSERT INTO redrive.attempt VALUES (30, 2, 1798326888200807, 1798326888228840, 760, NULL, NULL, 0, 2, 15, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (31, 2, 1798326888228744, 1798326888234007, 792, NULL, NULL, 1, 1, 15, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (35, 1, 1798326891018159, 1798326891201256, 152376, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (34, 1, 1798326891213945, 1798326891254548, 16875, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (33, 1, 1798326891254666, 1798326891323161, 53419, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (32, 1, 1798326891324325, 1798326891346499, 17320, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (36, 1, 1798326891412074, 1798326891416209, 852, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (37, 1, 1798326891568229, 1798326891574320, 674, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (38, 1, 1798326891574467, 1798326891578972, 957, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (39, 1, 1798326894052785, 1798326894091188, 3951, NULL, NULL, 0, 1, 17, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:53 in step', NULL, 3596274216070892350);
-INSERT INTO redrive.attempt VALUES (42, 1, 1798326894082855, 1798326894103667, 5651, NULL, 1798330494103667, 0, 1, 17, NULL, 0, 0, 'retryable', 'handler_error', 'ConnectionError', 'shop.py:59 in mail', NULL, 1744180639670295300);
-INSERT INTO redrive.attempt VALUES (44, 1, 1798326894099434, 1798326894123721, 1573, NULL, NULL, 0, 1, 17, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (43, 1, 1798326894138313, 1798326894209717, 49196, NULL, 1798330494209717, 0, 1, 17, 500, 0, 0, 'retryable', 'http_5xx', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (1, 1, 1767231000000000, 1767231000000000, 2609, NULL, NULL, 0, 1, 1, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (2, 1, 1798446551316274, 1798446551353037, 2212, NULL, NULL, 0, 1, 2, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (3, 1, 1798446551479182, 1798446551505237, 629, NULL, NULL, 0, 1, 2, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (4, 1, 1798446551541526, 1798446551555911, 5029, NULL, NULL, 0, 1, 2, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (5, 1, 1798446551868090, 1798446551874871, 2207, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (6, 1, 1798446552503519, 1798446552539927, 2316, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (7, 1, 1798446552560228, 1798446552588282, 1218, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (8, 1, 1798446552591429, 1798446552602477, 5504, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (9, 1, 1798446552831065, 1798446552850742, 11409, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (11, 1, 1798446553207931, 1798446553220169, 7253, NULL, NULL, 0, 1, 5, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (12, 1, 1798446554596068, 1798446554644181, 24577, NULL, NULL, 0, 1, 6, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (15, 1, 1798446555248143, 1798446555343727, 41170, NULL, NULL, 0, 1, 7, 410, 0, 0, 'permanent', 'gone', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (14, 1, 1798446555335264, 1798446555359822, 15992, NULL, NULL, 0, 1, 7, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (13, 1, 1798446555362876, 1798446555369590, 3591, NULL, NULL, 0, 1, 7, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (16, 1, 1798446555431693, 1798446555438599, 1850, NULL, NULL, 0, 1, 7, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (17, 1, 1798446556805040, 1798446556831684, 6230, NULL, 1798450156831684, 0, 1, 8, NULL, 0, 0, 'retryable', 'handler_error', 'ConnectionError', 'shop.py:59 in mail', NULL, 1744180639670295300);
+INSERT INTO redrive.attempt VALUES (18, 1, 1798446556838509, 1798446556847423, 2614, NULL, NULL, 0, 1, 8, NULL, 0, 0, 'permanent', 'handler_error', 'KeyError', 'shop.py:59 in mail', NULL, 756192121522110445);
+INSERT INTO redrive.attempt VALUES (17, 2, 1798446557710974, 1798446557754561, 1153, NULL, NULL, 0, 2, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (18, 2, 1798446557772211, 1798446557797594, 979, NULL, NULL, 1, 1, 9, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (19, 1, 1798446558968236, 1798446558999828, 4294, NULL, NULL, 0, 1, 10, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (20, 1, 1798446559006010, 1798446559011889, 1179, NULL, NULL, 0, 1, 10, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (21, 1, 1798446559015598, 1798446559020630, 943, NULL, NULL, 0, 1, 10, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (22, 1, 1798446559224063, 1798446559255326, 15824, NULL, NULL, 0, 1, 10, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (24, 1, 1798446559679554, 1798446559701863, 12325, NULL, NULL, 0, 1, 11, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (25, 1, 1798446560735535, 1798446560833124, 76559, NULL, NULL, 0, 1, 12, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (28, 1, 1798446561564055, 1798446561654349, 33489, NULL, NULL, 0, 1, 13, 410, 0, 0, 'permanent', 'gone', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (27, 1, 1798446561650819, 1798446561672611, 16899, NULL, NULL, 0, 1, 13, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (26, 1, 1798446561677794, 1798446561697913, 3863, NULL, NULL, 0, 1, 13, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (29, 1, 1798446561777808, 1798446561785786, 1774, NULL, NULL, 0, 1, 13, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (30, 1, 1798446562798660, 1798446562834465, 6350, NULL, 1798450162834465, 0, 1, 14, NULL, 0, 0, 'retryable', 'handler_error', 'ConnectionError', 'shop.py:59 in mail', NULL, 1744180639670295300);
+INSERT INTO redrive.attempt VALUES (31, 1, 1798446562823965, 1798446562844179, 5562, NULL, NULL, 0, 1, 14, NULL, 0, 0, 'permanent', 'handler_error', 'KeyError', 'shop.py:59 in mail', NULL, 756192121522110445);
+INSERT INTO redrive.attempt VALUES (30, 2, 1798446563458804, 1798446563481366, 531, NULL, NULL, 0, 2, 15, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (31, 2, 1798446563494390, 1798446563507581, 518, NULL, NULL, 1, 1, 15, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (35, 1, 1798446566502717, 1798446566883064, 326200, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (36, 1, 1798446566878653, 1798446566899651, 3172, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (34, 1, 1798446566920279, 1798446566990008, 26794, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (33, 1, 1798446566990859, 1798446567081564, 82481, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (32, 1, 1798446567084226, 1798446567127643, 34743, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (37, 1, 1798446567295258, 1798446567299858, 587, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (38, 1, 1798446567302099, 1798446567306954, 1500, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (39, 1, 1798446570246690, 1798446570286842, 3159, NULL, NULL, 0, 1, 17, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:53 in step', NULL, 3596274216070892350);
+INSERT INTO redrive.attempt VALUES (42, 1, 1798446570296035, 1798446570306857, 5335, NULL, 1798450170306857, 0, 1, 17, NULL, 0, 0, 'retryable', 'handler_error', 'ConnectionError', 'shop.py:59 in mail', NULL, 1744180639670295300);
+INSERT INTO redrive.attempt VALUES (44, 1, 1798446570311511, 1798446570344465, 3315, NULL, NULL, 0, 1, 17, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (43, 1, 1798446570342115, 1798446570452570, 81633, NULL, 1798450170452570, 0, 1, 17, 500, 0, 0, 'retryable', 'http_5xx', NULL, NULL, NULL, NULL);
 
 
 --
@@ -5062,106 +5062,106 @@ INSERT INTO redrive.attempt VALUES (43, 1, 1798326894138313, 1798326894209717, 4
 --
 
 INSERT INTO redrive.audit VALUES (1, 1767227400000000, 'redrive', 'endpoint.template', 'endpoints', NULL, NULL, '{"policy": {"max_attempts": 12, "max_age": "259200000000us", "base": "3600000000us", "factor": 4.0, "cap": "3600000000us", "floor": "1000000us", "jitter": "none", "retry_after_cap": "86400000000us", "on_unknown": "retry", "count_throttled": false}, "timeouts": {"dns": 5.0, "connect": 5.0, "tls": 5.0, "first_byte": 15.0, "total": 30.0}, "proxy": null, "proxy_authorization": null, "ca_file": null, "signatures": ["standard"], "overrides": [["3xx", "retryable"], ["400-409", "retryable"], ["411-499", "retryable"]], "certificate": "retryable", "excerpt": 500, "max_endpoints": 2, "resend_limit": "60/min", "recover_limit": "10/h", "recover_pace": "20/s", "recover_window": "2592000000000us", "change_limit": "60/min", "notify": "endpoint-health", "failing_after": "900000000us", "disable_after": "432000000000us"}', '\xc4c8abdd4627db31e320339a8ad8219609cca07cc9f5f03aef75e7f8aaab1a32', NULL, NULL);
-INSERT INTO redrive.audit VALUES (2, 1767227400000000, 'library', 'destination.add', 'dst_2yfrh785qx8qf8y5ynngqhcnqt', NULL, NULL, '{"url": "http://127.0.0.1:28409/...", "policy": {"max_attempts": 12, "max_age": 259200000000, "base": 3600000000, "cap": 3600000000, "jitter": "none"}, "headers": ["X-Api-Key: stored:secret-2"], "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500, "signatures": ["standard", "netbox"]}', '\x73b649ac61d0d320d5e806a3996b23fcb43ede0fe48fa7af33a24771c4982171', NULL, NULL);
-INSERT INTO redrive.audit VALUES (3, 1767227400000000, 'library', 'schedule.created', 'schedule globex/trial', NULL, NULL, '{"handler": "digest", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\x9b94f71fd20d995407cc42546ccf53d5915305a1bde0c2aa7492a2888497d2d2', NULL, NULL);
-INSERT INTO redrive.audit VALUES (4, 1767231000000000, 'library', 'schedule.removed', 'schedule globex/trial', 'expired', '{"handler": "digest", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', NULL, '\x5a2c736a312c7430b1f1c369813e197181657a0edb2da43bedb3e6246584c887', NULL, NULL);
-INSERT INTO redrive.audit VALUES (5, 1798326878452522, 'ann', 'secrets.rekeyed', 'ledger', 'rotation', NULL, '{"key_id": "ca3f3721c58a", "secrets": 2}', '\xbc37597c2710092c49b8db5316c68d1b00cc877f68f8e7567d0c56f605b26ee8', 'admin', 'cli');
-INSERT INTO redrive.audit VALUES (6, 1798326880153736, 'library', 'batch.results_viewed', 'bch_1qdvarz86ry19gq6qqvd4ef9ra', NULL, NULL, NULL, '\x51d5f682cce405ba0b836618bd8f11bc3b46fbe395dcd8a87165b6170d8ffce1', NULL, NULL);
-INSERT INTO redrive.audit VALUES (7, 1798326880175910, 'library', 'batch.cancelled', 'bch_3caw6fdtfpzxe4qbz8qzhwaeq5', 'wrong file', 'running', 'cancelled', '\xe2364393b8cdbad63b5fd7b068a827f381eef4abfa9b4501108403bb6fa02a75', NULL, NULL);
-INSERT INTO redrive.audit VALUES (8, 1798326880826831, 'library', 'schedule.created', 'schedule acme/leap day', NULL, NULL, '{"handler": "digest", "timing": "0 8 29 2 * Europe/Berlin", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 300000000}', '\xcaeb9e5b7dd04c58f198512e19369569dc9457b65ad7cfe73741e88d632805a3', NULL, NULL);
-INSERT INTO redrive.audit VALUES (9, 1798326880833949, 'library', 'schedule.paused', 'schedule acme/leap day', 'unpaid', NULL, NULL, '\x48ef5569bed5b50b040a63186ba97858fcc54d13fde92fde89809e2391d5e54d', NULL, NULL);
-INSERT INTO redrive.audit VALUES (10, 1798326880845899, 'library', 'schedule.resumed', 'schedule acme/leap day', NULL, NULL, NULL, '\x049bb4d2ea58b92469c82d22f9b42c65e976064201248ad4c21cb10ad6127660', NULL, NULL);
-INSERT INTO redrive.audit VALUES (11, 1798326880851812, 'library', 'schedule.removed', 'schedule acme/leap day', NULL, '{"handler": "digest", "timing": "0 8 29 2 * Europe/Berlin", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 300000000}', NULL, '\x98d0d3fba069cf9ec9cd1e4e08657eb744daf1c59891efd353cfb32091d3e772', NULL, NULL);
-INSERT INTO redrive.audit VALUES (12, 1798326880981181, 'library', 'destination.add', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', NULL, NULL, '{"url": "http://127.0.0.1:28409/...", "event_types": ["order.paid"], "policy": {"max_attempts": 12, "max_age": 259200000000, "base": 3600000000, "cap": 3600000000, "jitter": "none"}, "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500, "signatures": ["standard", "svix", "stripe", "github", "netbox", "bearer"]}', '\xe7840d983e631ab0dd840d6fda6f36333b2a088732833b345b52535fb4b08e4e', NULL, NULL);
-INSERT INTO redrive.audit VALUES (13, 1798326881035898, 'library', 'destination.change', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', NULL, '{"event_types": ["order.paid"], "headers": []}', '{"event_types": ["order.*"], "headers": ["X-Api-Key: stored:secret-2"]}', '\xe246dabec1eab68c59be249a2e19dd2237a90f410df6fda3b6575ba50683e30c', NULL, NULL);
-INSERT INTO redrive.audit VALUES (14, 1798326881035898, 'library', 'endpoint.described', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', NULL, NULL, NULL, '\x1da547f9280328e60706aa331e27b5489a02ab9d9e8d51a081f95eb06c3bffd5', NULL, NULL);
-INSERT INTO redrive.audit VALUES (15, 1798326881427741, 'library', 'destination.change', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', NULL, '{"secrets": ["stored:secret-1"]}', '{"secrets": ["stored:secret-3"]}', '\x7583f157cef4b4560a58580ab0f8f5841709c797d285553129cde3bbfa2845b5', NULL, NULL);
-INSERT INTO redrive.audit VALUES (16, 1798326881444566, 'library', 'endpoint.secret_revealed', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', NULL, NULL, NULL, '\x4d0556afa9f69e2c4fec8a5cde0f1426d73986b38475437d4ec6aac0454fcbcb', NULL, NULL);
-INSERT INTO redrive.audit VALUES (17, 1798326881453516, 'library', 'destination.add', 'dst_7krd1pfqwdt2rhgxn8fbe40de6', NULL, NULL, '{"url": "http://127.0.0.1:28409/...", "event_types": ["order.paid"], "policy": {"max_attempts": 12, "max_age": 259200000000, "base": 3600000000, "cap": 3600000000, "jitter": "none"}, "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500}', '\x5b8718f02ac9950852d99d4527feac64957178705e29de86596fb27f82230f8b', NULL, NULL);
-INSERT INTO redrive.audit VALUES (18, 1798326881469366, 'library', 'endpoint.resend', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', NULL, 'delivered', '{"delivery": "dlv_2np13f8hvk2dshr6gp1v49z8xd", "sent_as": "dlv_6by1ydrt9js0hn38y4d2110ngy"}', '\x926ddd767dfc61e60ea83262e13303f754c738bfaac2d88fd2d59b6acbd9c02e', NULL, NULL);
-INSERT INTO redrive.audit VALUES (19, 1798326881501046, 'library', 'endpoint.example', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', NULL, NULL, '{"delivery": "dlv_66wqvc0qsk1m4v6rh7wqbmqar0", "event_type": "order.paid"}', '\x83ed985be405acd8fc6f00816fbb57dc6f360c307e7c227e78838dcd5737037f', NULL, NULL);
-INSERT INTO redrive.audit VALUES (20, 1798326881621410, 'redrive', 'destination.disable', 'dst_7krd1pfqwdt2rhgxn8fbe40de6', '410 Gone', 'enabled', 'disabled', '\xdb44fe132a5024cb98d6374b47fe00e92614b31fe8e619270da36085df7aa08d', NULL, NULL);
-INSERT INTO redrive.audit VALUES (21, 1798326881852057, 'library', 'destination.remove', 'dst_7krd1pfqwdt2rhgxn8fbe40de6', 'removed through the endpoints API', '{"name": "endpoint-n8fbe40de6"}', '{"name": "endpoint-n8fbe40de6~removed"}', '\xde45ac8c6e64d29c0f9dd6245527eb782e706ecec7cec1606ba5b5fa51d46c0d', NULL, NULL);
-INSERT INTO redrive.audit VALUES (22, 1798326881890105, 'library', 'endpoint.recover', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', NULL, NULL, '{"retried": 0, "replayed": 0}', '\xa34e5c819936eaee4b7da7f5d4772a6bacb1f377f974b73a677fefa0b7760140', NULL, NULL);
-INSERT INTO redrive.audit VALUES (23, 1798326881902038, 'library', 'destination.disable', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'disabled through the endpoints API', 'enabled', 'disabled', '\x18a92869d4941f9db304205709305c94015d98e738033a9dc29ededcce9382b0', NULL, NULL);
-INSERT INTO redrive.audit VALUES (24, 1798326881916205, 'library', 'destination.enable', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'enabled through the endpoints API', 'disabled', 'enabled', '\x3c0436347870a4d4a57024bf6e863ec984eee1fedb61153a2e7e68fe1f2a4dfa', NULL, NULL);
-INSERT INTO redrive.audit VALUES (25, 1798326881931097, 'library', 'event.payload_erased', 'evt_433cvg93jwygxnza0195bv7zsk', NULL, NULL, NULL, '\x7c779549a3a8a4cf759570051f79df3f609e66dd23750cc698b4a9e45c76f2b4', NULL, NULL);
-INSERT INTO redrive.audit VALUES (26, 1798326882999868, 'library', 'dead.exported', 'dead letters', NULL, NULL, '{"dead_letters": 1, "newest": "dlv_2rhycrzme5k80hm4kc285k7qmm", "oldest": "dlv_2rhycrzme5k80hm4kc285k7qmm", "asked": {"tenant": "acme", "handler": "mail", "state": "open"}}', '\x6b91be31811002d92a235f02284477a7d5a60284ab9cffef452d7c56ff5e4d13', NULL, NULL);
-INSERT INTO redrive.audit VALUES (27, 1798326883233188, 'library', 'redrive.plan', 'rdr_4871cv6x2yzrn2x0d03dt5zrj7', 'fixed', NULL, '{"digest": "6e42b1e8bb93fd5582af9091bc8610c29b9c5189602b1ddb379c2af3407a7248", "selected": 1, "rate": "10/s", "canary": 20}', '\x1b68ec399cb33d536d722ca3b20b59aab6acb63d021e8687d932322d4ec9ce90', NULL, NULL);
-INSERT INTO redrive.audit VALUES (28, 1798326883233188, 'library', 'redrive.start', 'rdr_4871cv6x2yzrn2x0d03dt5zrj7', 'fixed', NULL, '{"digest": "6e42b1e8bb93fd5582af9091bc8610c29b9c5189602b1ddb379c2af3407a7248", "rate": "10/s"}', '\xf8399ceb24f43714cf40f0f8e255ab1a970f7d2ae689150ed0ec9b932859f01f', NULL, NULL);
-INSERT INTO redrive.audit VALUES (29, 1798326883266154, 'library', 'deliveries.retried', 'dlv_11r2vmzhjackakp7cjce4z5w4c', 'fixed', NULL, '{"deliveries": 1, "selection": {"tenant": "acme", "handler": "mail", "dispositions": ["waiting"]}, "rate": "10/s"}', '\x34f01a3b1ed34ea86527a41d70c0babf8a610f536b4326ba5e3eeba5aadf75c4', NULL, NULL);
-INSERT INTO redrive.audit VALUES (30, 1798326883273930, 'library', 'recovery.started', 'recovery b9ab94a9e4804cda', 'fixed', NULL, '{"selection": {"tenant": "acme", "handler": "mail"}, "retried": 1, "replay": "rdr_4871cv6x2yzrn2x0d03dt5zrj7", "lifted": [], "breakers": [], "left_out": 0, "newly_dead": 0}', '\xc943fbf580136848748fda1529f5535662d5cf6ba2127e3b4d4ef9dd7b44e2d3', NULL, NULL);
-INSERT INTO redrive.audit VALUES (31, 1798326883453897, 'redrive', 'redrive.done', 'rdr_4871cv6x2yzrn2x0d03dt5zrj7', NULL, NULL, '{"digest": "6e42b1e8bb93fd5582af9091bc8610c29b9c5189602b1ddb379c2af3407a7248", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\x56303db6a690dd0fa2a73833a58c7fab58902fec49edbdc9a3fb5e87b3397df3', NULL, NULL);
-INSERT INTO redrive.audit VALUES (32, 1798326884102193, 'library', 'token.created', 'token batches', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-26T23:14:44.102193Z"}', '\x7def2356dd86d914b30893e4f6afddaa5d8335df4afdacc170a97594740764c3', NULL, NULL);
-INSERT INTO redrive.audit VALUES (33, 1798326884660774, 'batches', 'batch.results_viewed', 'bch_3dsh7nngnjvh86r3rydx864xx9', NULL, NULL, NULL, '\x988db8fb36eccadb0c94ff2a881905c971338e3c385ce99e5aa404bea1e71c5e', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (34, 1798326884693296, 'batches', 'batch.results_viewed', 'bch_3dsh7nngnjvh86r3rydx864xx9', NULL, NULL, NULL, '\x1228f2bc89073a3263c35d125b85f202edc5465739de8673a46dddd7141e0f65', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (35, 1798326884741053, 'batches', 'batch.cancelled', 'bch_53t0n4bh1yg5y81c7skf1hgsra', 'wrong file', 'running', 'cancelled', '\x4987efb200e28ecc40a139eb780efa7780fe527be310fc205eea2c75c79732f8', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (36, 1798326885393103, 'library', 'token.created', 'token schedules', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-26T23:14:45.393103Z"}', '\xd711ffbe8d4598bce0983a8d9099cddd28d2ba084a5eb417715d51fa07de1918', NULL, NULL);
-INSERT INTO redrive.audit VALUES (37, 1798326885411923, 'schedules', 'schedule.created', 'schedule initech/leap day', NULL, NULL, '{"handler": "digest", "timing": "0 8 29 2 * Europe/Berlin", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 300000000}', '\x891c5252f3d7eccda28cf6e1dbf24ada228573582d2640529b0386db7fe17c43', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (38, 1798326885423974, 'schedules', 'schedule.paused', 'schedule initech/leap day', 'unpaid', NULL, NULL, '\xcf314b3efe4f3d7bb8e5584bf46ab84359c13678dcb5f15dd945e76426e02c31', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (39, 1798326885454597, 'schedules', 'schedule.resumed', 'schedule initech/leap day', NULL, NULL, NULL, '\x450cd92ac9f1048728b3730eb8822e4c84ac2a4bef768f56c9a58bfee7506e4c', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (40, 1798326885470055, 'schedules', 'schedule.removed', 'schedule initech/leap day', NULL, '{"handler": "digest", "timing": "0 8 29 2 * Europe/Berlin", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 300000000}', NULL, '\xd0174e3456f5623f1b990dc83736582fcca9cf34e753d73cc6114e1d69e57853', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (41, 1798326885588278, 'library', 'token.created', 'token endpoints', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-26T23:14:45.588278Z"}', '\x3767356f5bb533cdd39f7accdd694cc36fe2c33793109a20dbcf6443a4318257', NULL, NULL);
-INSERT INTO redrive.audit VALUES (42, 1798326885607668, 'endpoints', 'destination.add', 'dst_50ptb1w6rdkj060783jevz7hzt', NULL, NULL, '{"url": "http://127.0.0.1:28409/...", "event_types": ["order.paid"], "policy": {"max_attempts": 12, "max_age": 259200000000, "base": 3600000000, "cap": 3600000000, "jitter": "none"}, "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500, "signatures": ["standard", "svix", "stripe", "github", "netbox", "bearer"]}', '\x5a229e0d60a0067f88a268f4099c63021b238d5a9362ef3753b24c8cfb1de02f', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (43, 1798326885658195, 'endpoints', 'destination.change', 'dst_50ptb1w6rdkj060783jevz7hzt', NULL, '{"event_types": ["order.paid"], "headers": []}', '{"event_types": ["order.*"], "headers": ["X-Api-Key: stored:secret-2"]}', '\xe1d0ef2db1a58ae1b1b631cf02d398f69733bf9209fac91f941d3d39c5170fde', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (44, 1798326885658195, 'endpoints', 'endpoint.described', 'dst_50ptb1w6rdkj060783jevz7hzt', NULL, NULL, NULL, '\x6a6b9ffa288370d69e837acc5585fd0c1203ad4625d42c16db3ce85974f699a7', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (45, 1798326886190503, 'endpoints', 'delivery.payload_viewed', 'dlv_7qr6q22jrmrg4fjawt65jngpfc', NULL, NULL, NULL, '\xc337b762764a747d2974d741206d01923a9430e9857701ff12c0083a3f6ddd42', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (46, 1798326886204433, 'endpoints', 'destination.change', 'dst_50ptb1w6rdkj060783jevz7hzt', NULL, '{"secrets": ["stored:secret-1"]}', '{"secrets": ["stored:secret-3"]}', '\x5bfc415d36eed1a1ad9011c4077fce6e629a12be5cf00f8757218a655e42e7a7', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (47, 1798326886227288, 'endpoints', 'endpoint.secret_revealed', 'dst_50ptb1w6rdkj060783jevz7hzt', NULL, NULL, NULL, '\xb828fd52b9599724284100c5f83f1b8836c219fda4a295cff3d7727067049f4e', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (48, 1798326886240986, 'endpoints', 'destination.add', 'dst_6ysnkmshyb2a4cy4z111n8gz5z', NULL, NULL, '{"url": "http://127.0.0.1:28409/...", "event_types": ["order.paid"], "policy": {"max_attempts": 12, "max_age": 259200000000, "base": 3600000000, "cap": 3600000000, "jitter": "none"}, "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500}', '\x12d1aa29cd225ad150f8eaab10c6534361146b2cb87db25bfbfcba333126b6dd', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (49, 1798326886268708, 'endpoints', 'endpoint.resend', 'dst_50ptb1w6rdkj060783jevz7hzt', NULL, 'delivered', '{"delivery": "dlv_7qr6q22jrmrg4fjawt65jngpfc", "sent_as": "dlv_2vjmss7s6bysg510f6r2zmq016"}', '\xf65b56be541e67b6917b4ea55a2d69106307ece4ef921fe606a00c9524f6685b', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (50, 1798326886309154, 'endpoints', 'endpoint.example', 'dst_50ptb1w6rdkj060783jevz7hzt', NULL, NULL, '{"delivery": "dlv_3e8wyzg6kkx1esayxq9j4fk8te", "event_type": "order.paid"}', '\xacbfed3865727b8883ac4051f76d7879be3fab9163730d32d3cae3428813da64', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (51, 1798326886476998, 'redrive', 'destination.disable', 'dst_6ysnkmshyb2a4cy4z111n8gz5z', '410 Gone', 'enabled', 'disabled', '\x3f3a5b60d5271dff3d44d07acfda60ff092bdaa7c42b208d4302fadeef7f7089', NULL, NULL);
-INSERT INTO redrive.audit VALUES (52, 1798326886677805, 'endpoints', 'destination.remove', 'dst_6ysnkmshyb2a4cy4z111n8gz5z', 'removed through the endpoints API', '{"name": "endpoint-z111n8gz5z"}', '{"name": "endpoint-z111n8gz5z~removed"}', '\xeed41bdd2b0c521e815096ba5dfe92ef6d97d0bf5ade76afde05dcdab0e4f43c', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (53, 1798326886720688, 'endpoints', 'endpoint.recover', 'dst_50ptb1w6rdkj060783jevz7hzt', NULL, NULL, '{"retried": 0, "replayed": 0}', '\x2f3997835b3bdcb87712d0d6f192ad8c042149fec696fa9aea773bb72c9cfb17', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (54, 1798326886736249, 'endpoints', 'destination.disable', 'dst_50ptb1w6rdkj060783jevz7hzt', 'disabled through the endpoints API', 'enabled', 'disabled', '\x0426240e1967e7ad833d16990911d5ee11c485b6bdeb6fd0e6c838384ab93047', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (55, 1798326886756097, 'endpoints', 'destination.enable', 'dst_50ptb1w6rdkj060783jevz7hzt', 'enabled through the endpoints API', 'disabled', 'enabled', '\x6ab8e2981f11e007e181e3112790909cc785c038a50f437a3f05c074689cc3c2', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (56, 1798326886775760, 'endpoints', 'event.payload_erased', 'evt_38c0qbt1chjgy3bhq2y4vh7nz9', NULL, NULL, NULL, '\x4946236d38bdad300f9843772470ae2dcba5a454a8aff2928b5b11f1f70f5a5f', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (57, 1798326887418970, 'library', 'token.created', 'token failures', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-26T23:14:47.418970Z"}', '\xc0d17ea6594c1111cd6b51a9cc5e81574d5eda3d7169dcebf2e887341a770dcb', NULL, NULL);
-INSERT INTO redrive.audit VALUES (58, 1798326887785944, 'failures', 'dead.exported', 'dead letters', NULL, NULL, '{"dead_letters": 1, "newest": "dlv_13p5g1cht7mwh2y9r8kjrkee96", "oldest": "dlv_13p5g1cht7mwh2y9r8kjrkee96", "asked": {"tenant": "initech", "handler": "mail", "state": "open"}}', '\x6eb7a042fc65dc70505a79ce8fd65308d05e0eb21996664a235c69a7a3d4ee4d', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (59, 1798326888043729, 'failures', 'redrive.plan', 'rdr_6xjb81rb4c14beztrt3v5dzs2a', 'fixed', NULL, '{"digest": "cb3f870ca1cb39b321363413d10478f43bd3103236ec01799aac5f58b5e3d8ba", "selected": 1, "rate": "10/s", "canary": 20}', '\xfdd48cbc8bb9a7fa647f8014f2c789d2a0ffdbe882ea2f9464d848728952ec89', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (60, 1798326888043729, 'failures', 'redrive.start', 'rdr_6xjb81rb4c14beztrt3v5dzs2a', 'fixed', NULL, '{"digest": "cb3f870ca1cb39b321363413d10478f43bd3103236ec01799aac5f58b5e3d8ba", "rate": "10/s"}', '\xa282027fd0a4fbffddbe85c32d2835f6239aca47b91a5904eeb5a03e4f6fc7c7', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (61, 1798326888073358, 'failures', 'deliveries.retried', 'dlv_17vgg7n7709rvt93j09pnd34sf', 'fixed', NULL, '{"deliveries": 1, "selection": {"tenant": "initech", "handler": "mail", "dispositions": ["waiting"]}, "rate": "10/s"}', '\xf94b76e7b2ebea0f2d6a483009dc96b7b0d94e18830d497bd98605955fc1b296', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (62, 1798326888082523, 'failures', 'recovery.started', 'recovery 96f0bae091ac9f8e', 'fixed', NULL, '{"selection": {"tenant": "initech", "handler": "mail"}, "retried": 1, "replay": "rdr_6xjb81rb4c14beztrt3v5dzs2a", "lifted": [], "breakers": [], "left_out": 0, "newly_dead": 0}', '\xeb594a94512989e829680537f7be3824348c1473611d2f0d3f46290ee925cb8c', 'admin', 'api');
-INSERT INTO redrive.audit VALUES (63, 1798326888312985, 'redrive', 'redrive.done', 'rdr_6xjb81rb4c14beztrt3v5dzs2a', NULL, NULL, '{"digest": "cb3f870ca1cb39b321363413d10478f43bd3103236ec01799aac5f58b5e3d8ba", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\x0f0f68581910cd07a6f17140b4025125e1637b5d39b572c1ec4630bab4a0b373', NULL, NULL);
-INSERT INTO redrive.audit VALUES (64, 1798326889631841, 'ann', 'sweep.run', 'sweep notes:2026-01-01T00:00Z', NULL, NULL, NULL, '\xff10a78bd45c30aa48255e894d5f020536e7a7dbdd419a3efec6ee9d54f76549', 'admin', 'cli');
-INSERT INTO redrive.audit VALUES (65, 1798326890233456, 'ann', 'sweep.run', 'sweep uploads:2026-01-01T00:00Z', NULL, NULL, NULL, '\xd936ad4fad81e30860bcc4ef6c4c3667f5dd3002d360ce3ee5cda8dad5c2d815', 'admin', 'cli');
-INSERT INTO redrive.audit VALUES (66, 1798326890742972, 'ann', 'delivery.metadata_viewed', 'dlv_02s6bhy39q7db0kffg0wkrz6qn', NULL, NULL, NULL, '\xe857e6cd637cf496d762bc7ec5586183f1691c14bb4830de05b4727835beee2c', 'admin', 'cli');
-INSERT INTO redrive.audit VALUES (67, 1798326892332484, 'ann', 'sweep.restore', 'sweep notes:2026-01-01T00:00Z', 'mistake', NULL, '{"tenants": ["acme"], "discard_dropped_columns": false, "allow_cross_tenant": false}', '\xc52d824059b41452544b5b60197025703a99fbd2f5b8527314b5199c1034a475', 'admin', 'cli');
-INSERT INTO redrive.audit VALUES (68, 1798326892452373, 'ann', 'sweep.restored', 'sweep notes:2026-01-01T00:00Z', 'mistake', NULL, '{"tenants": ["acme"], "restored": 1, "rows": {"note": 1}, "conflicted": 0}', '\x2621525206ba68bab4368868e92207f1647b665c06159d507461e185fdd10b8d', 'admin', 'cli');
-INSERT INTO redrive.audit VALUES (69, 1798326892685068, 'ann', 'sweep.exported', 'sweep notes:2026-01-01T00:00Z', NULL, NULL, '{"tenants": ["globex"]}', '\xb56ce2dac666c50f7ab0e351ec895322638e38e8e842606d322ca0178767cfa9', 'admin', 'cli');
-INSERT INTO redrive.audit VALUES (70, 1798326892934713, 'library', 'sweep.exported', 'sweep notes:2026-01-01T00:00Z', NULL, NULL, '{"tenants": null}', '\xc4c377505f8da4a814dbc494c2a2ed46e491ce5a3d9b94dc9e7712c2ba4efd59', NULL, NULL);
-INSERT INTO redrive.audit VALUES (71, 1798326895742239, 'ann', 'dead.exported', 'dead letters', NULL, NULL, '{"dead_letters": 1, "newest": "dlv_65wmqd71c7g69p59dsfbfe8571", "oldest": "dlv_65wmqd71c7g69p59dsfbfe8571", "asked": {"handler": "step", "state": "open"}}', '\x04fa37f35f50e66e81c61943ed34c2fa32c4262b2ed4d740d4dbd83a40474a06', 'admin', 'cli');
-INSERT INTO redrive.audit VALUES (72, 1798326895956629, 'ann', 'redrive.plan', 'rdr_0randmfzasafxt2se7wdvbtm71', 'fixed', NULL, '{"digest": "67ca01b8644ad10771538536646fb5464799dc43d1b15c97454cabe471cd6bc0", "selected": 1, "rate": "10/s", "canary": 20}', '\xf991b9d87298debfdcd9501a1ca6825681836d905aa8564aeda0687ddcf978ae', 'admin', 'cli');
-INSERT INTO redrive.audit VALUES (73, 1798326896438537, 'ann', 'redrive.reject', 'rdr_0randmfzasafxt2se7wdvbtm71', 'early', NULL, '{"digest": "67ca01b8644ad10771538536646fb5464799dc43d1b15c97454cabe471cd6bc0"}', '\x791bfe3942e0072d3269d55ad009dc9ebd1dca2cefae4b1005b66a07ccb7796a', 'admin', 'cli');
-INSERT INTO redrive.audit VALUES (74, 1798326896780956, 'library', 'schedule.created', 'schedule globex/hourly digest', NULL, NULL, '{"handler": "digest", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\xeb2eff0eb6c368945d8aa38a30a24621a9ed4215a8d38f9853e4c6dcc39319ad', NULL, NULL);
-INSERT INTO redrive.audit VALUES (75, 1798326896787583, 'library', 'schedule.created', 'schedule globex/paused digest', NULL, NULL, '{"handler": "digest", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\xb025768a5e5fb1edae40d706af60b61d2cf7473730915f551fbc89ec0de0760a', NULL, NULL);
-INSERT INTO redrive.audit VALUES (76, 1798326896791007, 'library', 'schedule.paused', 'schedule globex/paused digest', 'unpaid', NULL, NULL, '\x569a4ddff99a1f4b709ca07c89469b0eff97132f28a8ac625bff7ad9f8058f27', NULL, NULL);
-INSERT INTO redrive.audit VALUES (77, 1798326896802161, 'library', 'destination.change', 'dst_2yfrh785qx8qf8y5ynngqhcnqt', NULL, '{"secrets": ["stored:secret-1"]}', '{"secrets": ["stored:secret-3", "stored:secret-1 until 2026-12-27T23:14:56.802161Z"]}', '\x26328c519144427fca73aa0d6746df3d67a3d03e53c00bd27365cc50fc720ee9', NULL, NULL);
-INSERT INTO redrive.audit VALUES (78, 1798326896877130, 'library', 'token.created', 'token globex-api', NULL, NULL, '{"role": "customer", "tenants": ["globex"], "event_types": null, "expires_at": "2027-03-26T23:14:56.877130Z"}', '\x01fb2afcae019b9419fc7f0d2b47749b88c8a7fabba7469b1d8507ee0224198b', NULL, NULL);
+INSERT INTO redrive.audit VALUES (2, 1767227400000000, 'library', 'destination.add', 'dst_2ak4w6071h40g7cbff4rqdcypj', NULL, NULL, '{"url": "http://127.0.0.1:30635/...", "policy": {"max_attempts": 12, "max_age": 259200000000, "base": 3600000000, "cap": 3600000000, "jitter": "none"}, "headers": ["X-Api-Key: stored:secret-2"], "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500, "signatures": ["standard", "netbox"]}', '\xfc13c54153b9125cda45fc50020bfecb3a02f52b76a849efd60885e712d921b2', NULL, NULL);
+INSERT INTO redrive.audit VALUES (3, 1767227400000000, 'library', 'schedule.created', 'schedule globex/trial', NULL, NULL, '{"handler": "digest", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\x83a0d0e6b581832a748e37999dd53ae775a2f3ee812bffe2edc93f3f07f812f4', NULL, NULL);
+INSERT INTO redrive.audit VALUES (4, 1767231000000000, 'library', 'schedule.removed', 'schedule globex/trial', 'expired', '{"handler": "digest", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', NULL, '\xfcc6d32cda3f2154c1e7b90c272b0e04c1f5d868a63920b45b69c997c29c9ab7', NULL, NULL);
+INSERT INTO redrive.audit VALUES (5, 1798446550300486, 'ann', 'secrets.rekeyed', 'ledger', 'rotation', NULL, '{"key_id": "ca3f3721c58a", "secrets": 2}', '\x0c7e47e76d0ee12ade0e134668514c58e47950816b10deb5f3d0dedba2c5d0e4', 'admin', 'cli');
+INSERT INTO redrive.audit VALUES (6, 1798446552999305, 'library', 'batch.results_viewed', 'bch_1qdvarz86ry19gq6qqvd4ef9ra', NULL, NULL, NULL, '\xea0e72f321c17d57405df9a07b072acceaf63a35b16da7ae4397aea86a8fc1ee', NULL, NULL);
+INSERT INTO redrive.audit VALUES (7, 1798446553067238, 'library', 'batch.cancelled', 'bch_3caw6fdtfpzxe4qbz8qzhwaeq5', 'wrong file', 'running', 'cancelled', '\x56cb1b9b654459f68fbf48026c1700ac96a4a9373c7cb9a6f35094b8cc0d74d6', NULL, NULL);
+INSERT INTO redrive.audit VALUES (8, 1798446553803730, 'library', 'schedule.created', 'schedule acme/leap day', NULL, NULL, '{"handler": "digest", "timing": "0 8 29 2 * Europe/Berlin", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 300000000}', '\xd9a8a0d6cb9326fb86fe8e63238d16e7a14b00211b14ebf604ddbd416de29962', NULL, NULL);
+INSERT INTO redrive.audit VALUES (9, 1798446553814890, 'library', 'schedule.paused', 'schedule acme/leap day', 'unpaid', NULL, NULL, '\xe430839c6d7ed56fb519b3371d954a0edf1d749cd10b454e5d8dc9b8269838de', NULL, NULL);
+INSERT INTO redrive.audit VALUES (10, 1798446553834418, 'library', 'schedule.resumed', 'schedule acme/leap day', NULL, NULL, NULL, '\xc0926e4c919e9af5151d42fd8be5e105e511289331e6b6c29ad3c1b028f16852', NULL, NULL);
+INSERT INTO redrive.audit VALUES (11, 1798446553843868, 'library', 'schedule.removed', 'schedule acme/leap day', NULL, '{"handler": "digest", "timing": "0 8 29 2 * Europe/Berlin", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 300000000}', NULL, '\xfbe8d497d4e9e75c1d8beb4312392f5c376644b377f1efcb5a57a6aa6dea83ba', NULL, NULL);
+INSERT INTO redrive.audit VALUES (12, 1798446554111269, 'library', 'destination.add', 'dst_66ws6n9925ky6qwz7gmtvfjart', NULL, NULL, '{"url": "http://127.0.0.1:30635/...", "event_types": ["order.paid"], "policy": {"max_attempts": 12, "max_age": 259200000000, "base": 3600000000, "cap": 3600000000, "jitter": "none"}, "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500, "signatures": ["standard", "svix", "stripe", "github", "netbox", "bearer"]}', '\xbf0e2ab43d5c9f97c36e00c67a6e745c0043fd61584f925cb5b1e0f4d54b3517', NULL, NULL);
+INSERT INTO redrive.audit VALUES (13, 1798446554296163, 'library', 'destination.change', 'dst_66ws6n9925ky6qwz7gmtvfjart', NULL, '{"event_types": ["order.paid"], "headers": []}', '{"event_types": ["order.*"], "headers": ["X-Api-Key: stored:secret-2"]}', '\x434c97ef504cc57e67ec3a23909830126df8d47208b3b47fcb38eb23edfeb4f3', NULL, NULL);
+INSERT INTO redrive.audit VALUES (14, 1798446554296163, 'library', 'endpoint.described', 'dst_66ws6n9925ky6qwz7gmtvfjart', NULL, NULL, NULL, '\x432cd74c6d35dc5f48ad4ed39b4dd4b0740152413fb2a7054b7da819b402449c', NULL, NULL);
+INSERT INTO redrive.audit VALUES (15, 1798446555027892, 'library', 'destination.change', 'dst_66ws6n9925ky6qwz7gmtvfjart', NULL, '{"secrets": ["stored:secret-1"]}', '{"secrets": ["stored:secret-3"]}', '\xfc9dd51e9100c4c38b34913f0821767414f8f515cb92af32be19536a925cc972', NULL, NULL);
+INSERT INTO redrive.audit VALUES (16, 1798446555051095, 'library', 'endpoint.secret_revealed', 'dst_66ws6n9925ky6qwz7gmtvfjart', NULL, NULL, NULL, '\x18687957c8dfb0266e0e7631cef1cdf6d54666feffce9755580d80a2ccb6d547', NULL, NULL);
+INSERT INTO redrive.audit VALUES (17, 1798446555062537, 'library', 'destination.add', 'dst_589mx218829zzwa3qfsvf0x3ef', NULL, NULL, '{"url": "http://127.0.0.1:30635/...", "event_types": ["order.paid"], "policy": {"max_attempts": 12, "max_age": 259200000000, "base": 3600000000, "cap": 3600000000, "jitter": "none"}, "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500}', '\xd78dedcd33ea4cec411a158cf1e288e45edc17fb0294af6f891380a3aadc001b', NULL, NULL);
+INSERT INTO redrive.audit VALUES (18, 1798446555084778, 'library', 'endpoint.resend', 'dst_66ws6n9925ky6qwz7gmtvfjart', NULL, 'delivered', '{"delivery": "dlv_4xmkpczqbfmhjqb9g04e556e52", "sent_as": "dlv_7zj1dpcv2635c122szrc5f5fbg"}', '\x683640e5c30b8e115594d94c9e16a86e16b03a6b0abda2fabd8ec0cf8b27e39f', NULL, NULL);
+INSERT INTO redrive.audit VALUES (19, 1798446555131803, 'library', 'endpoint.example', 'dst_66ws6n9925ky6qwz7gmtvfjart', NULL, NULL, '{"delivery": "dlv_6vr9x97tk0wmjdk7w3nf0r1khb", "event_type": "order.paid"}', '\x4a3507d29cc797cf547b4e8c31b2cdd7c7eef80236095e1aea72079beafe9ae3', NULL, NULL);
+INSERT INTO redrive.audit VALUES (20, 1798446555304571, 'redrive', 'destination.disable', 'dst_589mx218829zzwa3qfsvf0x3ef', '410 Gone', 'enabled', 'disabled', '\xe3f23e3441ddbcacee8f12cefc577419563173d06bf4471edec94527cbcb4a20', NULL, NULL);
+INSERT INTO redrive.audit VALUES (21, 1798446555556015, 'library', 'destination.remove', 'dst_589mx218829zzwa3qfsvf0x3ef', 'removed through the endpoints API', '{"name": "endpoint-qfsvf0x3ef"}', '{"name": "endpoint-qfsvf0x3ef~removed"}', '\xe8598b2f0116571afb739167c92705d8fac65f73d1567af32c365452dcaf2451', NULL, NULL);
+INSERT INTO redrive.audit VALUES (22, 1798446555610150, 'library', 'endpoint.recover', 'dst_66ws6n9925ky6qwz7gmtvfjart', NULL, NULL, '{"retried": 0, "replayed": 0}', '\xcae7b8ea451d936051327b1e3dfbc2a19c7a65396e5c763cdafd2fe54a48b012', NULL, NULL);
+INSERT INTO redrive.audit VALUES (23, 1798446555624508, 'library', 'destination.disable', 'dst_66ws6n9925ky6qwz7gmtvfjart', 'disabled through the endpoints API', 'enabled', 'disabled', '\xaa79bf0827a1a0bb58e894a2c6c1cdc90d437baf7ae8716373b3aedf96f1285c', NULL, NULL);
+INSERT INTO redrive.audit VALUES (24, 1798446555641862, 'library', 'destination.enable', 'dst_66ws6n9925ky6qwz7gmtvfjart', 'enabled through the endpoints API', 'disabled', 'enabled', '\x9ceb35670d9027622ecd4e5870a93aa5240a4c12d5988e81affa43b0637a57b4', NULL, NULL);
+INSERT INTO redrive.audit VALUES (25, 1798446555660424, 'library', 'event.payload_erased', 'evt_433cvg93jwygxnza0195bv7zsk', NULL, NULL, NULL, '\xa0962a7e0be87ebb93e2f2c3ebd7077026d73e60df83f100290014fe1df07227', NULL, NULL);
+INSERT INTO redrive.audit VALUES (26, 1798446557160410, 'library', 'dead.exported', 'dead letters', NULL, NULL, '{"dead_letters": 1, "newest": "dlv_2rhycrzme5k80hm4kc285k7qmm", "oldest": "dlv_2rhycrzme5k80hm4kc285k7qmm", "asked": {"tenant": "acme", "handler": "mail", "state": "open"}}', '\x958253f65853e3b0e255e29d45fb1f148c39d4aae87a1f70612fb6df3ddcc836', NULL, NULL);
+INSERT INTO redrive.audit VALUES (27, 1798446557525701, 'library', 'redrive.plan', 'rdr_7vraxyex0sq7j0vqejv35fnz7e', 'fixed', NULL, '{"digest": "6e42b1e8bb93fd5582af9091bc8610c29b9c5189602b1ddb379c2af3407a7248", "selected": 1, "rate": "10/s", "canary": 20}', '\x1c75606ca7d088f8d73b4f1c27f7d710144e3f99a98d1f7c5faf5019a37c8a29', NULL, NULL);
+INSERT INTO redrive.audit VALUES (28, 1798446557525701, 'library', 'redrive.start', 'rdr_7vraxyex0sq7j0vqejv35fnz7e', 'fixed', NULL, '{"digest": "6e42b1e8bb93fd5582af9091bc8610c29b9c5189602b1ddb379c2af3407a7248", "rate": "10/s"}', '\x86f61504083583550b311c2c17e404edb3958fc2170725316dc568fef21f0cd3', NULL, NULL);
+INSERT INTO redrive.audit VALUES (29, 1798446557580810, 'library', 'deliveries.retried', 'dlv_11r2vmzhjackakp7cjce4z5w4c', 'fixed', NULL, '{"deliveries": 1, "selection": {"tenant": "acme", "handler": "mail", "dispositions": ["waiting"]}, "rate": "10/s"}', '\x3e71cdda09ab57570d43e30894a664c0af8d3d78c109a3294e210df859f2fac8', NULL, NULL);
+INSERT INTO redrive.audit VALUES (30, 1798446557593257, 'library', 'recovery.started', 'recovery 02d2c0a9c6a423b3', 'fixed', NULL, '{"selection": {"tenant": "acme", "handler": "mail"}, "retried": 1, "replay": "rdr_7vraxyex0sq7j0vqejv35fnz7e", "lifted": [], "breakers": [], "left_out": 0, "newly_dead": 0}', '\x39dbe6a056b7aebf2b9d478e9727c4fa2c91750c0849451f7290f1ca3a4f2307', NULL, NULL);
+INSERT INTO redrive.audit VALUES (31, 1798446557915355, 'redrive', 'redrive.done', 'rdr_7vraxyex0sq7j0vqejv35fnz7e', NULL, NULL, '{"digest": "6e42b1e8bb93fd5582af9091bc8610c29b9c5189602b1ddb379c2af3407a7248", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\x4a7d06bbd7b12c30f2d790363e3e2408a1e4dba9017843c24f387e63024eda71', NULL, NULL);
+INSERT INTO redrive.audit VALUES (32, 1798446558681650, 'library', 'token.created', 'token batches', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-28T08:29:18.681650Z"}', '\x40dcb7c340a6ea7dfc681ada2d72066e075ae5704f12cdae34f53c93437d7eeb', NULL, NULL);
+INSERT INTO redrive.audit VALUES (33, 1798446559437176, 'batches', 'batch.results_viewed', 'bch_3dsh7nngnjvh86r3rydx864xx9', NULL, NULL, NULL, '\x5bb478714ea45eb0b89139a7ad935a6af096b67e787f4f0c099c18f80071b7d4', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (34, 1798446559479396, 'batches', 'batch.results_viewed', 'bch_3dsh7nngnjvh86r3rydx864xx9', NULL, NULL, NULL, '\x707bb34389489e15772b06766fa95a4c733c28a4e6785e20f37ccb1aed785664', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (35, 1798446559539476, 'batches', 'batch.cancelled', 'bch_53t0n4bh1yg5y81c7skf1hgsra', 'wrong file', 'running', 'cancelled', '\x7f157566cb7bbaab06829490fcd517e4c8df7242c7f124c5f0f9c0d7d08d13ff', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (36, 1798446560227741, 'library', 'token.created', 'token schedules', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-28T08:29:20.227741Z"}', '\xb58ba4e1adb9e50fa06fb360071664de1005db67525a3c38ab08111c603d27cc', NULL, NULL);
+INSERT INTO redrive.audit VALUES (37, 1798446560256602, 'schedules', 'schedule.created', 'schedule initech/leap day', NULL, NULL, '{"handler": "digest", "timing": "0 8 29 2 * Europe/Berlin", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 300000000}', '\xf7069439f88d3fd99991058d418e506033a45114ebc47fa6e944f901d0f993a9', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (38, 1798446560273391, 'schedules', 'schedule.paused', 'schedule initech/leap day', 'unpaid', NULL, NULL, '\x65ca44854e64f1ad7643645543abb7c9658696b8236f83440fced3f6b8c3a919', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (39, 1798446560310035, 'schedules', 'schedule.resumed', 'schedule initech/leap day', NULL, NULL, NULL, '\x5fd27bd9d34c384ff6c0e2f53a5c71d5bd7dbac33ca79586922b8efb4cd28023', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (40, 1798446560326713, 'schedules', 'schedule.removed', 'schedule initech/leap day', NULL, '{"handler": "digest", "timing": "0 8 29 2 * Europe/Berlin", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 300000000}', NULL, '\xed780dc4ee98c7fe345f663bc1932323e4ec1c665b33bf77f8015a1a302981c6', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (41, 1798446560454887, 'library', 'token.created', 'token endpoints', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-28T08:29:20.454887Z"}', '\xd27ddbf24d0e064f28fba95f4318dc430f3830d3f387332478e72d8763d241e3', NULL, NULL);
+INSERT INTO redrive.audit VALUES (42, 1798446560478614, 'endpoints', 'destination.add', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', NULL, NULL, '{"url": "http://127.0.0.1:30635/...", "event_types": ["order.paid"], "policy": {"max_attempts": 12, "max_age": 259200000000, "base": 3600000000, "cap": 3600000000, "jitter": "none"}, "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500, "signatures": ["standard", "svix", "stripe", "github", "netbox", "bearer"]}', '\x426eeda0aebd45da731ad8e78e867ca7bb9132e8878927a2c6617bc350a37bb4', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (43, 1798446560546024, 'endpoints', 'destination.change', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', NULL, '{"event_types": ["order.paid"], "headers": []}', '{"event_types": ["order.*"], "headers": ["X-Api-Key: stored:secret-2"]}', '\xf4daec63a146bd62ad3a39f3f7fb555a528a216c4d0b8ddf7fde5636a93df6fd', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (44, 1798446560546024, 'endpoints', 'endpoint.described', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', NULL, NULL, NULL, '\xf20d032524b384aa2503e14d0cf2d423364c9cb2f1cbaa80f1a74e4d19f73abf', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (45, 1798446561224869, 'endpoints', 'delivery.payload_viewed', 'dlv_5t4zn31h9600q3bwft0242efnz', NULL, NULL, NULL, '\x86169b0265bcbcc68d4baeda3a13950e89a549d07856b8999fb2c41b66589283', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (46, 1798446561247313, 'endpoints', 'destination.change', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', NULL, '{"secrets": ["stored:secret-1"]}', '{"secrets": ["stored:secret-3"]}', '\x748649a357b941488127db4dbbfc69863fdf81ac8827a785875a73ed5fa02269', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (47, 1798446561283398, 'endpoints', 'endpoint.secret_revealed', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', NULL, NULL, NULL, '\x7a51aec02fa063a30bcde56b79a289d2d6ed62ca737d6c7f4a037e3682c82ea6', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (48, 1798446561299776, 'endpoints', 'destination.add', 'dst_01dswpaaswe6mjdvhxk4s7qfxm', NULL, NULL, '{"url": "http://127.0.0.1:30635/...", "event_types": ["order.paid"], "policy": {"max_attempts": 12, "max_age": 259200000000, "base": 3600000000, "cap": 3600000000, "jitter": "none"}, "secrets": ["stored:secret-1"], "overrides": ["3xx=retryable", "400-409=retryable", "411-499=retryable"], "certificate": "retryable", "allow_http": true, "excerpt": 500}', '\x2b229bd377a00970a80817272d7c666f896695ed0756318988028fae1535c34c', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (49, 1798446561332430, 'endpoints', 'endpoint.resend', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', NULL, 'delivered', '{"delivery": "dlv_5t4zn31h9600q3bwft0242efnz", "sent_as": "dlv_3yx1gmhjrecxg6wqeb9ff0tw5d"}', '\x2dbda0798d56e5e40d7a147ae17dbd2701141714540539752b635dd1e4826b99', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (50, 1798446561377918, 'endpoints', 'endpoint.example', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', NULL, NULL, '{"delivery": "dlv_6y5dj25fbhvd4smre3qwnnf3m6", "event_type": "order.paid"}', '\xde655e64f1cf61b9b94067a5b3aa9e0aa57f9539d63f009d30419ba718822fc0', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (51, 1798446561623362, 'redrive', 'destination.disable', 'dst_01dswpaaswe6mjdvhxk4s7qfxm', '410 Gone', 'enabled', 'disabled', '\xad744166893b71f7409130ef305799ed50e0763514af83046bbc31b7e59a9761', NULL, NULL);
+INSERT INTO redrive.audit VALUES (52, 1798446561865616, 'endpoints', 'destination.remove', 'dst_01dswpaaswe6mjdvhxk4s7qfxm', 'removed through the endpoints API', '{"name": "endpoint-hxk4s7qfxm"}', '{"name": "endpoint-hxk4s7qfxm~removed"}', '\xe2b9019af0dbb011e67ec806388bac1881d88f0ba6c5d507511dd0f262a5794f', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (53, 1798446561932812, 'endpoints', 'endpoint.recover', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', NULL, NULL, '{"retried": 0, "replayed": 0}', '\x5c1fc6f47c28abdc82f15bce1e92f86e21a82ea4f30382be9d9e909457a5ae29', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (54, 1798446561956912, 'endpoints', 'destination.disable', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'disabled through the endpoints API', 'enabled', 'disabled', '\x910d2188fb0de59d0f857f006544ef912ece57da78849757567efb9a94609fa1', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (55, 1798446561985352, 'endpoints', 'destination.enable', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'enabled through the endpoints API', 'disabled', 'enabled', '\x110f54336f6ed1f5a0b0930e0c40af9c6a529ed0f7daeae2b16c6e2459923f3d', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (56, 1798446562015375, 'endpoints', 'event.payload_erased', 'evt_38c0qbt1chjgy3bhq2y4vh7nz9', NULL, NULL, NULL, '\x317d31c95a11713470e4c5767384de0e899bdfe8d22fb73b7ba8388480bb695d', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (57, 1798446562679789, 'library', 'token.created', 'token failures', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-03-28T08:29:22.679789Z"}', '\xea8151593f0a1cb41dc7ef0f5a1a61273a3eecfd712b953fda950f7810f8d907', NULL, NULL);
+INSERT INTO redrive.audit VALUES (58, 1798446563065170, 'failures', 'dead.exported', 'dead letters', NULL, NULL, '{"dead_letters": 1, "newest": "dlv_13p5g1cht7mwh2y9r8kjrkee96", "oldest": "dlv_13p5g1cht7mwh2y9r8kjrkee96", "asked": {"tenant": "initech", "handler": "mail", "state": "open"}}', '\x2f6ca6517b82406eac00dd94d7fbca509c791820b257f716121aa1ab6d5ef64d', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (59, 1798446563331195, 'failures', 'redrive.plan', 'rdr_2xzqwbf2t8hez42yrrejsr2jmf', 'fixed', NULL, '{"digest": "cb3f870ca1cb39b321363413d10478f43bd3103236ec01799aac5f58b5e3d8ba", "selected": 1, "rate": "10/s", "canary": 20}', '\x481a5b18e612dac3a35bd86e0bd2ffac1f628a0fd9116b20e33b1fd21021fcfd', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (60, 1798446563331195, 'failures', 'redrive.start', 'rdr_2xzqwbf2t8hez42yrrejsr2jmf', 'fixed', NULL, '{"digest": "cb3f870ca1cb39b321363413d10478f43bd3103236ec01799aac5f58b5e3d8ba", "rate": "10/s"}', '\x45e8a5c01f4d6d54760a38e168a7cb841a2a882e978787c0248f92ceaae56cf1', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (61, 1798446563357722, 'failures', 'deliveries.retried', 'dlv_17vgg7n7709rvt93j09pnd34sf', 'fixed', NULL, '{"deliveries": 1, "selection": {"tenant": "initech", "handler": "mail", "dispositions": ["waiting"]}, "rate": "10/s"}', '\xc9c4e7ffe7aaf7413504e42d0c8e2a0a18b61f2608d995a7ac8522e4efd6ce46', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (62, 1798446563367707, 'failures', 'recovery.started', 'recovery 69833f6982918667', 'fixed', NULL, '{"selection": {"tenant": "initech", "handler": "mail"}, "retried": 1, "replay": "rdr_2xzqwbf2t8hez42yrrejsr2jmf", "lifted": [], "breakers": [], "left_out": 0, "newly_dead": 0}', '\x3a095c5801e1c09bc3d95c1459cbc40e2cdb0c46eee3809ba7120a144bfe8685', 'admin', 'api');
+INSERT INTO redrive.audit VALUES (63, 1798446563552278, 'redrive', 'redrive.done', 'rdr_2xzqwbf2t8hez42yrrejsr2jmf', NULL, NULL, '{"digest": "cb3f870ca1cb39b321363413d10478f43bd3103236ec01799aac5f58b5e3d8ba", "selected": 1, "skipped": 0, "delivered": 1, "failed": 0}', '\x5a2eff7436982436eccd746d7f2677ed3c4e633b486ebd483f110e9b0943dfb7', NULL, NULL);
+INSERT INTO redrive.audit VALUES (64, 1798446565003402, 'ann', 'sweep.run', 'sweep notes:2026-01-01T00:00Z', NULL, NULL, NULL, '\x99e8668e8cef0a3f9352114b3e9c64f1d70e74d65beb485530a7df8431e7fddc', 'admin', 'cli');
+INSERT INTO redrive.audit VALUES (65, 1798446565608609, 'ann', 'sweep.run', 'sweep uploads:2026-01-01T00:00Z', NULL, NULL, NULL, '\x2f4cb0d638419eb27ee7708c8dbfdc3fac7535bf5872e7ba208c2488664acfa3', 'admin', 'cli');
+INSERT INTO redrive.audit VALUES (66, 1798446566165964, 'ann', 'delivery.metadata_viewed', 'dlv_02s6bhy39q7db0kffg0wkrz6qn', NULL, NULL, NULL, '\x23bccbed9cdeec9161d5d177889d5f3695e306d4d048254d46cbc1ead9ff3183', 'admin', 'cli');
+INSERT INTO redrive.audit VALUES (67, 1798446568129562, 'ann', 'sweep.restore', 'sweep notes:2026-01-01T00:00Z', 'mistake', NULL, '{"tenants": ["acme"], "discard_dropped_columns": false, "allow_cross_tenant": false}', '\x7d422fa7cedffc34f77fd40d8144a1033d02e613de278bce2c91ddeff37ae1b8', 'admin', 'cli');
+INSERT INTO redrive.audit VALUES (68, 1798446568265023, 'ann', 'sweep.restored', 'sweep notes:2026-01-01T00:00Z', 'mistake', NULL, '{"tenants": ["acme"], "restored": 1, "rows": {"note": 1}, "conflicted": 0}', '\xcc08e8fe958b8bc03d7dd14aabdc1915d7ba6a3184994b50d92bb0315bdbb316', 'admin', 'cli');
+INSERT INTO redrive.audit VALUES (69, 1798446568592037, 'ann', 'sweep.exported', 'sweep notes:2026-01-01T00:00Z', NULL, NULL, '{"tenants": ["globex"]}', '\x32468cd7480dbbecb98ab0444936a3a76f7102cf1d8df0b1914feb28e40cc78b', 'admin', 'cli');
+INSERT INTO redrive.audit VALUES (70, 1798446568933487, 'library', 'sweep.exported', 'sweep notes:2026-01-01T00:00Z', NULL, NULL, '{"tenants": null}', '\xc4e0278e29d4398aa024aea4df6046d02f9cc6322e07c198de3148a0deedd1e7', NULL, NULL);
+INSERT INTO redrive.audit VALUES (71, 1798446572359060, 'ann', 'dead.exported', 'dead letters', NULL, NULL, '{"dead_letters": 1, "newest": "dlv_65wmqd71c7g69p59dsfbfe8571", "oldest": "dlv_65wmqd71c7g69p59dsfbfe8571", "asked": {"handler": "step", "state": "open"}}', '\xede00905d43b416e6c5aee240a9d526c7ebebf800a493034eeab7353a22ac2c7', 'admin', 'cli');
+INSERT INTO redrive.audit VALUES (72, 1798446572625435, 'ann', 'redrive.plan', 'rdr_068tt563916nvsvap4t58wwva4', 'fixed', NULL, '{"digest": "67ca01b8644ad10771538536646fb5464799dc43d1b15c97454cabe471cd6bc0", "selected": 1, "rate": "10/s", "canary": 20}', '\x00d665f7f7eb98aa8ff67b7ca1a3dd6173bbb7029c651bee453943fdfc85c4db', 'admin', 'cli');
+INSERT INTO redrive.audit VALUES (73, 1798446573254074, 'ann', 'redrive.reject', 'rdr_068tt563916nvsvap4t58wwva4', 'early', NULL, '{"digest": "67ca01b8644ad10771538536646fb5464799dc43d1b15c97454cabe471cd6bc0"}', '\xfc63b145084d221427d27cc3a13f183999ef88dbd70f68194d6d3e448a4170fb', 'admin', 'cli');
+INSERT INTO redrive.audit VALUES (74, 1798446573594486, 'library', 'schedule.created', 'schedule globex/hourly digest', NULL, NULL, '{"handler": "digest", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\x2f1cabb6cf86b6754e39cec20004f414e73b9a777949ca2aaae66c37f19726e4', NULL, NULL);
+INSERT INTO redrive.audit VALUES (75, 1798446573601102, 'library', 'schedule.created', 'schedule globex/paused digest', NULL, NULL, '{"handler": "digest", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\x583daedf049153b7b3760482c6a2c3f3e2d35b2faa53817d7fcccd92385a4b93', NULL, NULL);
+INSERT INTO redrive.audit VALUES (76, 1798446573604673, 'library', 'schedule.paused', 'schedule globex/paused digest', 'unpaid', NULL, NULL, '\xccb3ea58798e322313f85f95aceea7c227215fcbd9e0242a4b7a3f75efa8500c', NULL, NULL);
+INSERT INTO redrive.audit VALUES (77, 1798446573616572, 'library', 'destination.change', 'dst_2ak4w6071h40g7cbff4rqdcypj', NULL, '{"secrets": ["stored:secret-1"]}', '{"secrets": ["stored:secret-3", "stored:secret-1 until 2026-12-29T08:29:33.616572Z"]}', '\x5a974565317c7b6134fee5b868dfef593abb0ec3e7c983511aa24ec8a059eb74', NULL, NULL);
+INSERT INTO redrive.audit VALUES (78, 1798446573712339, 'library', 'token.created', 'token globex-api', NULL, NULL, '{"role": "customer", "tenants": ["globex"], "event_types": null, "expires_at": "2027-03-28T08:29:33.712339Z"}', '\xe7fc70587cf5ac4cb0caaa5bb9dfe46148418295c94aa1ff3d73f5e61070da29', NULL, NULL);
 
 
 --
 -- Data for Name: batch; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (1, '\x376ed58fa0d8f0530b9af7db48e7a70a', 'acme', '7', 'parse', '\x888f6a9efcb33a94f92af90994f09a85c157da16c77346d88de69bd8e5de460e', 1798326879765604, 1798326880063208, 1798326880063208, NULL, NULL, NULL, 1798326880063208, '[0, 0, 3, 0, 0]', NULL);
-INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (3, '\x6c570cf6e9f6ff5c4bafe8bfe3c53ae5', 'acme', '8', 'parse', '\x3795763cce2b662ac2858e2a3851beb4e6e8021655733228f80fd76dcdd395d5', 1798326880164341, 1798326880189772, NULL, 1798326880175910, 'library', 'wrong file', 1798326880189772, '[0, 0, 0, 0, 1]', NULL);
-INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (4, '\x6dcc4f5ac2b2dc506c0f1e6f506277a9', 'initech', '7', 'parse', '\x888f6a9efcb33a94f92af90994f09a85c157da16c77346d88de69bd8e5de460e', 1798326884135521, 1798326884484755, 1798326884484755, NULL, NULL, NULL, 1798326884484755, '[0, 0, 3, 0, 0]', NULL);
-INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (6, '\xa3d02a45c43e817c80b0f99bc318670a', 'initech', '8', 'parse', '\x3795763cce2b662ac2858e2a3851beb4e6e8021655733228f80fd76dcdd395d5', 1798326884729458, 1798326884759148, NULL, 1798326884741053, 'batches', 'wrong file', 1798326884759148, '[0, 0, 0, 0, 1]', NULL);
-INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (7, '\x11fa2f510394e5d13c3d22280047e828', 'globex', '9', 'parse', '\x8a0f113409a04f425fb64cdf9a0f7e9584b79a70974765306df9aa38ad5f590c', 1798326893741696, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (1, '\x376ed58fa0d8f0530b9af7db48e7a70a', 'acme', '7', 'parse', '\x888f6a9efcb33a94f92af90994f09a85c157da16c77346d88de69bd8e5de460e', 1798446552288189, 1798446552805572, 1798446552805572, NULL, NULL, NULL, 1798446552805572, '[0, 0, 3, 0, 0]', NULL);
+INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (3, '\x6c570cf6e9f6ff5c4bafe8bfe3c53ae5', 'acme', '8', 'parse', '\x3795763cce2b662ac2858e2a3851beb4e6e8021655733228f80fd76dcdd395d5', 1798446553033979, 1798446553100443, NULL, 1798446553067238, 'library', 'wrong file', 1798446553100443, '[0, 0, 0, 0, 1]', NULL);
+INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (4, '\x6dcc4f5ac2b2dc506c0f1e6f506277a9', 'initech', '7', 'parse', '\x888f6a9efcb33a94f92af90994f09a85c157da16c77346d88de69bd8e5de460e', 1798446558729505, 1798446559176872, 1798446559176872, NULL, NULL, NULL, 1798446559176872, '[0, 0, 3, 0, 0]', NULL);
+INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (6, '\xa3d02a45c43e817c80b0f99bc318670a', 'initech', '8', 'parse', '\x3795763cce2b662ac2858e2a3851beb4e6e8021655733228f80fd76dcdd395d5', 1798446559525182, 1798446559569914, NULL, 1798446559539476, 'batches', 'wrong file', 1798446559569914, '[0, 0, 0, 0, 1]', NULL);
+INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (7, '\x11fa2f510394e5d13c3d22280047e828', 'globex', '9', 'parse', '\x8a0f113409a04f425fb64cdf9a0f7e9584b79a70974765306df9aa38ad5f590c', 1798446569909827, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: batch_callback; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.batch_callback VALUES (1, 'on_success', 'report', NULL, 1798326880063208, 9, '\x01a2b4a286060b9744f95b736b9d9eec');
-INSERT INTO redrive.batch_callback VALUES (3, 'on_complete', 'report', NULL, 1798326880189772, 11, '\x01a2b4a287a286b8fd54078fe24ea777');
-INSERT INTO redrive.batch_callback VALUES (4, 'on_success', 'report', NULL, 1798326884484755, 22, '\x6058283165008d588edb3303a9527bf9');
-INSERT INTO redrive.batch_callback VALUES (6, 'on_complete', 'report', NULL, 1798326884759148, 24, '\x90c6f1244c38746adaeb7e1fea6d0b61');
-INSERT INTO redrive.batch_callback VALUES (7, 'on_success', 'report', '{"type":"EnqueueRequest","request":{"path":"library","producer":"vm:9771","items":[{"delivery_id":"AaK0oryqjU98fIaBHLlFEQ==","handler":"report","tenant":"globex","destination":"","policy":"{\"base\":3600000000,\"cap\":3600000000,\"factor\":2.0,\"floor\":0,\"jitter\":\"none\",\"max_age\":172800000000,\"max_attempts\":24,\"on_unknown\":\"retry\",\"retry_after_cap\":86400000000}","payload_hash":"etaiWIBGsGzUOST+e3pLiE7q/oM1zmSCg/EU77h0Qjs=","payload":"eyJsYWJlbCI6InN1Y2Nlc3MifQ==","key_text":"01a2b4a2bcaa8d4f7c7c86811cb94511"}]}}', NULL, NULL, NULL);
-INSERT INTO redrive.batch_callback VALUES (7, 'on_complete', 'report', '{"type":"EnqueueRequest","request":{"path":"library","producer":"vm:9771","items":[{"delivery_id":"AaK0oryqjBOOt/T1JJ9H2w==","handler":"report","tenant":"globex","destination":"","policy":"{\"base\":3600000000,\"cap\":3600000000,\"factor\":2.0,\"floor\":0,\"jitter\":\"none\",\"max_age\":172800000000,\"max_attempts\":24,\"on_unknown\":\"retry\",\"retry_after_cap\":86400000000}","payload_hash":"WGM6wMwZ3lm2UczTUL+fnnhRoPsv+eqgkOy2IolQMBE=","payload":"eyJsYWJlbCI6ImNvbXBsZXRlIn0=","key_text":"01a2b4a2bcaa8c138eb7f4f5249f47db"}]}}', NULL, NULL, NULL);
+INSERT INTO redrive.batch_callback VALUES (1, 'on_success', 'report', NULL, 1798446552805572, 9, '\x01a2bbc494c5ef915c9f50be9f7d9c48');
+INSERT INTO redrive.batch_callback VALUES (3, 'on_complete', 'report', NULL, 1798446553100443, 11, '\x01a2bbc497b94ed60f2c9872c1388bc5');
+INSERT INTO redrive.batch_callback VALUES (4, 'on_success', 'report', NULL, 1798446559176872, 22, '\x544e24c706f0730894b091e5bdbafbd1');
+INSERT INTO redrive.batch_callback VALUES (6, 'on_complete', 'report', NULL, 1798446559569914, 24, '\x9d1506b87b035b2d2e797d5ef4b210fb');
+INSERT INTO redrive.batch_callback VALUES (7, 'on_success', 'report', '{"type":"EnqueueRequest","request":{"path":"library","producer":"vm:30529","items":[{"delivery_id":"AaK7xNmxFH1yT5vqv1UsGA==","handler":"report","tenant":"globex","destination":"","policy":"{\"base\":3600000000,\"cap\":3600000000,\"factor\":2.0,\"floor\":0,\"jitter\":\"none\",\"max_age\":172800000000,\"max_attempts\":24,\"on_unknown\":\"retry\",\"retry_after_cap\":86400000000}","payload_hash":"etaiWIBGsGzUOST+e3pLiE7q/oM1zmSCg/EU77h0Qjs=","payload":"eyJsYWJlbCI6InN1Y2Nlc3MifQ==","key_text":"01a2bbc4d9b1147d724f9beabf552c18"}]}}', NULL, NULL, NULL);
+INSERT INTO redrive.batch_callback VALUES (7, 'on_complete', 'report', '{"type":"EnqueueRequest","request":{"path":"library","producer":"vm:30529","items":[{"delivery_id":"AaK7xNmynnob8zbex7Whng==","handler":"report","tenant":"globex","destination":"","policy":"{\"base\":3600000000,\"cap\":3600000000,\"factor\":2.0,\"floor\":0,\"jitter\":\"none\",\"max_age\":172800000000,\"max_attempts\":24,\"on_unknown\":\"retry\",\"retry_after_cap\":86400000000}","payload_hash":"WGM6wMwZ3lm2UczTUL+fnnhRoPsv+eqgkOy2IolQMBE=","payload":"eyJsYWJlbCI6ImNvbXBsZXRlIn0=","key_text":"01a2bbc4d9b29e7a1bf336dec7b5a19e"}]}}', NULL, NULL, NULL);
 
 
 --
@@ -5191,18 +5191,18 @@ INSERT INTO redrive.batch_watch VALUES (7, 0, 45);
 -- Data for Name: breaker_window; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.breaker_window VALUES ('dst_2yfrh785qx8qf8y5ynngqhcnqt', 1798326894260226, 0, 1);
+INSERT INTO redrive.breaker_window VALUES ('dst_2ak4w6071h40g7cbff4rqdcypj', 1798446570502738, 0, 1);
 
 
 --
 -- Data for Name: dead_letter; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (1, 15, 0, 1, 1798326881593040, 1798326881635076, 3982461179555021812, 1798326881635076, 0, 'discarded', 'webhook', 'acme', NULL, 'dst_7krd1pfqwdt2rhgxn8fbe40de6', 'permanent', 'gone');
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (2, 18, 0, 1, 1798326882822941, 1798326882831074, 8650037798731186029, 1798326882831074, 0, 'redriven', 'mail', 'acme', NULL, '', 'permanent', 'handler_error');
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (3, 28, 0, 1, 1798326886446391, 1798326886496203, 3982461179555021812, 1798326886496203, 0, 'discarded', 'webhook', 'initech', NULL, 'dst_6ysnkmshyb2a4cy4z111n8gz5z', 'permanent', 'gone');
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (4, 31, 0, 1, 1798326887575599, 1798326887581621, 8650037798731186029, 1798326887581621, 0, 'redriven', 'mail', 'initech', NULL, '', 'permanent', 'handler_error');
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (5, 39, 0, 1, 1798326894052785, 1798326894091188, 8650037798731186029, 1798326894091188, 0, 'open', 'step', 'globex', NULL, '', 'permanent', 'rejected');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (1, 15, 0, 1, 1798446555248143, 1798446555343727, 3982461179555021812, 1798446555343727, 0, 'discarded', 'webhook', 'acme', NULL, 'dst_589mx218829zzwa3qfsvf0x3ef', 'permanent', 'gone');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (2, 18, 0, 1, 1798446556838509, 1798446556847423, 8650037798731186029, 1798446556847423, 0, 'redriven', 'mail', 'acme', NULL, '', 'permanent', 'handler_error');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (3, 28, 0, 1, 1798446561564055, 1798446561654349, 3982461179555021812, 1798446561654349, 0, 'discarded', 'webhook', 'initech', NULL, 'dst_01dswpaaswe6mjdvhxk4s7qfxm', 'permanent', 'gone');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (4, 31, 0, 1, 1798446562823965, 1798446562844179, 8650037798731186029, 1798446562844179, 0, 'redriven', 'mail', 'initech', NULL, '', 'permanent', 'handler_error');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (5, 39, 0, 1, 1798446570246690, 1798446570286842, 8650037798731186029, 1798446570286842, 0, 'open', 'step', 'globex', NULL, '', 'permanent', 'rejected');
 
 
 --
@@ -5210,54 +5210,54 @@ INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (5, 39, 0, 1, 179
 --
 
 INSERT INTO redrive.delivery VALUES (1, NULL, 8650037798731186029, 1767403800000000, 1767231000000000, 1767229200000000, 24, 1, 0, '\xf005d2381216a11596b70c6580017d69', '\x50f97c2ba8d737fc98423b3a11434b3bf17617c884c1154f2e318a3e722b9ac3', 'digest', 'globex', NULL, '', 'schedule/trial:2026-01-01T01:00Z', 'application/json', '\x7b22647565223a22323032362d30312d30315430313a30305a222c22726563697069656e74223a22747269616c227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (2, NULL, 8650037798731186029, 1798499678872403, 1798326878872403, 1798326878872403, 24, 1, 0, '\x64022b4597a885c77ae144ad1f5e29f1', '\xb1bf9f93d915b1ef80d875dc03cf3f747dd7b8f37b4908a90277951ff5176e4e', 'step', 'acme', NULL, '', 'ship', 'application/json', '\x7b226e616d65223a2273686970227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (3, NULL, 8650037798731186029, 1798499678893074, 1798326878893074, 1798326878893074, 24, 1, 0, '\xb34ab03b83048b013990bc4df395989f', '\x3400ad31c8b8e7c6e9b0ecdb77125d636d83e269958cf782570d10843c0be2aa', 'step', 'acme', NULL, '', 'pack', 'application/json', '\x7b226e616d65223a227061636b227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (4, NULL, 8650037798731186029, 1798499678899876, 1798326878899876, 1798326878899876, 24, 1, 0, '\x7224f6a78cde52806421a42d7c9e6ad0', '\x455b2d3d22a429b9698d32cdd367a9d54c15b019073c366b6807ec20bf18da43', 'step', 'acme', NULL, '', 'pick', 'application/json', '\x7b226e616d65223a227069636b227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (5, NULL, 8650037798731186029, 1798499678910230, 1798326878910230, 1798326878910230, 24, 1, 0, '\xa64ec94d68b665582138970c8fcca334', '\xb8f7fff2abd154017093a017fb0d90f07c4af30c5aa3879d5a39c14f659a14d9', 'render', 'acme', NULL, '', 'typed', 'application/json', '\x7b222a2a223a5b227479706573222c7b2276616c7565223a7b2235223a5b22696e74222c7b2230223a22646563696d616c222c2231223a226279746573227d5d2c22647565223a2264617465222c226964223a2275756964227d7d5d2c2276616c7565223a7b2235223a5b22312e3530222c225f773d3d225d2c22647565223a22323032372d30332d3031222c226964223a2230303030303030302d303030302d303030302d303030302d303030303030303030303037227d7d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (6, NULL, 8650037798731186029, 1798499679775025, 1798326879775025, 1798326879775025, 24, 1, 0, '\xd82c1415f43fe55164a6109e7ed1def6', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144', 'parse', 'acme', NULL, '', 'a.csv', 'application/json', '\x7b2270617468223a22612e637376227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (7, NULL, 8650037798731186029, 1798499679775025, 1798326879775025, 1798326879775025, 24, 1, 0, '\x8a2c0aaae7b0cb1e0b9ae6608ce86ea1', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5', 'parse', 'acme', NULL, '', 'bb.csv', 'application/json', '\x7b2270617468223a2262622e637376227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (8, NULL, 8650037798731186029, 1798499679797835, 1798326879797835, 1798326879797835, 24, 1, 0, '\x12d291f3dd06c5762723d21f9a437559', '\x003073ecd8d881bc068264acd50b7841c3205257c778955bc21dbffa32d05951', 'parse', 'acme', NULL, '', 'ccc.csv', 'application/json', '\x7b2270617468223a226363632e637376227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (9, NULL, 8650037798731186029, 1798499680068725, 1798326880068725, 1798326880068725, 24, 1, 0, '\x01a2b4a286060b9744f95b736b9d9eec', '\x7ad6a2588046b06cd43924fe7b7a4b884eeafe8335ce648283f114efb874423b', 'report', 'acme', NULL, '', '01a2b4a286060b9744f95b736b9d9eec', 'application/json', '\x7b226c6162656c223a2273756363657373227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (10, NULL, 8650037798731186029, 1798499680167645, 1798326880167645, 1798326880167645, 24, 1, 0, '\xd402b42082a0e47d0aa53ed715633040', '\x957e43d54a07fcce198a45d2c0ac67f471ce08d889531ade5409483300dffb61', 'parse', 'acme', NULL, '', 'wrong', 'application/json', '\x7b2270617468223a2277726f6e672e637376227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (11, NULL, 8650037798731186029, 1798499680192775, 1798326880192775, 1798326880192775, 24, 1, 0, '\x01a2b4a287a286b8fd54078fe24ea777', '\x58633ac0cc19de59b651ccd350bf9f9e7851a0fb2ff9eaa090ecb62289503011', 'report', 'acme', NULL, '', '01a2b4a287a286b8fd54078fe24ea777', 'application/json', '\x7b226c6162656c223a22636f6d706c657465227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (12, 1, 3982461179555021812, 1798586081063951, 1798326881063951, 1798326881063951, 12, 1, 0, '\x55b046f4477313731c1a160ec89fa3ad', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'acme', NULL, 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', '1', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (13, 1, 3971754136231306559, 1798586081469366, 1798326881469366, 1798326881469366, 3, 1, 0, '\xcbf07cdc6932c82351a3c4688210561e', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'acme', NULL, 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', '1', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (14, 2, 3982461179555021812, 1798586081508255, 1798326881508255, 1798326881508255, 12, 1, 0, '\xc6e5f6c05f330d09b36227e5d74bab00', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405', 'webhook', 'acme', NULL, 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'redrive/example/3cd39b013757f4c2b53f1bd693f94eee', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (15, 3, 3982461179555021812, 1798586081530406, 1798326881530406, 1798326881530406, 12, 1, 0, '\x2e33787529e3b918dd810ed51a4ddbdf', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', 'webhook', 'acme', NULL, 'dst_7krd1pfqwdt2rhgxn8fbe40de6', '2', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (16, NULL, 8650037798731186029, 1798499681731274, 1798326881731274, 1798326881731274, 24, 1, 0, '\x01a2b4a28dc0e7122f0bf230a55158bd', '\xe411efd4b13d1e6bfe8175460273a1c15026e3a5fe3f63a06cf09d33e2e14a05', 'endpoint-health', 'acme', NULL, '', '01a2b4a28dc0e7122f0bf230a55158bd', 'application/json', '\x7b22656e64706f696e745f6964223a226473745f376b72643170667177647432726867786e386662653430646536222c226661696c696e675f73696e6365223a22323032362d31322d32365432333a31343a34312e3730373336315a222c22726561736f6e223a22676f6e65222c22737461747573223a2264697361626c6564222c2274656e616e74223a2261636d65222c2275726c223a22687474703a2f2f3132372e302e302e313a32383430392f7374617475732f343130227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (17, NULL, 8650037798731186029, 1798499682689020, 1798326882689020, 1798326882689020, 24, 1, 0, '\x21c0b74fc64a64d53b1d926389f2f08c', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92', 'mail', 'acme', NULL, '', 'ada@example.com', 'application/json', '\x7b2261646472657373223a22616461406578616d706c652e636f6d227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (18, NULL, 8650037798731186029, 1798499682698920, 1798326882698920, 1798326882698920, 24, 1, 0, '\x588f998fd1c59a011a126c120b33de94', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea', 'mail', 'acme', NULL, '', 'nobody', 'application/json', '\x7b2261646472657373223a226e6f626f6479227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (19, NULL, 8650037798731186029, 1798499684142875, 1798326884142875, 1798326884142875, 24, 1, 0, '\xa0d9b7398a23ccfb9676fa75857bd877', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144', 'parse', 'initech', NULL, '', 'a.csv', 'application/json', '\x7b2270617468223a22612e637376227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (20, NULL, 8650037798731186029, 1798499684142875, 1798326884142875, 1798326884142875, 24, 1, 0, '\x0437dcc3f34309077c77081cd73c9ce1', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5', 'parse', 'initech', NULL, '', 'bb.csv', 'application/json', '\x7b2270617468223a2262622e637376227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (21, NULL, 8650037798731186029, 1798499684187476, 1798326884187476, 1798326884187476, 24, 1, 0, '\x93c5d043906b3f7422522ccc4a48eac5', '\x003073ecd8d881bc068264acd50b7841c3205257c778955bc21dbffa32d05951', 'parse', 'initech', NULL, '', 'ccc.csv', 'application/json', '\x7b2270617468223a226363632e637376227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (22, NULL, 8650037798731186029, 1798499684492389, 1798326884492389, 1798326884492389, 24, 1, 0, '\x6058283165008d588edb3303a9527bf9', '\x7ad6a2588046b06cd43924fe7b7a4b884eeafe8335ce648283f114efb874423b', 'report', 'initech', NULL, '', 'redrive/unique/1d6efae541fa41cc00e16e23eb4f8b27', 'application/json', '\x7b226c6162656c223a2273756363657373227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (23, NULL, 8650037798731186029, 1798499684732079, 1798326884732079, 1798326884732079, 24, 1, 0, '\xf0338916cd50c22c1b07649b4eaac94a', '\x957e43d54a07fcce198a45d2c0ac67f471ce08d889531ade5409483300dffb61', 'parse', 'initech', NULL, '', 'wrong', 'application/json', '\x7b2270617468223a2277726f6e672e637376227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (24, NULL, 8650037798731186029, 1798499684763022, 1798326884763022, 1798326884763022, 24, 1, 0, '\x90c6f1244c38746adaeb7e1fea6d0b61', '\x58633ac0cc19de59b651ccd350bf9f9e7851a0fb2ff9eaa090ecb62289503011', 'report', 'initech', NULL, '', 'redrive/unique/fe00fcb1164d4c2525120788a61d52b8', 'application/json', '\x7b226c6162656c223a22636f6d706c657465227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (25, 4, 3982461179555021812, 1798586085700057, 1798326885700057, 1798326885700057, 12, 1, 0, '\xf7c1ae214b14c408f92b9a31655859ec', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'initech', NULL, 'dst_50ptb1w6rdkj060783jevz7hzt', '1', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (26, 4, 3971754136231306559, 1798586086268708, 1798326886268708, 1798326886268708, 3, 1, 0, '\x5b953393e4cbf6605081e6c0bf4b8026', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'initech', NULL, 'dst_50ptb1w6rdkj060783jevz7hzt', '1', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (27, 5, 3982461179555021812, 1798586086315472, 1798326886315472, 1798326886315472, 12, 1, 0, '\x6e473df81a73e85d957bb74c88f9a34e', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405', 'webhook', 'initech', NULL, 'dst_50ptb1w6rdkj060783jevz7hzt', 'redrive/example/655d13203e2b41c1c1fb9db1d161dc93', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (28, 6, 3982461179555021812, 1798586086329834, 1798326886329834, 1798326886329834, 12, 1, 0, '\xdc17488011c0c730a8fb485c21254cd2', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', 'webhook', 'initech', NULL, 'dst_6ysnkmshyb2a4cy4z111n8gz5z', '2', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (29, NULL, 8650037798731186029, 1798499686568726, 1798326886568726, 1798326886568726, 24, 1, 0, '\x01a2b4a2a0a5487b31dc3338c71eeed9', '\x6a2b8635a987dafab3143a57b4fcf7248e34bf6316027d470a1c249227e4e8ac', 'endpoint-health', 'initech', NULL, '', '01a2b4a2a0a5487b31dc3338c71eeed9', 'application/json', '\x7b22656e64706f696e745f6964223a226473745f3679736e6b6d736879623261346379347a3131316e38677a357a222c226661696c696e675f73696e6365223a22323032362d31322d32365432333a31343a34362e3534323938395a222c22726561736f6e223a22676f6e65222c22737461747573223a2264697361626c6564222c2274656e616e74223a22696e6974656368222c2275726c223a22687474703a2f2f3132372e302e302e313a32383430392f7374617475732f343130227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (30, NULL, 8650037798731186029, 1798499687435600, 1798326887435600, 1798326887435600, 24, 1, 0, '\x27dc207a9ce04e37a48e404daad1932f', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92', 'mail', 'initech', NULL, '', 'ada@example.com', 'application/json', '\x7b2261646472657373223a22616461406578616d706c652e636f6d227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (31, NULL, 8650037798731186029, 1798499687444926, 1798326887444926, 1798326887444926, 24, 1, 0, '\x23b160164747a7222f27089cb1373926', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea', 'mail', 'initech', NULL, '', 'nobody', 'application/json', '\x7b2261646472657373223a226e6f626f6479227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (32, NULL, 4976925758179121961, 1829862889706242, 1798326889706242, 1798326889706242, 5, 1, 0, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be', 'cleanup', 'acme', NULL, 'notes', 'notes:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a226e6f746573222c227377656570223a226e6f7465733a323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (33, NULL, 4976925758179121961, 1829862889706242, 1798326889706242, 1798326889706242, 5, 1, 0, '\x99d6224d6322a14100f1d727061444de', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be', 'cleanup', 'globex', NULL, 'notes', 'notes:2026-01-01T00:00Z/2', 'application/json', '\x7b22706f6c696379223a226e6f746573222c227377656570223a226e6f7465733a323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (34, NULL, 1454729716378184076, 1829862890317476, 1798326890317476, 1798326890317476, 24, 1, 0, '\x235681590270c6410054534f68a25cd2', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad', 'cleanup', 'acme', NULL, 'uploads', 'uploads:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a2275706c6f616473222c227377656570223a2275706c6f6164733a323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (35, NULL, 1454729716378184076, 1829862890317476, 1798326890317476, 1798326890317476, 24, 1, 0, '\xcc53bca16e2841011212f59761eeb264', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad', 'cleanup', 'globex', NULL, 'uploads', 'uploads:2026-01-01T00:00Z/2', 'application/json', '\x7b22706f6c696379223a2275706c6f616473222c227377656570223a2275706c6f6164733a323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (36, NULL, 8650037798731186029, 1798499690576461, 1798326890576461, 1798326890576461, 24, 1, 0, '\x02c9971f0d373b5609bdf007278f9af5', '\xb7c22bc6ddd7962a7bd656af944d122c506f625f573c916deaf5ce5dae03995f', 'step', 'default', NULL, '', 'cli', 'application/json', '\x7b226e616d65223a22636c69227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (37, NULL, 8650037798731186029, 1798499691541078, 1798326891541078, 1798326891541078, 24, 1, 0, '\xfb93738d6ebec6f582cee782b800bb9a', '\xf00a2c9494b28e11cd39f98f7d9372ac7631d2c71a2688dc2c27725009e27944', 'remove-file', 'globex', NULL, '', 'uploads:2026-01-01T00:00Z/97362d94efbd6571ce1a8df01ecd5c48/1', 'application/json', '\x7b2270617468223a22322e747874227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (38, NULL, 8650037798731186029, 1798499691556677, 1798326891556677, 1798326891556677, 24, 1, 0, '\xe6a6baf891c9cd94af4eb8d1a122dd6d', '\x2984ef5cbce2e1a5886aa6d3557537e96990f30802fdffdfba57d84ffc51a357', 'remove-file', 'acme', NULL, '', 'uploads:2026-01-01T00:00Z/d4a5979a38171da72b35c9cf64fdd5b8/1', 'application/json', '\x7b2270617468223a22312e747874227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (39, NULL, 8650037798731186029, 1798499693677227, 1798326893677227, 1798326893677227, 24, 1, 0, '\xc5e52ed38587819362a5b97adee414e1', '\x90f72c28260d0c66f76854db1a1e462178b90efff21263fb83c631e66f58c488', 'step', 'globex', NULL, '', 'charge', 'application/json', '\x7b226e616d65223a22636861726765227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (40, NULL, 8650037798731186029, 1798499693694430, 1798326893694430, 1798326893694430, 24, 1, 0, '\x56293774643c33f7e05bcbf61e3c24cc', '\x9b7f6bf6f1442da055c3b207d54ea58dcb2a478795b0a90a875a095756b7a142', 'step', 'globex', NULL, '', 'invoice', 'application/json', '\x7b226e616d65223a22696e766f696365227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (41, NULL, 8650037798731186029, 1798499693701100, 1798326893701100, 1798326893701100, 24, 1, 0, '\x9a5b3a15220e0a906b87842febea9a3f', '\x0709a684ca648afb6084678f8dd85f57d2d6678af3130569449c87c0b94c316d', 'step', 'globex', NULL, '', 'thank', 'application/json', '\x7b226e616d65223a227468616e6b227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (42, NULL, 8650037798731186029, 1798499693708346, 1798326893708346, 1798326893708346, 24, 1, 0, '\xadafbf74b0cc501e282908cab8b2fa4f', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92', 'mail', 'globex', NULL, '', 'retrying', 'application/json', '\x7b2261646472657373223a22616461406578616d706c652e636f6d227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (43, 7, 3982461179555021812, 1798586093713342, 1798326893713342, 1798326893713342, 12, 1, 0, '\xfbf3a790bda41fa9e2597a6e7bebc14e', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a', 'webhook', 'globex', NULL, 'dst_2yfrh785qx8qf8y5ynngqhcnqt', '3', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (44, NULL, 8650037798731186029, 1798499693745771, 1798326893745771, 1798326893745771, 24, 1, 0, '\x9eb59f90ccfe12fa53b9e4eba9c5c07d', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144', 'parse', 'globex', NULL, '', 'now', 'application/json', '\x7b2270617468223a22612e637376227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (45, NULL, 8650037798731186029, 1798503293745771, 1798326893745771, 1798330493745771, 24, 1, 0, '\x60aece3a96f2e775fcd192ec1a06836f', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5', 'parse', 'globex', NULL, '', 'later', 'application/json', '\x7b2270617468223a2262622e637376227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (46, NULL, 8650037798731186029, 1798499696751107, 1798326896751107, 1798326896751107, 24, 1, 0, '\xfe22dedc92503904f0c730bafc05763b', '\xfcac932bfc544b24b2215e136f147f338b9419dd59b509ede14c684405c61cba', 'step', 'globex', NULL, '', 'count', 'application/json', '\x7b226e616d65223a22636f756e74227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (47, NULL, 8650037798731186029, 1798499696767144, 1798326896767144, 1798326896767144, 24, 1, 0, '\x59819ccd0adee5c34e5ac654ebeac260', '\x587bd8dbe2f88db09dc5d11074bc872f4dbec716f868f9015b56ba085653ae64', 'step', 'globex', NULL, '', 'recount', 'application/json', '\x7b226e616d65223a227265636f756e74227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (48, NULL, 8650037798731186029, 1798499696776738, 1798326896776738, 1798326896776738, 24, 1, 0, '\x7c3ec0c7352b60631537c2330633a4dd', '\x26a49b0038f9e023c94e55e298877fc136164f7c31cbfee9c68c32a87e3709c2', 'render', 'globex', NULL, '', 'pending', 'application/json', '\x7b222a2a223a5b227479706573222c7b2276616c7565223a2275756964227d5d2c2276616c7565223a2230303030303030302d303030302d303030302d303030302d303030303030303030303038227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (49, 8, 3982461179555021812, 1798586096857617, 1798326896857617, 1798326896857617, 12, 1, 0, '\xbf880198db0d624c428d5658bf0bd952', '\x60d38d21758a9359dcc3f08f6b87773d1e92ec0d508dc249e5385be644ff9691', 'webhook', 'globex', NULL, 'dst_2yfrh785qx8qf8y5ynngqhcnqt', '4', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (2, NULL, 8650037798731186029, 1798619351040744, 1798446551040744, 1798446551040744, 24, 1, 0, '\x64022b4597a885c77ae144ad1f5e29f1', '\xb1bf9f93d915b1ef80d875dc03cf3f747dd7b8f37b4908a90277951ff5176e4e', 'step', 'acme', NULL, '', 'ship', 'application/json', '\x7b226e616d65223a2273686970227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (3, NULL, 8650037798731186029, 1798619351059611, 1798446551059611, 1798446551059611, 24, 1, 0, '\xb34ab03b83048b013990bc4df395989f', '\x3400ad31c8b8e7c6e9b0ecdb77125d636d83e269958cf782570d10843c0be2aa', 'step', 'acme', NULL, '', 'pack', 'application/json', '\x7b226e616d65223a227061636b227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (4, NULL, 8650037798731186029, 1798619351066966, 1798446551066966, 1798446551066966, 24, 1, 0, '\x7224f6a78cde52806421a42d7c9e6ad0', '\x455b2d3d22a429b9698d32cdd367a9d54c15b019073c366b6807ec20bf18da43', 'step', 'acme', NULL, '', 'pick', 'application/json', '\x7b226e616d65223a227069636b227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (5, NULL, 8650037798731186029, 1798619351078383, 1798446551078383, 1798446551078383, 24, 1, 0, '\xa64ec94d68b665582138970c8fcca334', '\xb8f7fff2abd154017093a017fb0d90f07c4af30c5aa3879d5a39c14f659a14d9', 'render', 'acme', NULL, '', 'typed', 'application/json', '\x7b222a2a223a5b227479706573222c7b2276616c7565223a7b2235223a5b22696e74222c7b2230223a22646563696d616c222c2231223a226279746573227d5d2c22647565223a2264617465222c226964223a2275756964227d7d5d2c2276616c7565223a7b2235223a5b22312e3530222c225f773d3d225d2c22647565223a22323032372d30332d3031222c226964223a2230303030303030302d303030302d303030302d303030302d303030303030303030303037227d7d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (6, NULL, 8650037798731186029, 1798619352303182, 1798446552303182, 1798446552303182, 24, 1, 0, '\xd82c1415f43fe55164a6109e7ed1def6', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144', 'parse', 'acme', NULL, '', 'a.csv', 'application/json', '\x7b2270617468223a22612e637376227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (7, NULL, 8650037798731186029, 1798619352303182, 1798446552303182, 1798446552303182, 24, 1, 0, '\x8a2c0aaae7b0cb1e0b9ae6608ce86ea1', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5', 'parse', 'acme', NULL, '', 'bb.csv', 'application/json', '\x7b2270617468223a2262622e637376227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (8, NULL, 8650037798731186029, 1798619352344213, 1798446552344213, 1798446552344213, 24, 1, 0, '\x12d291f3dd06c5762723d21f9a437559', '\x003073ecd8d881bc068264acd50b7841c3205257c778955bc21dbffa32d05951', 'parse', 'acme', NULL, '', 'ccc.csv', 'application/json', '\x7b2270617468223a226363632e637376227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (9, NULL, 8650037798731186029, 1798619352814256, 1798446552814256, 1798446552814256, 24, 1, 0, '\x01a2bbc494c5ef915c9f50be9f7d9c48', '\x7ad6a2588046b06cd43924fe7b7a4b884eeafe8335ce648283f114efb874423b', 'report', 'acme', NULL, '', '01a2bbc494c5ef915c9f50be9f7d9c48', 'application/json', '\x7b226c6162656c223a2273756363657373227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (10, NULL, 8650037798731186029, 1798619353050174, 1798446553050174, 1798446553050174, 24, 1, 0, '\xd402b42082a0e47d0aa53ed715633040', '\x957e43d54a07fcce198a45d2c0ac67f471ce08d889531ade5409483300dffb61', 'parse', 'acme', NULL, '', 'wrong', 'application/json', '\x7b2270617468223a2277726f6e672e637376227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (11, NULL, 8650037798731186029, 1798619353107770, 1798446553107770, 1798446553107770, 24, 1, 0, '\x01a2bbc497b94ed60f2c9872c1388bc5', '\x58633ac0cc19de59b651ccd350bf9f9e7851a0fb2ff9eaa090ecb62289503011', 'report', 'acme', NULL, '', '01a2bbc497b94ed60f2c9872c1388bc5', 'application/json', '\x7b226c6162656c223a22636f6d706c657465227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (12, 1, 3982461179555021812, 1798705754344982, 1798446554344982, 1798446554344982, 12, 1, 0, '\x9da4eccfdd6fa46575a600238a5338a2', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'acme', NULL, 'dst_66ws6n9925ky6qwz7gmtvfjart', '1', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (13, 1, 3971754136231306559, 1798705755084778, 1798446555084778, 1798446555084778, 3, 1, 0, '\xff905b666c461958110b3fc30af2bd70', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'acme', NULL, 'dst_66ws6n9925ky6qwz7gmtvfjart', '1', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (14, 2, 3982461179555021812, 1798705755143072, 1798446555143072, 1798446555143072, 12, 1, 0, '\xdbc27a93ea60e524d99f83abc180ce2b', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405', 'webhook', 'acme', NULL, 'dst_66ws6n9925ky6qwz7gmtvfjart', 'redrive/example/bfd9ff51e6e7f891d32af13af9057f9e', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (15, 3, 3982461179555021812, 1798705755172632, 1798446555172632, 1798446555172632, 12, 1, 0, '\x04adc7ff1026b4e38123f5794ee8a301', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', 'webhook', 'acme', NULL, 'dst_589mx218829zzwa3qfsvf0x3ef', '2', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (16, NULL, 8650037798731186029, 1798619355420007, 1798446555420007, 1798446555420007, 24, 1, 0, '\x01a2bbc4a11830c8346f3a6e2d51f732', '\xc79f6d0c345d31a2482e32e2b1cc97cfcd482c3893b7225b62271406e0b770e2', 'endpoint-health', 'acme', NULL, '', '01a2bbc4a11830c8346f3a6e2d51f732', 'application/json', '\x7b22656e64706f696e745f6964223a226473745f3538396d783231383832397a7a77613371667376663078336566222c226661696c696e675f73696e6365223a22323032362d31322d32385430383a32393a31352e3338373737305a222c22726561736f6e223a22676f6e65222c22737461747573223a2264697361626c6564222c2274656e616e74223a2261636d65222c2275726c223a22687474703a2f2f3132372e302e302e313a33303633352f7374617475732f343130227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (17, NULL, 8650037798731186029, 1798619356670887, 1798446556670887, 1798446556670887, 24, 1, 0, '\x21c0b74fc64a64d53b1d926389f2f08c', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92', 'mail', 'acme', NULL, '', 'ada@example.com', 'application/json', '\x7b2261646472657373223a22616461406578616d706c652e636f6d227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (18, NULL, 8650037798731186029, 1798619356684131, 1798446556684131, 1798446556684131, 24, 1, 0, '\x588f998fd1c59a011a126c120b33de94', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea', 'mail', 'acme', NULL, '', 'nobody', 'application/json', '\x7b2261646472657373223a226e6f626f6479227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (19, NULL, 8650037798731186029, 1798619358744061, 1798446558744061, 1798446558744061, 24, 1, 0, '\xa0d9b7398a23ccfb9676fa75857bd877', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144', 'parse', 'initech', NULL, '', 'a.csv', 'application/json', '\x7b2270617468223a22612e637376227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (20, NULL, 8650037798731186029, 1798619358744061, 1798446558744061, 1798446558744061, 24, 1, 0, '\x0437dcc3f34309077c77081cd73c9ce1', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5', 'parse', 'initech', NULL, '', 'bb.csv', 'application/json', '\x7b2270617468223a2262622e637376227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (21, NULL, 8650037798731186029, 1798619358806270, 1798446558806270, 1798446558806270, 24, 1, 0, '\x93c5d043906b3f7422522ccc4a48eac5', '\x003073ecd8d881bc068264acd50b7841c3205257c778955bc21dbffa32d05951', 'parse', 'initech', NULL, '', 'ccc.csv', 'application/json', '\x7b2270617468223a226363632e637376227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (22, NULL, 8650037798731186029, 1798619359191926, 1798446559191926, 1798446559191926, 24, 1, 0, '\x544e24c706f0730894b091e5bdbafbd1', '\x7ad6a2588046b06cd43924fe7b7a4b884eeafe8335ce648283f114efb874423b', 'report', 'initech', NULL, '', 'redrive/unique/8fa0bb087ae6668116480285f2d90c39', 'application/json', '\x7b226c6162656c223a2273756363657373227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (23, NULL, 8650037798731186029, 1798619359528624, 1798446559528624, 1798446559528624, 24, 1, 0, '\xf0338916cd50c22c1b07649b4eaac94a', '\x957e43d54a07fcce198a45d2c0ac67f471ce08d889531ade5409483300dffb61', 'parse', 'initech', NULL, '', 'wrong', 'application/json', '\x7b2270617468223a2277726f6e672e637376227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (24, NULL, 8650037798731186029, 1798619359574947, 1798446559574947, 1798446559574947, 24, 1, 0, '\x9d1506b87b035b2d2e797d5ef4b210fb', '\x58633ac0cc19de59b651ccd350bf9f9e7851a0fb2ff9eaa090ecb62289503011', 'report', 'initech', NULL, '', 'redrive/unique/4514798e7425ded3d4b820430a710d43', 'application/json', '\x7b226c6162656c223a22636f6d706c657465227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (25, 4, 3982461179555021812, 1798705760586367, 1798446560586367, 1798446560586367, 12, 1, 0, '\xba27ea30c526002e35f1fa0088273ebf', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'initech', NULL, 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', '1', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (26, 4, 3971754136231306559, 1798705761332430, 1798446561332430, 1798446561332430, 3, 1, 0, '\x7ee86148cb0e67606e5dcb4bde0d70ad', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', 'webhook', 'initech', NULL, 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', '1', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (27, 5, 3982461179555021812, 1798705761385704, 1798446561385704, 1798446561385704, 12, 1, 0, '\xde2b6422bd71db499a61c3bf2b578e86', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405', 'webhook', 'initech', NULL, 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'redrive/example/cf4f0f55b69fe17e6f74b2d032f70e8a', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (28, 6, 3982461179555021812, 1798705761401959, 1798446561401959, 1798446561401959, 12, 1, 0, '\x93cc8dea353870182e609684c9b1076e', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', 'webhook', 'initech', NULL, 'dst_01dswpaaswe6mjdvhxk4s7qfxm', '2', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (29, NULL, 8650037798731186029, 1798619361763194, 1798446561763194, 1798446561763194, 24, 1, 0, '\x01a2bbc4b9df1ac91d054740a28df95d', '\xe3edf4241ccc76712e2bca83fe1bfba85abb8f85163b956b21ff3873823aa0a5', 'endpoint-health', 'initech', NULL, '', '01a2bbc4b9df1ac91d054740a28df95d', 'application/json', '\x7b22656e64706f696e745f6964223a226473745f3031647377706161737765366d6a647668786b3473377166786d222c226661696c696e675f73696e6365223a22323032362d31322d32385430383a32393a32312e3732333835315a222c22726561736f6e223a22676f6e65222c22737461747573223a2264697361626c6564222c2274656e616e74223a22696e6974656368222c2275726c223a22687474703a2f2f3132372e302e302e313a33303633352f7374617475732f343130227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (30, NULL, 8650037798731186029, 1798619362695475, 1798446562695475, 1798446562695475, 24, 1, 0, '\x27dc207a9ce04e37a48e404daad1932f', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92', 'mail', 'initech', NULL, '', 'ada@example.com', 'application/json', '\x7b2261646472657373223a22616461406578616d706c652e636f6d227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (31, NULL, 8650037798731186029, 1798619362702983, 1798446562702983, 1798446562702983, 24, 1, 0, '\x23b160164747a7222f27089cb1373926', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea', 'mail', 'initech', NULL, '', 'nobody', 'application/json', '\x7b2261646472657373223a226e6f626f6479227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (32, NULL, 4976925758179121961, 1829982565084320, 1798446565084320, 1798446565084320, 5, 1, 0, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be', 'cleanup', 'acme', NULL, 'notes', 'notes:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a226e6f746573222c227377656570223a226e6f7465733a323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (33, NULL, 4976925758179121961, 1829982565084320, 1798446565084320, 1798446565084320, 5, 1, 0, '\x99d6224d6322a14100f1d727061444de', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be', 'cleanup', 'globex', NULL, 'notes', 'notes:2026-01-01T00:00Z/2', 'application/json', '\x7b22706f6c696379223a226e6f746573222c227377656570223a226e6f7465733a323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (34, NULL, 1454729716378184076, 1829982565695484, 1798446565695484, 1798446565695484, 24, 1, 0, '\x235681590270c6410054534f68a25cd2', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad', 'cleanup', 'acme', NULL, 'uploads', 'uploads:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a2275706c6f616473222c227377656570223a2275706c6f6164733a323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (35, NULL, 1454729716378184076, 1829982565695484, 1798446565695484, 1798446565695484, 24, 1, 0, '\xcc53bca16e2841011212f59761eeb264', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad', 'cleanup', 'globex', NULL, 'uploads', 'uploads:2026-01-01T00:00Z/2', 'application/json', '\x7b22706f6c696379223a2275706c6f616473222c227377656570223a2275706c6f6164733a323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (36, NULL, 8650037798731186029, 1798619366004109, 1798446566004109, 1798446566004109, 24, 1, 0, '\x02c9971f0d373b5609bdf007278f9af5', '\xb7c22bc6ddd7962a7bd656af944d122c506f625f573c916deaf5ce5dae03995f', 'step', 'default', NULL, '', 'cli', 'application/json', '\x7b226e616d65223a22636c69227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (37, NULL, 8650037798731186029, 1798619367240806, 1798446567240806, 1798446567240806, 24, 1, 0, '\xe37550bac37929e6ee55b847462cc79c', '\xf00a2c9494b28e11cd39f98f7d9372ac7631d2c71a2688dc2c27725009e27944', 'remove-file', 'globex', NULL, '', 'uploads:2026-01-01T00:00Z/953f5ac3c96e244bcf185bc9676d0dbe/1', 'application/json', '\x7b2270617468223a22322e747874227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (38, NULL, 8650037798731186029, 1798619367258201, 1798446567258201, 1798446567258201, 24, 1, 0, '\xddd060d32f89cd30da1d560ad07233df', '\x2984ef5cbce2e1a5886aa6d3557537e96990f30802fdffdfba57d84ffc51a357', 'remove-file', 'acme', NULL, '', 'uploads:2026-01-01T00:00Z/fffcab995c2d16413034de8636dd78d6/1', 'application/json', '\x7b2270617468223a22312e747874227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (39, NULL, 8650037798731186029, 1798619369824900, 1798446569824900, 1798446569824900, 24, 1, 0, '\xc5e52ed38587819362a5b97adee414e1', '\x90f72c28260d0c66f76854db1a1e462178b90efff21263fb83c631e66f58c488', 'step', 'globex', NULL, '', 'charge', 'application/json', '\x7b226e616d65223a22636861726765227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (40, NULL, 8650037798731186029, 1798619369849129, 1798446569849129, 1798446569849129, 24, 1, 0, '\x56293774643c33f7e05bcbf61e3c24cc', '\x9b7f6bf6f1442da055c3b207d54ea58dcb2a478795b0a90a875a095756b7a142', 'step', 'globex', NULL, '', 'invoice', 'application/json', '\x7b226e616d65223a22696e766f696365227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (41, NULL, 8650037798731186029, 1798619369858589, 1798446569858589, 1798446569858589, 24, 1, 0, '\x9a5b3a15220e0a906b87842febea9a3f', '\x0709a684ca648afb6084678f8dd85f57d2d6678af3130569449c87c0b94c316d', 'step', 'globex', NULL, '', 'thank', 'application/json', '\x7b226e616d65223a227468616e6b227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (42, NULL, 8650037798731186029, 1798619369868132, 1798446569868132, 1798446569868132, 24, 1, 0, '\xadafbf74b0cc501e282908cab8b2fa4f', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92', 'mail', 'globex', NULL, '', 'retrying', 'application/json', '\x7b2261646472657373223a22616461406578616d706c652e636f6d227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (43, 7, 3982461179555021812, 1798705769875554, 1798446569875554, 1798446569875554, 12, 1, 0, '\x8a70aa9ff55a311701d7822b452bc8ad', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a', 'webhook', 'globex', NULL, 'dst_2ak4w6071h40g7cbff4rqdcypj', '3', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (44, NULL, 8650037798731186029, 1798619369914643, 1798446569914643, 1798446569914643, 24, 1, 0, '\x9eb59f90ccfe12fa53b9e4eba9c5c07d', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144', 'parse', 'globex', NULL, '', 'now', 'application/json', '\x7b2270617468223a22612e637376227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (45, NULL, 8650037798731186029, 1798622969914643, 1798446569914643, 1798450169914643, 24, 1, 0, '\x60aece3a96f2e775fcd192ec1a06836f', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5', 'parse', 'globex', NULL, '', 'later', 'application/json', '\x7b2270617468223a2262622e637376227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (46, NULL, 8650037798731186029, 1798619373568425, 1798446573568425, 1798446573568425, 24, 1, 0, '\xfe22dedc92503904f0c730bafc05763b', '\xfcac932bfc544b24b2215e136f147f338b9419dd59b509ede14c684405c61cba', 'step', 'globex', NULL, '', 'count', 'application/json', '\x7b226e616d65223a22636f756e74227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (47, NULL, 8650037798731186029, 1798619373582606, 1798446573582606, 1798446573582606, 24, 1, 0, '\x59819ccd0adee5c34e5ac654ebeac260', '\x587bd8dbe2f88db09dc5d11074bc872f4dbec716f868f9015b56ba085653ae64', 'step', 'globex', NULL, '', 'recount', 'application/json', '\x7b226e616d65223a227265636f756e74227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (48, NULL, 8650037798731186029, 1798619373591101, 1798446573591101, 1798446573591101, 24, 1, 0, '\x7c3ec0c7352b60631537c2330633a4dd', '\x26a49b0038f9e023c94e55e298877fc136164f7c31cbfee9c68c32a87e3709c2', 'render', 'globex', NULL, '', 'pending', 'application/json', '\x7b222a2a223a5b227479706573222c7b2276616c7565223a2275756964227d5d2c2276616c7565223a2230303030303030302d303030302d303030302d303030302d303030303030303030303038227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (49, 8, 3982461179555021812, 1798705773692134, 1798446573692134, 1798446573692134, 12, 1, 0, '\x6e41443402d7e540d1e18554d0535f28', '\x60d38d21758a9359dcc3f08f6b87773d1e92ec0d508dc249e5385be644ff9691', 'webhook', 'globex', NULL, 'dst_2ak4w6071h40g7cbff4rqdcypj', '4', 'application/json', NULL, NULL, NULL);
 
 
 --
@@ -5265,77 +5265,77 @@ INSERT INTO redrive.delivery VALUES (49, 8, 3982461179555021812, 179858609685761
 --
 
 INSERT INTO redrive.delivery_state VALUES (1, 1164699282044002642, 2241404899057663844, 1767403800000000, 1767229200000000, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (2, 5577316368247611542, 7303185660210969168, 1798499679001631, 1798326879001631, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, 129228, NULL);
-INSERT INTO redrive.delivery_state VALUES (3, 5577316368247611542, 7303185660210969168, 1798499679070573, 1798326879070573, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 1, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, 177499, NULL);
-INSERT INTO redrive.delivery_state VALUES (4, 5577316368247611542, 7303185660210969168, 1798499679114503, 1798326879114503, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 0, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, 214627, NULL);
-INSERT INTO redrive.delivery_state VALUES (5, 5655284231334219491, 6767488514344139215, 1798499678910230, 1798326878910230, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 1, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (6, 9124854629004984259, 3411666568989688895, 1798499679775025, 1798326879775025, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (7, 9124854629004984259, 3411666568989688895, 1798499679775025, 1798326879775025, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (8, 9124854629004984259, 3411666568989688895, 1798499679797835, 1798326879797835, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (9, 2849015702565580360, 7745743068794956224, 1798499680068725, 1798326880068725, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (10, 9124854629004984259, 3411666568989688895, 1798499680167645, 1798326880167645, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (11, 2849015702565580360, 7745743068794956224, 1798499680192775, 1798326880192775, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (12, 6719790070643480654, 896470715326683084, 1798586081144851, 1798326881144851, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, 80900, NULL);
-INSERT INTO redrive.delivery_state VALUES (15, 6719790070643480654, 84097373616522903, 1798586081530406, 1798326881530406, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 4, 0, 0, 0, 'gone', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (14, 6719790070643480654, 896470715326683084, 1798586081508255, 1798326881508255, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (13, 6719790070643480654, 896470715326683084, 1798586081469366, 1798326881469366, 1, NULL, NULL, NULL, 0, 1, 3, 0, 0, 0, 3, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (16, 5055150477818801985, 1700612373648574095, 1798499681731274, 1798326881731274, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (17, 8769557094559502265, 1440133750536142262, 1798499682689020, 1798326883266154, 2, NULL, NULL, NULL, 0, 2, 24, 0, 0, 1, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (18, 8769557094559502265, 1440133750536142262, 1798499683279080, 1798326883279080, 2, NULL, NULL, NULL, 1, 1, 3, 0, 0, 2, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (19, 9124854629004984259, 7884233397244598898, 1798499684142875, 1798326884142875, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (20, 9124854629004984259, 7884233397244598898, 1798499684142875, 1798326884142875, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (21, 9124854629004984259, 7884233397244598898, 1798499684187476, 1798326884187476, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (22, 2849015702565580360, 4932881337535317784, 1798499684492389, 1798326884492389, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (23, 9124854629004984259, 7884233397244598898, 1798499684732079, 1798326884732079, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (24, 2849015702565580360, 4932881337535317784, 1798499684763022, 1798326884763022, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (25, 6719790070643480654, 3605689718904920567, 1798586085812970, 1798326885812970, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, 112913, NULL);
-INSERT INTO redrive.delivery_state VALUES (26, 6719790070643480654, 3605689718904920567, 1798586086268708, 1798326886268708, 1, NULL, NULL, NULL, 0, 1, 3, 0, 0, 0, 3, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (27, 6719790070643480654, 3605689718904920567, 1798586086315472, 1798326886315472, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (28, 6719790070643480654, 7076690270894383425, 1798586086329834, 1798326886329834, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 4, 0, 0, 0, 'gone', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (29, 5055150477818801985, 5605568773712919044, 1798499686568726, 1798326886568726, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (30, 8769557094559502265, 6658917686293282363, 1798499687435600, 1798326888073358, 2, NULL, NULL, NULL, 0, 2, 24, 0, 0, 1, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (31, 8769557094559502265, 6658917686293282363, 1798499688093288, 1798326888093288, 2, NULL, NULL, NULL, 1, 1, 3, 0, 0, 2, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (35, 4226838477263479677, 1131707105212874487, 1829862890317476, 1798326890317476, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (34, 4226838477263479677, 2001570675947621763, 1829862890317476, 1798326890317476, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (33, 4226838477263479677, 3078560803311976690, 1829862889706242, 1798326889706242, 1, NULL, NULL, NULL, 0, 1, 5, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (32, 4226838477263479677, 2860931632174279759, 1829862889706242, 1798326889706242, 1, NULL, NULL, NULL, 0, 1, 5, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (36, 3859985938559247752, 5050579449998813653, 1798499690995785, 1798326890995785, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 8299761310105762572, 0, 419324, NULL);
-INSERT INTO redrive.delivery_state VALUES (37, 2385112387811310003, 7124145057953190314, 1798499691541078, 1798326891541078, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (38, 2385112387811310003, 5960083935761931629, 1798499691556677, 1798326891556677, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (40, 5577316368247611542, 2564600382765949496, 31798499693694430, 1798326893694430, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 3, 0, 0, NULL, 2078065776465099072, 0, 0, 1798326893695528);
-INSERT INTO redrive.delivery_state VALUES (41, 5577316368247611542, 2564600382765949496, 31798499693701100, 1798326893701100, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 3, 0, 0, NULL, 2078065776465099072, 0, 0, 1798326893702177);
-INSERT INTO redrive.delivery_state VALUES (45, 9124854629004984259, 6761720710884982005, 1798503293745771, 1798330493745771, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 2078065776465099072, 1, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (39, 5577316368247611542, 2564600382765949496, 1798499694016893, 1798326894016893, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 2078065776465099072, 0, 339666, NULL);
-INSERT INTO redrive.delivery_state VALUES (42, 8769557094559502265, 8594581052548190762, 1798499693708346, 1798330494103667, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 1, 2, 0, 0, 1, 0, 'handler_error', 2078065776465099072, 1, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (44, 9124854629004984259, 6761720710884982005, 1798499693745771, 1798326893745771, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (43, 6719790070643480654, 1154323166242534458, 1798586094008232, 1798330494209717, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 1, 2, 0, 0, 0, 0, 'http_5xx', 2078065776465099072, 1, 294890, NULL);
-INSERT INTO redrive.delivery_state VALUES (46, 5577316368247611542, 2564600382765949496, 31798499696751107, 1798326896751107, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 3, 0, 0, NULL, 2078065776465099072, 0, 0, 1798326896758531);
-INSERT INTO redrive.delivery_state VALUES (47, 5577316368247611542, 2564600382765949496, 31798499696767144, 1798326896767144, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 3, 0, 0, NULL, 2078065776465099072, 0, 0, 1798326896768202);
-INSERT INTO redrive.delivery_state VALUES (48, 5655284231334219491, 6419587743218169956, 1798499696776738, 1798326896776738, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 1, 0, 0, 0, 0, NULL, 2078065776465099072, 0, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (49, 6719790070643480654, 1154323166242534458, 31798586096857617, 1798326896857617, 0, NULL, NULL, NULL, 0, 0, 12, 0, 0, 0, 2, 0, 3, 0, 0, NULL, 2078065776465099072, 0, 0, 1798326896872563);
+INSERT INTO redrive.delivery_state VALUES (2, 5577316368247611542, 7303185660210969168, 1798619351261997, 1798446551261997, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, 221253, NULL);
+INSERT INTO redrive.delivery_state VALUES (3, 5577316368247611542, 7303185660210969168, 1798619351442767, 1798446551442767, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 1, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, 383156, NULL);
+INSERT INTO redrive.delivery_state VALUES (4, 5577316368247611542, 7303185660210969168, 1798619351523748, 1798446551523748, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 0, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, 456782, NULL);
+INSERT INTO redrive.delivery_state VALUES (5, 5655284231334219491, 6767488514344139215, 1798619351078383, 1798446551078383, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 1, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (6, 9124854629004984259, 3411666568989688895, 1798619352303182, 1798446552303182, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (7, 9124854629004984259, 3411666568989688895, 1798619352303182, 1798446552303182, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (8, 9124854629004984259, 3411666568989688895, 1798619352344213, 1798446552344213, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (9, 2849015702565580360, 7745743068794956224, 1798619352814256, 1798446552814256, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (10, 9124854629004984259, 3411666568989688895, 1798619353050174, 1798446553050174, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (11, 2849015702565580360, 7745743068794956224, 1798619353107770, 1798446553107770, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (12, 6719790070643480654, 4699694851232356687, 1798705754483687, 1798446554483687, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, 138705, NULL);
+INSERT INTO redrive.delivery_state VALUES (15, 6719790070643480654, 1101009883511832676, 1798705755172632, 1798446555172632, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 4, 0, 0, 0, 'gone', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (14, 6719790070643480654, 4699694851232356687, 1798705755143072, 1798446555143072, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (13, 6719790070643480654, 4699694851232356687, 1798705755084778, 1798446555084778, 1, NULL, NULL, NULL, 0, 1, 3, 0, 0, 0, 3, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (16, 5055150477818801985, 1700612373648574095, 1798619355420007, 1798446555420007, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (17, 8769557094559502265, 1440133750536142262, 1798619356670887, 1798446557580810, 2, NULL, NULL, NULL, 0, 2, 24, 0, 0, 1, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (18, 8769557094559502265, 1440133750536142262, 1798619357600188, 1798446557600188, 2, NULL, NULL, NULL, 1, 1, 3, 0, 0, 2, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (19, 9124854629004984259, 7884233397244598898, 1798619358744061, 1798446558744061, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (20, 9124854629004984259, 7884233397244598898, 1798619358744061, 1798446558744061, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (21, 9124854629004984259, 7884233397244598898, 1798619358806270, 1798446558806270, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (22, 2849015702565580360, 4932881337535317784, 1798619359191926, 1798446559191926, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (23, 9124854629004984259, 7884233397244598898, 1798619359528624, 1798446559528624, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (24, 2849015702565580360, 4932881337535317784, 1798619359574947, 1798446559574947, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (25, 6719790070643480654, 5866350787631128761, 1798705760701814, 1798446560701814, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, 115447, NULL);
+INSERT INTO redrive.delivery_state VALUES (26, 6719790070643480654, 5866350787631128761, 1798705761332430, 1798446561332430, 1, NULL, NULL, NULL, 0, 1, 3, 0, 0, 0, 3, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (28, 6719790070643480654, 167156205092380713, 1798705761401959, 1798446561401959, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 4, 0, 0, 0, 'gone', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (27, 6719790070643480654, 5866350787631128761, 1798705761385704, 1798446561385704, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (29, 5055150477818801985, 5605568773712919044, 1798619361763194, 1798446561763194, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (30, 8769557094559502265, 6658917686293282363, 1798619362695475, 1798446563357722, 2, NULL, NULL, NULL, 0, 2, 24, 0, 0, 1, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (31, 8769557094559502265, 6658917686293282363, 1798619363384874, 1798446563384874, 2, NULL, NULL, NULL, 1, 1, 3, 0, 0, 2, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (35, 4226838477263479677, 1131707105212874487, 1829982565695484, 1798446565695484, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (36, 3859985938559247752, 5050579449998813653, 1798619366426801, 1798446566426801, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 8299761310105762572, 0, 422692, NULL);
+INSERT INTO redrive.delivery_state VALUES (34, 4226838477263479677, 2001570675947621763, 1829982565695484, 1798446565695484, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (33, 4226838477263479677, 3078560803311976690, 1829982565084320, 1798446565084320, 1, NULL, NULL, NULL, 0, 1, 5, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (32, 4226838477263479677, 2860931632174279759, 1829982565084320, 1798446565084320, 1, NULL, NULL, NULL, 0, 1, 5, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (37, 2385112387811310003, 7124145057953190314, 1798619367240806, 1798446567240806, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (38, 2385112387811310003, 5960083935761931629, 1798619367258201, 1798446567258201, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (40, 5577316368247611542, 2564600382765949496, 31798619369849129, 1798446569849129, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 3, 0, 0, NULL, 2078065776465099072, 0, 0, 1798446569850832);
+INSERT INTO redrive.delivery_state VALUES (41, 5577316368247611542, 2564600382765949496, 31798619369858589, 1798446569858589, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 3, 0, 0, NULL, 2078065776465099072, 0, 0, 1798446569860019);
+INSERT INTO redrive.delivery_state VALUES (45, 9124854629004984259, 6761720710884982005, 1798622969914643, 1798450169914643, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 2078065776465099072, 1, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (39, 5577316368247611542, 2564600382765949496, 1798619370213991, 1798446570213991, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 2078065776465099072, 0, 389091, NULL);
+INSERT INTO redrive.delivery_state VALUES (42, 8769557094559502265, 8594581052548190762, 1798619369868132, 1798450170306857, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 1, 2, 0, 0, 1, 0, 'handler_error', 2078065776465099072, 1, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (44, 9124854629004984259, 6761720710884982005, 1798619369914643, 1798446569914643, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2078065776465099072, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (43, 6719790070643480654, 1779429715944275448, 1798705770204136, 1798450170452570, 1, NULL, NULL, NULL, 0, 1, 12, 0, 0, 1, 2, 0, 0, 0, 0, 'http_5xx', 2078065776465099072, 1, 328582, NULL);
+INSERT INTO redrive.delivery_state VALUES (46, 5577316368247611542, 2564600382765949496, 31798619373568425, 1798446573568425, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 3, 0, 0, NULL, 2078065776465099072, 0, 0, 1798446573574477);
+INSERT INTO redrive.delivery_state VALUES (47, 5577316368247611542, 2564600382765949496, 31798619373582606, 1798446573582606, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 3, 0, 0, NULL, 2078065776465099072, 0, 0, 1798446573583587);
+INSERT INTO redrive.delivery_state VALUES (48, 5655284231334219491, 6419587743218169956, 1798619373591101, 1798446573591101, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 1, 0, 0, 0, 0, NULL, 2078065776465099072, 0, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (49, 6719790070643480654, 1779429715944275448, 31798705773692134, 1798446573692134, 0, NULL, NULL, NULL, 0, 0, 12, 0, 0, 0, 2, 0, 3, 0, 0, NULL, 2078065776465099072, 0, 0, 1798446573707623);
 
 
 --
 -- Data for Name: destination; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.destination VALUES ('dst_2yfrh785qx8qf8y5ynngqhcnqt', 'globex', 'endpoint-ynngqhcnqt', NULL, 'http://127.0.0.1:28409/status/500', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[["X-Api-Key","stored:secret-2"]],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":3600000000,"cap":3600000000,"factor":4.0,"floor":1000000,"jitter":"none","max_age":259200000000,"max_attempts":12,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-3","until":null},{"ref":"stored:secret-1","until":1798413296802161}],"signatures":["standard","netbox"],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1767227400000000, 1798326896802161, 3982461179555021812, 12, 259200000000, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_50ptb1w6rdkj060783jevz7hzt', 'initech', 'endpoint-83jevz7hzt', NULL, 'http://127.0.0.1:28409/status/204', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[["X-Api-Key","stored:secret-2"]],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":3600000000,"cap":3600000000,"factor":4.0,"floor":1000000,"jitter":"none","max_age":259200000000,"max_attempts":12,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-3","until":null}],"signatures":["standard","svix","stripe","github","netbox","bearer"],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798326885607668, 1798326886756097, 3982461179555021812, 12, 259200000000, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'acme', 'endpoint-mgtrr5nd67', NULL, 'http://127.0.0.1:28409/status/204', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[["X-Api-Key","stored:secret-2"]],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":3600000000,"cap":3600000000,"factor":4.0,"floor":1000000,"jitter":"none","max_age":259200000000,"max_attempts":12,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-3","until":null}],"signatures":["standard","svix","stripe","github","netbox","bearer"],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798326880981181, 1798326881916205, 3982461179555021812, 12, 259200000000, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_7krd1pfqwdt2rhgxn8fbe40de6', 'acme', 'endpoint-n8fbe40de6~removed', NULL, 'http://127.0.0.1:28409/status/410', 0, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":3600000000,"cap":3600000000,"factor":4.0,"floor":1000000,"jitter":"none","max_age":259200000000,"max_attempts":12,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', 1798326881852057, 'removed through the endpoints API', 1798326881453516, 1798326881852057, 3982461179555021812, 12, 259200000000, NULL, 1798326881621410, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_6ysnkmshyb2a4cy4z111n8gz5z', 'initech', 'endpoint-z111n8gz5z~removed', NULL, 'http://127.0.0.1:28409/status/410', 0, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":3600000000,"cap":3600000000,"factor":4.0,"floor":1000000,"jitter":"none","max_age":259200000000,"max_attempts":12,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', 1798326886677805, 'removed through the endpoints API', 1798326886240986, 1798326886677805, 3982461179555021812, 12, 259200000000, NULL, 1798326886476998, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_2ak4w6071h40g7cbff4rqdcypj', 'globex', 'endpoint-ff4rqdcypj', NULL, 'http://127.0.0.1:30635/status/500', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[["X-Api-Key","stored:secret-2"]],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":3600000000,"cap":3600000000,"factor":4.0,"floor":1000000,"jitter":"none","max_age":259200000000,"max_attempts":12,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-3","until":null},{"ref":"stored:secret-1","until":1798532973616572}],"signatures":["standard","netbox"],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1767227400000000, 1798446573616572, 3982461179555021812, 12, 259200000000, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'initech', 'endpoint-s0k8yemz7a', NULL, 'http://127.0.0.1:30635/status/204', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[["X-Api-Key","stored:secret-2"]],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":3600000000,"cap":3600000000,"factor":4.0,"floor":1000000,"jitter":"none","max_age":259200000000,"max_attempts":12,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-3","until":null}],"signatures":["standard","svix","stripe","github","netbox","bearer"],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798446560478614, 1798446561985352, 3982461179555021812, 12, 259200000000, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_66ws6n9925ky6qwz7gmtvfjart', 'acme', 'endpoint-7gmtvfjart', NULL, 'http://127.0.0.1:30635/status/204', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[["X-Api-Key","stored:secret-2"]],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":3600000000,"cap":3600000000,"factor":4.0,"floor":1000000,"jitter":"none","max_age":259200000000,"max_attempts":12,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-3","until":null}],"signatures":["standard","svix","stripe","github","netbox","bearer"],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798446554111269, 1798446555641862, 3982461179555021812, 12, 259200000000, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_589mx218829zzwa3qfsvf0x3ef', 'acme', 'endpoint-qfsvf0x3ef~removed', NULL, 'http://127.0.0.1:30635/status/410', 0, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":3600000000,"cap":3600000000,"factor":4.0,"floor":1000000,"jitter":"none","max_age":259200000000,"max_attempts":12,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', 1798446555556015, 'removed through the endpoints API', 1798446555062537, 1798446555556015, 3982461179555021812, 12, 259200000000, NULL, 1798446555304571, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_01dswpaaswe6mjdvhxk4s7qfxm', 'initech', 'endpoint-hxk4s7qfxm~removed', NULL, 'http://127.0.0.1:30635/status/410', 0, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":500,"headers":[],"max_response_body":65536,"overrides":[["3xx","retryable"],["400-409","retryable"],["411-499","retryable"]],"policy":{"base":3600000000,"cap":3600000000,"factor":4.0,"floor":1000000,"jitter":"none","max_age":259200000000,"max_attempts":12,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[{"ref":"stored:secret-1","until":null}],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}', 1798446561865616, 'removed through the endpoints API', 1798446561299776, 1798446561865616, 3982461179555021812, 12, 259200000000, NULL, 1798446561623362, NULL, NULL);
 
 
 --
 -- Data for Name: endpoint_quota; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.endpoint_quota VALUES ('acme', 'recoveries', 1798327241876782000);
+INSERT INTO redrive.endpoint_quota VALUES ('acme', 'recoveries', 1798446915593532000);
 INSERT INTO redrive.endpoint_quota VALUES ('acme', 'changes', 0);
-INSERT INTO redrive.endpoint_quota VALUES ('acme', 'resends', 1798326883469366000);
-INSERT INTO redrive.endpoint_quota VALUES ('initech', 'recoveries', 1798327246706500000);
+INSERT INTO redrive.endpoint_quota VALUES ('acme', 'resends', 1798446557084778000);
+INSERT INTO redrive.endpoint_quota VALUES ('initech', 'recoveries', 1798446921897627000);
 INSERT INTO redrive.endpoint_quota VALUES ('initech', 'changes', 0);
-INSERT INTO redrive.endpoint_quota VALUES ('initech', 'resends', 1798326888268708000);
+INSERT INTO redrive.endpoint_quota VALUES ('initech', 'resends', 1798446563332430000);
 INSERT INTO redrive.endpoint_quota VALUES ('globex', 'changes', 0);
 
 
@@ -5350,23 +5350,23 @@ INSERT INTO redrive.endpoint_template VALUES (1, '{"event_types": {"order.paid":
 -- Data for Name: error_stack; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.error_stack VALUES (1744180639670295300, 17, 1798326882817186, '[["ConnectionError","raised",[["shop.py",59,"mail",true,0]]]]');
-INSERT INTO redrive.error_stack VALUES (756192121522110445, 18, 1798326882831074, '[["KeyError","raised",[["shop.py",59,"mail",true,0]]]]');
-INSERT INTO redrive.error_stack VALUES (3596274216070892350, 39, 1798326894091188, '[["redrive.domain.signals.Permanent","raised",[["shop.py",53,"step",true,0]]]]');
+INSERT INTO redrive.error_stack VALUES (1744180639670295300, 17, 1798446556831684, '[["ConnectionError","raised",[["shop.py",59,"mail",true,0]]]]');
+INSERT INTO redrive.error_stack VALUES (756192121522110445, 18, 1798446556847423, '[["KeyError","raised",[["shop.py",59,"mail",true,0]]]]');
+INSERT INTO redrive.error_stack VALUES (3596274216070892350, 39, 1798446570286842, '[["redrive.domain.signals.Permanent","raised",[["shop.py",53,"step",true,0]]]]');
 
 
 --
 -- Data for Name: event; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.event VALUES (2, 1798326881508255, NULL, NULL, 1, 1, '\xbf8b07b78fca6ee1ef4bbe7275c6a29f', 'redrive/example/3cd39b013757f4c2b53f1bd693f94eee', 'order.paid', 'acme', NULL, 'application/json', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405', '\x7b226f72646572223a20317d', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67');
-INSERT INTO redrive.event VALUES (3, 1798326881530406, NULL, NULL, 1, 1, '\x4cef01c229238ab301bf43e634ca8347', '2', 'order.paid', 'acme', NULL, 'application/json', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', '\x7b226f72646572223a327d', 'dst_7krd1pfqwdt2rhgxn8fbe40de6');
-INSERT INTO redrive.event VALUES (1, 1798326881063951, NULL, 1798326881931097, 1, 1, '\x831b37048e5cf43b5fa8014957b3ff33', '1', 'order.paid', 'acme', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67');
-INSERT INTO redrive.event VALUES (5, 1798326886315472, NULL, NULL, 1, 1, '\xb75d0f2e9c6d683a9ad8831384177c28', 'redrive/example/655d13203e2b41c1c1fb9db1d161dc93', 'order.paid', 'initech', NULL, 'application/json', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405', '\x7b226f72646572223a20317d', 'dst_50ptb1w6rdkj060783jevz7hzt');
-INSERT INTO redrive.event VALUES (6, 1798326886329834, NULL, NULL, 1, 1, '\x7f706b0799f967db429082c2d238b18e', '2', 'order.paid', 'initech', NULL, 'application/json', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', '\x7b226f72646572223a327d', 'dst_6ysnkmshyb2a4cy4z111n8gz5z');
-INSERT INTO redrive.event VALUES (4, 1798326885700057, NULL, 1798326886775760, 1, 1, '\x68602ebd0591943c35c6e2f13713d7e9', '1', 'order.paid', 'initech', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x', 'dst_50ptb1w6rdkj060783jevz7hzt');
-INSERT INTO redrive.event VALUES (7, 1798326893713342, NULL, NULL, 1, 1, '\x8905786044d5454f49f2b3b3c1fc4d16', '3', 'order.paid', 'globex', NULL, 'application/json', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a', '\x7b226f72646572223a337d', NULL);
-INSERT INTO redrive.event VALUES (8, 1798326896857617, NULL, NULL, 1, 1, '\x249b6bb0a1232b8ea04a5f0bf929992f', '4', 'order.paid', 'globex', NULL, 'application/json', '\x60d38d21758a9359dcc3f08f6b87773d1e92ec0d508dc249e5385be644ff9691', '\x7b226f72646572223a347d', NULL);
+INSERT INTO redrive.event VALUES (2, 1798446555143072, NULL, NULL, 1, 1, '\xe7fed9d9410012daeec3d9aa4792faa6', 'redrive/example/bfd9ff51e6e7f891d32af13af9057f9e', 'order.paid', 'acme', NULL, 'application/json', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405', '\x7b226f72646572223a20317d', 'dst_66ws6n9925ky6qwz7gmtvfjart');
+INSERT INTO redrive.event VALUES (3, 1798446555172632, NULL, NULL, 1, 1, '\x4cef01c229238ab301bf43e634ca8347', '2', 'order.paid', 'acme', NULL, 'application/json', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', '\x7b226f72646572223a327d', 'dst_589mx218829zzwa3qfsvf0x3ef');
+INSERT INTO redrive.event VALUES (1, 1798446554344982, NULL, 1798446555660424, 1, 1, '\x831b37048e5cf43b5fa8014957b3ff33', '1', 'order.paid', 'acme', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x', 'dst_66ws6n9925ky6qwz7gmtvfjart');
+INSERT INTO redrive.event VALUES (5, 1798446561385704, NULL, NULL, 1, 1, '\x9205ed465422b78553e543ce87128b77', 'redrive/example/cf4f0f55b69fe17e6f74b2d032f70e8a', 'order.paid', 'initech', NULL, 'application/json', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405', '\x7b226f72646572223a20317d', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a');
+INSERT INTO redrive.event VALUES (6, 1798446561401959, NULL, NULL, 1, 1, '\x7f706b0799f967db429082c2d238b18e', '2', 'order.paid', 'initech', NULL, 'application/json', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3', '\x7b226f72646572223a327d', 'dst_01dswpaaswe6mjdvhxk4s7qfxm');
+INSERT INTO redrive.event VALUES (4, 1798446560586367, NULL, 1798446562015375, 1, 1, '\x68602ebd0591943c35c6e2f13713d7e9', '1', 'order.paid', 'initech', NULL, 'application/json', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968', '\x', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a');
+INSERT INTO redrive.event VALUES (7, 1798446569875554, NULL, NULL, 1, 1, '\x8905786044d5454f49f2b3b3c1fc4d16', '3', 'order.paid', 'globex', NULL, 'application/json', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a', '\x7b226f72646572223a337d', NULL);
+INSERT INTO redrive.event VALUES (8, 1798446573692134, NULL, NULL, 1, 1, '\x249b6bb0a1232b8ea04a5f0bf929992f', '4', 'order.paid', 'globex', NULL, 'application/json', '\x60d38d21758a9359dcc3f08f6b87773d1e92ec0d508dc249e5385be644ff9691', '\x7b226f72646572223a347d', NULL);
 
 
 --
@@ -5385,7 +5385,7 @@ INSERT INTO redrive.event VALUES (8, 1798326896857617, NULL, NULL, 1, 1, '\x249b
 -- Data for Name: failure_streak; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.failure_streak VALUES ('dst_2yfrh785qx8qf8y5ynngqhcnqt', 1798326894260226, 1798326894260226, 1);
+INSERT INTO redrive.failure_streak VALUES ('dst_2ak4w6071h40g7cbff4rqdcypj', 1798446570502738, 1798446570502738, 1);
 
 
 --
@@ -5410,86 +5410,86 @@ INSERT INTO redrive.failure_streak VALUES ('dst_2yfrh785qx8qf8y5ynngqhcnqt', 179
 -- Data for Name: gate_event; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (1, 1798326881621410, NULL, 2, 'dst_7krd1pfqwdt2rhgxn8fbe40de6', 'disabled', '410 Gone');
-INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (2, 1798326881916205, NULL, 2, 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'enabled', 'by library');
-INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (3, 1798326886476998, NULL, 2, 'dst_6ysnkmshyb2a4cy4z111n8gz5z', 'disabled', '410 Gone');
-INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (4, 1798326886756097, NULL, 2, 'dst_50ptb1w6rdkj060783jevz7hzt', 'enabled', 'by endpoints');
+INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (1, 1798446555304571, NULL, 2, 'dst_589mx218829zzwa3qfsvf0x3ef', 'disabled', '410 Gone');
+INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (2, 1798446555641862, NULL, 2, 'dst_66ws6n9925ky6qwz7gmtvfjart', 'enabled', 'by library');
+INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (3, 1798446561623362, NULL, 2, 'dst_01dswpaaswe6mjdvhxk4s7qfxm', 'disabled', '410 Gone');
+INSERT INTO redrive.gate_event OVERRIDING SYSTEM VALUE VALUES (4, 1798446561985352, NULL, 2, 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'enabled', 'by endpoints');
 
 
 --
 -- Data for Name: generation; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.generation VALUES (18, 1, 0, 3, 1798499683279080, 8650037798731186029, 1, 1798326883279080, '\x45f526f7f66be9f625ca4690a98d3055');
-INSERT INTO redrive.generation VALUES (31, 1, 0, 3, 1798499688093288, 8650037798731186029, 2, 1798326888093288, '\x7cf63079c7c86e9dfce5d28a4a4f01f7');
+INSERT INTO redrive.generation VALUES (18, 1, 0, 3, 1798619357600188, 8650037798731186029, 1, 1798446557600188, '\x45f526f7f66be9f625ca4690a98d3055');
+INSERT INTO redrive.generation VALUES (31, 1, 0, 3, 1798619363384874, 8650037798731186029, 2, 1798446563384874, '\x7cf63079c7c86e9dfce5d28a4a4f01f7');
 
 
 --
 -- Data for Name: handler; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.handler VALUES ('cleanup', 1, 1454729716378184076, 24, 31536000000000, 1798326893989637);
-INSERT INTO redrive.handler VALUES ('digest', 1, 8650037798731186029, 24, 172800000000, 1798326893989637);
-INSERT INTO redrive.handler VALUES ('endpoint-health', 1, 8650037798731186029, 24, 172800000000, 1798326893989637);
-INSERT INTO redrive.handler VALUES ('mail', 1, 8650037798731186029, 24, 172800000000, 1798326893989637);
-INSERT INTO redrive.handler VALUES ('parse', 1, 8650037798731186029, 24, 172800000000, 1798326893989637);
-INSERT INTO redrive.handler VALUES ('remove-file', 1, 8650037798731186029, 24, 172800000000, 1798326893989637);
-INSERT INTO redrive.handler VALUES ('render', 1, 8650037798731186029, 24, 172800000000, 1798326893989637);
-INSERT INTO redrive.handler VALUES ('report', 1, 8650037798731186029, 24, 172800000000, 1798326893989637);
-INSERT INTO redrive.handler VALUES ('step', 1, 8650037798731186029, 24, 172800000000, 1798326893989637);
-INSERT INTO redrive.handler VALUES ('sweep', 1, 1454729716378184076, 24, 31536000000000, 1798326893989637);
+INSERT INTO redrive.handler VALUES ('cleanup', 1, 1454729716378184076, 24, 31536000000000, 1798446570178704);
+INSERT INTO redrive.handler VALUES ('digest', 1, 8650037798731186029, 24, 172800000000, 1798446570178704);
+INSERT INTO redrive.handler VALUES ('endpoint-health', 1, 8650037798731186029, 24, 172800000000, 1798446570178704);
+INSERT INTO redrive.handler VALUES ('mail', 1, 8650037798731186029, 24, 172800000000, 1798446570178704);
+INSERT INTO redrive.handler VALUES ('parse', 1, 8650037798731186029, 24, 172800000000, 1798446570178704);
+INSERT INTO redrive.handler VALUES ('remove-file', 1, 8650037798731186029, 24, 172800000000, 1798446570178704);
+INSERT INTO redrive.handler VALUES ('render', 1, 8650037798731186029, 24, 172800000000, 1798446570178704);
+INSERT INTO redrive.handler VALUES ('report', 1, 8650037798731186029, 24, 172800000000, 1798446570178704);
+INSERT INTO redrive.handler VALUES ('step', 1, 8650037798731186029, 24, 172800000000, 1798446570178704);
+INSERT INTO redrive.handler VALUES ('sweep', 1, 1454729716378184076, 24, 31536000000000, 1798446570178704);
 
 
 --
 -- Data for Name: handler_period; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'step', 2, 3, 0, 3, 3636, '{"12": 1, "13": 1, "18": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'step', 2, 3, 0, 3, 3636, '{"12": 1, "13": 1, "18": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'render', 3, 1, 0, 1, 2053, '{"18": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'render', 3, 1, 0, 1, 2053, '{"18": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'parse', 0, 3, 0, 3, 4042, '{"12": 1, "14": 1, "19": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'parse', 0, 3, 0, 3, 4042, '{"12": 1, "14": 1, "19": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'report', 0, 1, 0, 1, 6815, '{"25": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'report', 0, 1, 0, 1, 6815, '{"25": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'report', 1, 1, 0, 1, 5026, '{"23": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'report', 1, 1, 0, 1, 5026, '{"23": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'webhook', 2, 1, 0, 1, 12550, '{"28": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'webhook', 2, 1, 0, 1, 12550, '{"28": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'webhook', 3, 2, 1, 3, 30506, '{"21": 1, "25": 1, "31": 1}', '{"gone": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'webhook', 3, 2, 1, 3, 30506, '{"21": 1, "25": 1, "31": 1}', '{"gone": 1}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'endpoint-health', 3, 1, 0, 1, 1210, '{"15": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'endpoint-health', 3, 1, 0, 1, 1210, '{"15": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'mail', 0, 0, 2, 2, 7943, '{"19": 1, "24": 1}', '{"handler_error": 2}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'mail', 0, 0, 2, 2, 7943, '{"19": 1, "24": 1}', '{"handler_error": 2}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'parse', 2, 3, 0, 3, 6134, '{"15": 2, "21": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'parse', 2, 3, 0, 3, 6134, '{"15": 2, "21": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'report', 2, 1, 0, 1, 11550, '{"28": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'report', 2, 1, 0, 1, 11550, '{"28": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'report', 3, 1, 0, 1, 7392, '{"25": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'report', 3, 1, 0, 1, 7392, '{"25": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'webhook', 0, 1, 0, 1, 57666, '{"37": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'webhook', 0, 1, 0, 1, 57666, '{"37": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'endpoint-health', 1, 1, 0, 1, 1608, '{"17": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'endpoint-health', 1, 1, 0, 1, 1608, '{"17": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'mail', 2, 0, 2, 2, 7863, '{"19": 1, "24": 1}', '{"handler_error": 2}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'mail', 2, 0, 2, 2, 7863, '{"19": 1, "24": 1}', '{"handler_error": 2}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'mail', 3, 2, 0, 2, 1552, '{"12": 2}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'mail', 3, 2, 0, 2, 1552, '{"12": 2}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'cleanup', 0, 4, 0, 4, 239990, '{"30": 2, "37": 1, "43": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'step', 0, 1, 0, 1, 852, '{"13": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'mail', 1, 2, 1, 3, 6945, '{"11": 1, "12": 1, "24": 1}', '{"handler_error": 1}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'webhook', 1, 2, 2, 4, 87646, '{"25": 1, "27": 1, "31": 1, "36": 1}', '{"gone": 1, "http_5xx": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'mail', 1, 2, 1, 3, 6945, '{"11": 1, "12": 1, "24": 1}', '{"handler_error": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'webhook', 1, 2, 2, 4, 87646, '{"25": 1, "27": 1, "31": 1, "36": 1}', '{"gone": 1, "http_5xx": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'cleanup', 0, 4, 0, 4, 239990, '{"30": 2, "37": 1, "43": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'step', 0, 1, 0, 1, 852, '{"13": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'remove-file', 0, 2, 0, 2, 1631, '{"12": 1, "14": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'remove-file', 0, 2, 0, 2, 1631, '{"12": 1, "14": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'parse', 1, 1, 0, 1, 1573, '{"16": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798326840000000, 'step', 1, 0, 1, 1, 3951, '{"22": 1}', '{"rejected": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'parse', 1, 1, 0, 1, 1573, '{"16": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798326000000000, 'step', 1, 0, 1, 1, 3951, '{"22": 1}', '{"rejected": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'step', 2, 3, 0, 3, 7870, '{"11": 1, "18": 1, "23": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'step', 2, 3, 0, 3, 7870, '{"11": 1, "18": 1, "23": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'render', 3, 1, 0, 1, 2207, '{"18": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'render', 3, 1, 0, 1, 2207, '{"18": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'parse', 0, 3, 0, 3, 9038, '{"15": 1, "19": 1, "24": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'parse', 0, 3, 0, 3, 9038, '{"15": 1, "19": 1, "24": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'report', 0, 1, 0, 1, 11409, '{"28": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'report', 0, 1, 0, 1, 11409, '{"28": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'report', 1, 1, 0, 1, 7253, '{"25": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'report', 1, 1, 0, 1, 7253, '{"25": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'webhook', 2, 1, 0, 1, 24577, '{"32": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'webhook', 2, 1, 0, 1, 24577, '{"32": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'webhook', 3, 2, 1, 3, 60753, '{"21": 1, "30": 1, "35": 1}', '{"gone": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'webhook', 3, 2, 1, 3, 60753, '{"21": 1, "30": 1, "35": 1}', '{"gone": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'endpoint-health', 3, 1, 0, 1, 1850, '{"17": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'endpoint-health', 3, 1, 0, 1, 1850, '{"17": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'mail', 0, 0, 2, 2, 8844, '{"19": 1, "24": 1}', '{"handler_error": 2}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'mail', 0, 0, 2, 2, 8844, '{"19": 1, "24": 1}', '{"handler_error": 2}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'parse', 2, 3, 0, 3, 6416, '{"13": 1, "15": 1, "22": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'parse', 2, 3, 0, 3, 6416, '{"13": 1, "15": 1, "22": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'report', 2, 1, 0, 1, 15824, '{"30": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'report', 2, 1, 0, 1, 15824, '{"30": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'report', 3, 1, 0, 1, 12325, '{"28": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'report', 3, 1, 0, 1, 12325, '{"28": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'webhook', 0, 1, 0, 1, 76559, '{"39": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'webhook', 0, 1, 0, 1, 76559, '{"39": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'endpoint-health', 1, 1, 0, 1, 1774, '{"17": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'endpoint-health', 1, 1, 0, 1, 1774, '{"17": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'mail', 2, 0, 2, 2, 11912, '{"24": 2}', '{"handler_error": 2}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'mail', 2, 0, 2, 2, 11912, '{"24": 2}', '{"handler_error": 2}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'mail', 3, 2, 0, 2, 1049, '{"10": 2}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'mail', 3, 2, 0, 2, 1049, '{"10": 2}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'cleanup', 0, 4, 0, 4, 470218, '{"33": 1, "34": 1, "39": 1, "47": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'step', 0, 1, 0, 1, 3172, '{"20": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'mail', 1, 2, 1, 3, 7467, '{"14": 1, "15": 1, "23": 1}', '{"handler_error": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'webhook', 1, 2, 2, 4, 135884, '{"22": 1, "30": 1, "34": 1, "39": 1}', '{"gone": 1, "http_5xx": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'mail', 1, 2, 1, 3, 7467, '{"14": 1, "15": 1, "23": 1}', '{"handler_error": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'webhook', 1, 2, 2, 4, 135884, '{"22": 1, "30": 1, "34": 1, "39": 1}', '{"gone": 1, "http_5xx": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'cleanup', 0, 4, 0, 4, 470218, '{"33": 1, "34": 1, "39": 1, "47": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'step', 0, 1, 0, 1, 3172, '{"20": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'remove-file', 0, 2, 0, 2, 2087, '{"11": 1, "16": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'remove-file', 0, 2, 0, 2, 2087, '{"11": 1, "16": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'parse', 1, 1, 0, 1, 3315, '{"21": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1798446540000000, 'step', 1, 0, 1, 1, 3159, '{"20": 1}', '{"rejected": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'parse', 1, 1, 0, 1, 3315, '{"21": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1798444800000000, 'step', 1, 0, 1, 1, 3159, '{"20": 1}', '{"rejected": 1}');
 
 
 --
@@ -5504,54 +5504,54 @@ INSERT INTO redrive.idempotent_handler VALUES ('mail', 1);
 --
 
 INSERT INTO redrive.identity VALUES (1, 1767231000000000, NULL, '\xf005d2381216a11596b70c6580017d69', '\x50f97c2ba8d737fc98423b3a11434b3bf17617c884c1154f2e318a3e722b9ac3');
-INSERT INTO redrive.identity VALUES (2, 1798326878872403, NULL, '\x64022b4597a885c77ae144ad1f5e29f1', '\xb1bf9f93d915b1ef80d875dc03cf3f747dd7b8f37b4908a90277951ff5176e4e');
-INSERT INTO redrive.identity VALUES (3, 1798326878893074, NULL, '\xb34ab03b83048b013990bc4df395989f', '\x3400ad31c8b8e7c6e9b0ecdb77125d636d83e269958cf782570d10843c0be2aa');
-INSERT INTO redrive.identity VALUES (4, 1798326878899876, NULL, '\x7224f6a78cde52806421a42d7c9e6ad0', '\x455b2d3d22a429b9698d32cdd367a9d54c15b019073c366b6807ec20bf18da43');
-INSERT INTO redrive.identity VALUES (5, 1798326878910230, NULL, '\xa64ec94d68b665582138970c8fcca334', '\xb8f7fff2abd154017093a017fb0d90f07c4af30c5aa3879d5a39c14f659a14d9');
-INSERT INTO redrive.identity VALUES (7, 1798326879775025, NULL, '\x8a2c0aaae7b0cb1e0b9ae6608ce86ea1', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5');
-INSERT INTO redrive.identity VALUES (6, 1798326879775025, NULL, '\xd82c1415f43fe55164a6109e7ed1def6', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144');
-INSERT INTO redrive.identity VALUES (8, 1798326879797835, NULL, '\x12d291f3dd06c5762723d21f9a437559', '\x003073ecd8d881bc068264acd50b7841c3205257c778955bc21dbffa32d05951');
-INSERT INTO redrive.identity VALUES (9, 1798326880068725, NULL, '\x01a2b4a286060b9744f95b736b9d9eec', '\x7ad6a2588046b06cd43924fe7b7a4b884eeafe8335ce648283f114efb874423b');
-INSERT INTO redrive.identity VALUES (10, 1798326880167645, NULL, '\xd402b42082a0e47d0aa53ed715633040', '\x957e43d54a07fcce198a45d2c0ac67f471ce08d889531ade5409483300dffb61');
-INSERT INTO redrive.identity VALUES (11, 1798326880192775, NULL, '\x01a2b4a287a286b8fd54078fe24ea777', '\x58633ac0cc19de59b651ccd350bf9f9e7851a0fb2ff9eaa090ecb62289503011');
-INSERT INTO redrive.identity VALUES (12, 1798326881063951, NULL, '\x55b046f4477313731c1a160ec89fa3ad', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
-INSERT INTO redrive.identity VALUES (13, 1798326881469366, NULL, '\xcbf07cdc6932c82351a3c4688210561e', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
-INSERT INTO redrive.identity VALUES (14, 1798326881508255, NULL, '\xc6e5f6c05f330d09b36227e5d74bab00', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405');
-INSERT INTO redrive.identity VALUES (15, 1798326881530406, NULL, '\x2e33787529e3b918dd810ed51a4ddbdf', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3');
-INSERT INTO redrive.identity VALUES (16, 1798326881731274, NULL, '\x01a2b4a28dc0e7122f0bf230a55158bd', '\xe411efd4b13d1e6bfe8175460273a1c15026e3a5fe3f63a06cf09d33e2e14a05');
-INSERT INTO redrive.identity VALUES (17, 1798326882689020, NULL, '\x21c0b74fc64a64d53b1d926389f2f08c', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92');
-INSERT INTO redrive.identity VALUES (18, 1798326882698920, NULL, '\x588f998fd1c59a011a126c120b33de94', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea');
-INSERT INTO redrive.identity VALUES (20, 1798326884142875, NULL, '\x0437dcc3f34309077c77081cd73c9ce1', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5');
-INSERT INTO redrive.identity VALUES (19, 1798326884142875, NULL, '\xa0d9b7398a23ccfb9676fa75857bd877', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144');
-INSERT INTO redrive.identity VALUES (21, 1798326884187476, NULL, '\x93c5d043906b3f7422522ccc4a48eac5', '\x003073ecd8d881bc068264acd50b7841c3205257c778955bc21dbffa32d05951');
-INSERT INTO redrive.identity VALUES (22, 1798326884492389, NULL, '\x6058283165008d588edb3303a9527bf9', '\x7ad6a2588046b06cd43924fe7b7a4b884eeafe8335ce648283f114efb874423b');
-INSERT INTO redrive.identity VALUES (23, 1798326884732079, NULL, '\xf0338916cd50c22c1b07649b4eaac94a', '\x957e43d54a07fcce198a45d2c0ac67f471ce08d889531ade5409483300dffb61');
-INSERT INTO redrive.identity VALUES (24, 1798326884763022, NULL, '\x90c6f1244c38746adaeb7e1fea6d0b61', '\x58633ac0cc19de59b651ccd350bf9f9e7851a0fb2ff9eaa090ecb62289503011');
-INSERT INTO redrive.identity VALUES (25, 1798326885700057, NULL, '\xf7c1ae214b14c408f92b9a31655859ec', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
-INSERT INTO redrive.identity VALUES (26, 1798326886268708, NULL, '\x5b953393e4cbf6605081e6c0bf4b8026', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
-INSERT INTO redrive.identity VALUES (27, 1798326886315472, NULL, '\x6e473df81a73e85d957bb74c88f9a34e', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405');
-INSERT INTO redrive.identity VALUES (28, 1798326886329834, NULL, '\xdc17488011c0c730a8fb485c21254cd2', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3');
-INSERT INTO redrive.identity VALUES (29, 1798326886568726, NULL, '\x01a2b4a2a0a5487b31dc3338c71eeed9', '\x6a2b8635a987dafab3143a57b4fcf7248e34bf6316027d470a1c249227e4e8ac');
-INSERT INTO redrive.identity VALUES (30, 1798326887435600, NULL, '\x27dc207a9ce04e37a48e404daad1932f', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92');
-INSERT INTO redrive.identity VALUES (31, 1798326887444926, NULL, '\x23b160164747a7222f27089cb1373926', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea');
-INSERT INTO redrive.identity VALUES (32, 1798326889706242, NULL, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be');
-INSERT INTO redrive.identity VALUES (33, 1798326889706242, NULL, '\x99d6224d6322a14100f1d727061444de', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be');
-INSERT INTO redrive.identity VALUES (34, 1798326890317476, NULL, '\x235681590270c6410054534f68a25cd2', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad');
-INSERT INTO redrive.identity VALUES (35, 1798326890317476, NULL, '\xcc53bca16e2841011212f59761eeb264', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad');
-INSERT INTO redrive.identity VALUES (36, 1798326890576461, NULL, '\x02c9971f0d373b5609bdf007278f9af5', '\xb7c22bc6ddd7962a7bd656af944d122c506f625f573c916deaf5ce5dae03995f');
-INSERT INTO redrive.identity VALUES (37, 1798326891541078, NULL, '\xfb93738d6ebec6f582cee782b800bb9a', '\xf00a2c9494b28e11cd39f98f7d9372ac7631d2c71a2688dc2c27725009e27944');
-INSERT INTO redrive.identity VALUES (38, 1798326891556677, NULL, '\xe6a6baf891c9cd94af4eb8d1a122dd6d', '\x2984ef5cbce2e1a5886aa6d3557537e96990f30802fdffdfba57d84ffc51a357');
-INSERT INTO redrive.identity VALUES (39, 1798326893677227, NULL, '\xc5e52ed38587819362a5b97adee414e1', '\x90f72c28260d0c66f76854db1a1e462178b90efff21263fb83c631e66f58c488');
-INSERT INTO redrive.identity VALUES (40, 1798326893694430, NULL, '\x56293774643c33f7e05bcbf61e3c24cc', '\x9b7f6bf6f1442da055c3b207d54ea58dcb2a478795b0a90a875a095756b7a142');
-INSERT INTO redrive.identity VALUES (41, 1798326893701100, NULL, '\x9a5b3a15220e0a906b87842febea9a3f', '\x0709a684ca648afb6084678f8dd85f57d2d6678af3130569449c87c0b94c316d');
-INSERT INTO redrive.identity VALUES (42, 1798326893708346, NULL, '\xadafbf74b0cc501e282908cab8b2fa4f', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92');
-INSERT INTO redrive.identity VALUES (43, 1798326893713342, NULL, '\xfbf3a790bda41fa9e2597a6e7bebc14e', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a');
-INSERT INTO redrive.identity VALUES (45, 1798326893745771, NULL, '\x60aece3a96f2e775fcd192ec1a06836f', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5');
-INSERT INTO redrive.identity VALUES (44, 1798326893745771, NULL, '\x9eb59f90ccfe12fa53b9e4eba9c5c07d', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144');
-INSERT INTO redrive.identity VALUES (46, 1798326896751107, NULL, '\xfe22dedc92503904f0c730bafc05763b', '\xfcac932bfc544b24b2215e136f147f338b9419dd59b509ede14c684405c61cba');
-INSERT INTO redrive.identity VALUES (47, 1798326896767144, NULL, '\x59819ccd0adee5c34e5ac654ebeac260', '\x587bd8dbe2f88db09dc5d11074bc872f4dbec716f868f9015b56ba085653ae64');
-INSERT INTO redrive.identity VALUES (48, 1798326896776738, NULL, '\x7c3ec0c7352b60631537c2330633a4dd', '\x26a49b0038f9e023c94e55e298877fc136164f7c31cbfee9c68c32a87e3709c2');
-INSERT INTO redrive.identity VALUES (49, 1798326896857617, NULL, '\xbf880198db0d624c428d5658bf0bd952', '\x60d38d21758a9359dcc3f08f6b87773d1e92ec0d508dc249e5385be644ff9691');
+INSERT INTO redrive.identity VALUES (2, 1798446551040744, NULL, '\x64022b4597a885c77ae144ad1f5e29f1', '\xb1bf9f93d915b1ef80d875dc03cf3f747dd7b8f37b4908a90277951ff5176e4e');
+INSERT INTO redrive.identity VALUES (3, 1798446551059611, NULL, '\xb34ab03b83048b013990bc4df395989f', '\x3400ad31c8b8e7c6e9b0ecdb77125d636d83e269958cf782570d10843c0be2aa');
+INSERT INTO redrive.identity VALUES (4, 1798446551066966, NULL, '\x7224f6a78cde52806421a42d7c9e6ad0', '\x455b2d3d22a429b9698d32cdd367a9d54c15b019073c366b6807ec20bf18da43');
+INSERT INTO redrive.identity VALUES (5, 1798446551078383, NULL, '\xa64ec94d68b665582138970c8fcca334', '\xb8f7fff2abd154017093a017fb0d90f07c4af30c5aa3879d5a39c14f659a14d9');
+INSERT INTO redrive.identity VALUES (7, 1798446552303182, NULL, '\x8a2c0aaae7b0cb1e0b9ae6608ce86ea1', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5');
+INSERT INTO redrive.identity VALUES (6, 1798446552303182, NULL, '\xd82c1415f43fe55164a6109e7ed1def6', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144');
+INSERT INTO redrive.identity VALUES (8, 1798446552344213, NULL, '\x12d291f3dd06c5762723d21f9a437559', '\x003073ecd8d881bc068264acd50b7841c3205257c778955bc21dbffa32d05951');
+INSERT INTO redrive.identity VALUES (9, 1798446552814256, NULL, '\x01a2bbc494c5ef915c9f50be9f7d9c48', '\x7ad6a2588046b06cd43924fe7b7a4b884eeafe8335ce648283f114efb874423b');
+INSERT INTO redrive.identity VALUES (10, 1798446553050174, NULL, '\xd402b42082a0e47d0aa53ed715633040', '\x957e43d54a07fcce198a45d2c0ac67f471ce08d889531ade5409483300dffb61');
+INSERT INTO redrive.identity VALUES (11, 1798446553107770, NULL, '\x01a2bbc497b94ed60f2c9872c1388bc5', '\x58633ac0cc19de59b651ccd350bf9f9e7851a0fb2ff9eaa090ecb62289503011');
+INSERT INTO redrive.identity VALUES (12, 1798446554344982, NULL, '\x9da4eccfdd6fa46575a600238a5338a2', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
+INSERT INTO redrive.identity VALUES (13, 1798446555084778, NULL, '\xff905b666c461958110b3fc30af2bd70', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
+INSERT INTO redrive.identity VALUES (14, 1798446555143072, NULL, '\xdbc27a93ea60e524d99f83abc180ce2b', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405');
+INSERT INTO redrive.identity VALUES (15, 1798446555172632, NULL, '\x04adc7ff1026b4e38123f5794ee8a301', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3');
+INSERT INTO redrive.identity VALUES (16, 1798446555420007, NULL, '\x01a2bbc4a11830c8346f3a6e2d51f732', '\xc79f6d0c345d31a2482e32e2b1cc97cfcd482c3893b7225b62271406e0b770e2');
+INSERT INTO redrive.identity VALUES (17, 1798446556670887, NULL, '\x21c0b74fc64a64d53b1d926389f2f08c', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92');
+INSERT INTO redrive.identity VALUES (18, 1798446556684131, NULL, '\x588f998fd1c59a011a126c120b33de94', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea');
+INSERT INTO redrive.identity VALUES (20, 1798446558744061, NULL, '\x0437dcc3f34309077c77081cd73c9ce1', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5');
+INSERT INTO redrive.identity VALUES (19, 1798446558744061, NULL, '\xa0d9b7398a23ccfb9676fa75857bd877', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144');
+INSERT INTO redrive.identity VALUES (21, 1798446558806270, NULL, '\x93c5d043906b3f7422522ccc4a48eac5', '\x003073ecd8d881bc068264acd50b7841c3205257c778955bc21dbffa32d05951');
+INSERT INTO redrive.identity VALUES (22, 1798446559191926, NULL, '\x544e24c706f0730894b091e5bdbafbd1', '\x7ad6a2588046b06cd43924fe7b7a4b884eeafe8335ce648283f114efb874423b');
+INSERT INTO redrive.identity VALUES (23, 1798446559528624, NULL, '\xf0338916cd50c22c1b07649b4eaac94a', '\x957e43d54a07fcce198a45d2c0ac67f471ce08d889531ade5409483300dffb61');
+INSERT INTO redrive.identity VALUES (24, 1798446559574947, NULL, '\x9d1506b87b035b2d2e797d5ef4b210fb', '\x58633ac0cc19de59b651ccd350bf9f9e7851a0fb2ff9eaa090ecb62289503011');
+INSERT INTO redrive.identity VALUES (25, 1798446560586367, NULL, '\xba27ea30c526002e35f1fa0088273ebf', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
+INSERT INTO redrive.identity VALUES (26, 1798446561332430, NULL, '\x7ee86148cb0e67606e5dcb4bde0d70ad', '\xb595d0061b1fe3703724e3437bf19b641d728faf842daed212d8eaee82b34968');
+INSERT INTO redrive.identity VALUES (27, 1798446561385704, NULL, '\xde2b6422bd71db499a61c3bf2b578e86', '\x11a601ddd11e48136e82f69cfdaa90c42ffaad4aebb7f7a7487c0e96c6f89405');
+INSERT INTO redrive.identity VALUES (28, 1798446561401959, NULL, '\x93cc8dea353870182e609684c9b1076e', '\x3cc9373a707c624a68c857f2223e53485d46be4c6e9e3ab45c5c3694174302a3');
+INSERT INTO redrive.identity VALUES (29, 1798446561763194, NULL, '\x01a2bbc4b9df1ac91d054740a28df95d', '\xe3edf4241ccc76712e2bca83fe1bfba85abb8f85163b956b21ff3873823aa0a5');
+INSERT INTO redrive.identity VALUES (30, 1798446562695475, NULL, '\x27dc207a9ce04e37a48e404daad1932f', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92');
+INSERT INTO redrive.identity VALUES (31, 1798446562702983, NULL, '\x23b160164747a7222f27089cb1373926', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea');
+INSERT INTO redrive.identity VALUES (32, 1798446565084320, NULL, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be');
+INSERT INTO redrive.identity VALUES (33, 1798446565084320, NULL, '\x99d6224d6322a14100f1d727061444de', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be');
+INSERT INTO redrive.identity VALUES (34, 1798446565695484, NULL, '\x235681590270c6410054534f68a25cd2', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad');
+INSERT INTO redrive.identity VALUES (35, 1798446565695484, NULL, '\xcc53bca16e2841011212f59761eeb264', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad');
+INSERT INTO redrive.identity VALUES (36, 1798446566004109, NULL, '\x02c9971f0d373b5609bdf007278f9af5', '\xb7c22bc6ddd7962a7bd656af944d122c506f625f573c916deaf5ce5dae03995f');
+INSERT INTO redrive.identity VALUES (37, 1798446567240806, NULL, '\xe37550bac37929e6ee55b847462cc79c', '\xf00a2c9494b28e11cd39f98f7d9372ac7631d2c71a2688dc2c27725009e27944');
+INSERT INTO redrive.identity VALUES (38, 1798446567258201, NULL, '\xddd060d32f89cd30da1d560ad07233df', '\x2984ef5cbce2e1a5886aa6d3557537e96990f30802fdffdfba57d84ffc51a357');
+INSERT INTO redrive.identity VALUES (39, 1798446569824900, NULL, '\xc5e52ed38587819362a5b97adee414e1', '\x90f72c28260d0c66f76854db1a1e462178b90efff21263fb83c631e66f58c488');
+INSERT INTO redrive.identity VALUES (40, 1798446569849129, NULL, '\x56293774643c33f7e05bcbf61e3c24cc', '\x9b7f6bf6f1442da055c3b207d54ea58dcb2a478795b0a90a875a095756b7a142');
+INSERT INTO redrive.identity VALUES (41, 1798446569858589, NULL, '\x9a5b3a15220e0a906b87842febea9a3f', '\x0709a684ca648afb6084678f8dd85f57d2d6678af3130569449c87c0b94c316d');
+INSERT INTO redrive.identity VALUES (42, 1798446569868132, NULL, '\xadafbf74b0cc501e282908cab8b2fa4f', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92');
+INSERT INTO redrive.identity VALUES (43, 1798446569875554, NULL, '\x8a70aa9ff55a311701d7822b452bc8ad', '\x3810244c38ff727fe33418d93032ead6e57ab69fcba4a4eb7f328419a6e2761a');
+INSERT INTO redrive.identity VALUES (45, 1798446569914643, NULL, '\x60aece3a96f2e775fcd192ec1a06836f', '\x496eafd5ebabfab279be7b8c8a01045c938d96bd41cf698f772d7c63e4aafab5');
+INSERT INTO redrive.identity VALUES (44, 1798446569914643, NULL, '\x9eb59f90ccfe12fa53b9e4eba9c5c07d', '\x8ff421e1dc99155ef9d7c2ff674c315720fec39cdc0765883c59f7be84382144');
+INSERT INTO redrive.identity VALUES (46, 1798446573568425, NULL, '\xfe22dedc92503904f0c730bafc05763b', '\xfcac932bfc544b24b2215e136f147f338b9419dd59b509ede14c684405c61cba');
+INSERT INTO redrive.identity VALUES (47, 1798446573582606, NULL, '\x59819ccd0adee5c34e5ac654ebeac260', '\x587bd8dbe2f88db09dc5d11074bc872f4dbec716f868f9015b56ba085653ae64');
+INSERT INTO redrive.identity VALUES (48, 1798446573591101, NULL, '\x7c3ec0c7352b60631537c2330633a4dd', '\x26a49b0038f9e023c94e55e298877fc136164f7c31cbfee9c68c32a87e3709c2');
+INSERT INTO redrive.identity VALUES (49, 1798446573692134, NULL, '\x6e41443402d7e540d1e18554d0535f28', '\x60d38d21758a9359dcc3f08f6b87773d1e92ec0d508dc249e5385be644ff9691');
 
 
 --
@@ -5599,38 +5599,38 @@ INSERT INTO redrive.job_result VALUES (44, '5', NULL);
 -- Data for Name: ledger; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.ledger VALUES (1, 'development', 1767227400000000, 2120065247829539332);
+INSERT INTO redrive.ledger VALUES (1, 'development', 1767227400000000, 1731315366416135162);
 
 
 --
 -- Data for Name: maintenance; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.maintenance VALUES ('endpoint dead letters', 1798326879181791);
+INSERT INTO redrive.maintenance VALUES ('endpoint dead letters', 1798446551684575);
 
 
 --
 -- Data for Name: managed_endpoint; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.managed_endpoint VALUES ('dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'Orders', 0, 1, '1c0ead29a0328022', 'recovered');
-INSERT INTO redrive.managed_endpoint VALUES ('dst_7krd1pfqwdt2rhgxn8fbe40de6', '', 0, 0, '1c0ead29a0328022', 'disabled');
-INSERT INTO redrive.managed_endpoint VALUES ('dst_50ptb1w6rdkj060783jevz7hzt', 'Orders', 0, 1, '1c0ead29a0328022', 'recovered');
-INSERT INTO redrive.managed_endpoint VALUES ('dst_6ysnkmshyb2a4cy4z111n8gz5z', '', 0, 0, '1c0ead29a0328022', 'disabled');
-INSERT INTO redrive.managed_endpoint VALUES ('dst_2yfrh785qx8qf8y5ynngqhcnqt', '', 0, 1, '1c0ead29a0328022', 'recovered');
+INSERT INTO redrive.managed_endpoint VALUES ('dst_66ws6n9925ky6qwz7gmtvfjart', 'Orders', 0, 1, '1c0ead29a0328022', 'recovered');
+INSERT INTO redrive.managed_endpoint VALUES ('dst_589mx218829zzwa3qfsvf0x3ef', '', 0, 0, '1c0ead29a0328022', 'disabled');
+INSERT INTO redrive.managed_endpoint VALUES ('dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'Orders', 0, 1, '1c0ead29a0328022', 'recovered');
+INSERT INTO redrive.managed_endpoint VALUES ('dst_01dswpaaswe6mjdvhxk4s7qfxm', '', 0, 0, '1c0ead29a0328022', 'disabled');
+INSERT INTO redrive.managed_endpoint VALUES ('dst_2ak4w6071h40g7cbff4rqdcypj', '', 0, 1, '1c0ead29a0328022', 'recovered');
 
 
 --
 -- Data for Name: operator_token; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (1, 'tok_5etv4ks7sn3mptnzhj33c7bt7h', 'link', '\xecc2c418955f3893d9b57319c624f164b340360955d021cf1103c047baf59934', 'user-17', 'customer', '["acme"]', 1798326881956068, 'user-17', 1798327781956068, NULL, 1798326882043729, 'user-17', NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (2, 'tok_4f9js1nnr0hv45pem6jzxfy8ex', 'session', '\x4fd8f20977cd4e9372a71faa64d3221cba8a52b9b22ade53a969fa58ce441a8c', 'user-17', 'customer', '["acme"]', 1798326882043729, 'user-17', 1798370082043729, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (3, 'tok_3d8dc8b763mjsrjx93jgnw2ejc', 'token', '\x271aaa307948f64962efe30eb532b0938d3165af850465de79bac4b6162760f8', 'batches', 'admin', NULL, 1798326884102193, 'library', 1806102884102193, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (4, 'tok_0sz0qrta5c2vw6zgffaxs1hq0d', 'token', '\xc4412fc7182d70ebdb2b1f262e9dbfe747c3ad3d6d66900ca6205250898e2109', 'schedules', 'admin', NULL, 1798326885393103, 'library', 1806102885393103, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (5, 'tok_6wmx5ygk9t9hs4v65gqynqncym', 'token', '\x1f303ddb1f885ecec515ad2cfd1a4e4e619a15b8ddda13f5257df18aa4a25c2e', 'endpoints', 'admin', NULL, 1798326885588278, 'library', 1806102885588278, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (6, 'tok_4gg9bs4w23zmj72bhwr7j34a3e', 'token', '\x22852428bfc16a010e46575268a67612fd3f894d53b5024fd1d96d74b10b6590', 'failures', 'admin', NULL, 1798326887418970, 'library', 1806102887418970, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (7, 'tok_1h4mr8cjt2kxmrztt7hm9k7qp9', 'token', '\xe8b0db67fa1b309f82046c19293ffe44a02a896d72d4efae73370ba288d0407c', 'globex-api', 'customer', '["globex"]', 1798326896877130, 'library', 1806102896877130, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (1, 'tok_18qnmyhs82br9y3b8142yhkfsc', 'link', '\x840011709c8553f9d7ef09f1b7aba140063dae0e2a80ea406d3dacf97f0bebf6', 'user-17', 'customer', '["acme"]', 1798446555687830, 'user-17', 1798447455687830, NULL, 1798446555949421, 'user-17', NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (2, 'tok_15vqn3wp35w26158apfh8q00s7', 'session', '\x13cc8f6ad058a2aeb10749e61288fe4c0201819f284d95c6e723d766fcdd9b0b', 'user-17', 'customer', '["acme"]', 1798446555949421, 'user-17', 1798489755949421, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (3, 'tok_09sbeqbbn8zmm3yfdp8ac2v09g', 'token', '\x11719dca25737bf500bc93c7c4f0814008a060f2c01d70433865893b454320d7', 'batches', 'admin', NULL, 1798446558681650, 'library', 1806222558681650, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (4, 'tok_0zeb2p100wynnye6a2s0qztrrk', 'token', '\x87db6cf44b23d40cdcf7b4e9454ac873ce84eb218f9a6a9691bc5aa108c83d3e', 'schedules', 'admin', NULL, 1798446560227741, 'library', 1806222560227741, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (5, 'tok_2yctmtynxwjttte3nkdvx1ass7', 'token', '\x7a733ca3156f166f51dd6a7fa3098568c873902a0c831d2949f8ba9c48de1ea6', 'endpoints', 'admin', NULL, 1798446560454887, 'library', 1806222560454887, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (6, 'tok_2th7tp05de83bash14wycpfzb3', 'token', '\xbb5974551de4bcbedd37a089b69f4e2a7a7fd542c3e16fb5e8db1fdd97456ecf', 'failures', 'admin', NULL, 1798446562679789, 'library', 1806222562679789, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (7, 'tok_38qprvvnr9tb0dqe6y6kjqapsj', 'token', '\x53557e7d87affd6921f1e728cd02c06d01bec5f0a23d09d54e6bea6f7d6fece3', 'globex-api', 'customer', '["globex"]', 1798446573712339, 'library', 1806222573712339, NULL, NULL, NULL, NULL);
 
 
 --
@@ -5643,17 +5643,17 @@ INSERT INTO redrive.order_member VALUES (3, 2407205196369910134, 3, 0, 'stock');
 INSERT INTO redrive.order_member VALUES (3, 4503680953488350483, 3, 0, '1');
 INSERT INTO redrive.order_member VALUES (4, 2407205196369910134, 4, 0, 'stock');
 INSERT INTO redrive.order_member VALUES (4, 4503680953488350483, 4, 0, '1');
-INSERT INTO redrive.order_member VALUES (12, 815297383535905723, 12, 0, 'order-1');
-INSERT INTO redrive.order_member VALUES (25, 8181399187720728729, 25, 0, 'order-1');
+INSERT INTO redrive.order_member VALUES (12, 8070057043960662049, 12, 0, 'order-1');
+INSERT INTO redrive.order_member VALUES (25, 6189690684157119643, 25, 0, 'order-1');
 INSERT INTO redrive.order_member VALUES (36, 5475400709858077962, 36, 0, 'a');
 INSERT INTO redrive.order_member VALUES (36, 5093678335856980465, 36, 1, 'b');
 INSERT INTO redrive.order_member VALUES (39, 1860474430129640909, 39, 1, 'order-2');
 INSERT INTO redrive.order_member VALUES (40, 1860474430129640909, 40, 1, 'order-2');
 INSERT INTO redrive.order_member VALUES (41, 1860474430129640909, 41, 1, 'order-2');
-INSERT INTO redrive.order_member VALUES (43, 9008473557791256159, 43, 0, 'order-3');
+INSERT INTO redrive.order_member VALUES (43, 8734404645296162385, 43, 0, 'order-3');
 INSERT INTO redrive.order_member VALUES (46, 7488843373855894968, 46, 0, 'stock');
 INSERT INTO redrive.order_member VALUES (47, 7488843373855894968, 47, 0, 'stock');
-INSERT INTO redrive.order_member VALUES (49, 9008473557791256159, 49, 0, 'order-3');
+INSERT INTO redrive.order_member VALUES (49, 8734404645296162385, 49, 0, 'order-3');
 
 
 --
@@ -5663,10 +5663,10 @@ INSERT INTO redrive.order_member VALUES (49, 9008473557791256159, 49, 0, 'order-
 INSERT INTO redrive.order_queue VALUES (39, 1860474430129640909, 39);
 INSERT INTO redrive.order_queue VALUES (40, 1860474430129640909, 40);
 INSERT INTO redrive.order_queue VALUES (41, 1860474430129640909, 41);
-INSERT INTO redrive.order_queue VALUES (43, 9008473557791256159, 43);
-INSERT INTO redrive.order_queue VALUES (46, 7488843373855894968, 1798326896751107);
-INSERT INTO redrive.order_queue VALUES (47, 7488843373855894968, 1798326896767144);
-INSERT INTO redrive.order_queue VALUES (49, 9008473557791256159, 49);
+INSERT INTO redrive.order_queue VALUES (43, 8734404645296162385, 43);
+INSERT INTO redrive.order_queue VALUES (46, 7488843373855894968, 1798446573568425);
+INSERT INTO redrive.order_queue VALUES (47, 7488843373855894968, 1798446573582606);
+INSERT INTO redrive.order_queue VALUES (49, 8734404645296162385, 49);
 
 
 --
@@ -5674,7 +5674,7 @@ INSERT INTO redrive.order_queue VALUES (49, 9008473557791256159, 49);
 --
 
 INSERT INTO redrive.order_turn VALUES (1860474430129640909, 39, NULL);
-INSERT INTO redrive.order_turn VALUES (9008473557791256159, 43, NULL);
+INSERT INTO redrive.order_turn VALUES (8734404645296162385, 43, NULL);
 
 
 --
@@ -5683,7 +5683,7 @@ INSERT INTO redrive.order_turn VALUES (9008473557791256159, 43, NULL);
 
 INSERT INTO redrive.order_wakeup OVERRIDING SYSTEM VALUE VALUES (23, 7488843373855894968);
 INSERT INTO redrive.order_wakeup OVERRIDING SYSTEM VALUE VALUES (24, 7488843373855894968);
-INSERT INTO redrive.order_wakeup OVERRIDING SYSTEM VALUE VALUES (25, 9008473557791256159);
+INSERT INTO redrive.order_wakeup OVERRIDING SYSTEM VALUE VALUES (25, 8734404645296162385);
 
 
 --
@@ -5725,17 +5725,17 @@ INSERT INTO redrive.policy VALUES (4976925758179121961, '{"base":1000000,"cap":1
 -- Data for Name: redrive; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (1, 'rdr_4871cv6x2yzrn2x0d03dt5zrj7', 'done', 1798326883224231, 1798334083224231, 'library', 'fixed', '{"dead_until": 1798326883004563, "tenant": "acme", "handler": "mail", "state": "open", "generations": 3}', '{"groups": [{"destination": "", "category": "handler_error", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["acme"], "oldest_at": "2026-12-26T23:14:42.831074Z", "newest_at": "2026-12-26T23:14:42.831074Z", "sample": ["dlv_2rhycrzme5k80hm4kc285k7qmm"], "digest": "6e42b1e8bb93fd5582af9091bc8610c29b9c5189602b1ddb379c2af3407a7248", "evidence": [], "causes": ["permanent"], "destinations": ["handler mail"], "event_types": [""], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "selected": 1, "in_doubt": 0, "died": [["", "handler mail", 1798326882831074, {"mail": []}]]}', '6e42b1e8bb93fd5582af9091bc8610c29b9c5189602b1ddb379c2af3407a7248', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798326883233188, 'library', '10/s', 100000000, 1798326883379080000, 2, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798326883453897);
-INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (2, 'rdr_6xjb81rb4c14beztrt3v5dzs2a', 'done', 1798326888036498, 1798334088036498, 'failures', 'fixed', '{"dead_until": 1798326887798124, "tenant": "initech", "handler": "mail", "state": "open", "generations": 3}', '{"groups": [{"destination": "", "category": "handler_error", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["initech"], "oldest_at": "2026-12-26T23:14:47.581621Z", "newest_at": "2026-12-26T23:14:47.581621Z", "sample": ["dlv_13p5g1cht7mwh2y9r8kjrkee96"], "digest": "cb3f870ca1cb39b321363413d10478f43bd3103236ec01799aac5f58b5e3d8ba", "evidence": [], "causes": ["permanent"], "destinations": ["handler mail"], "event_types": [""], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "selected": 1, "in_doubt": 0, "died": [["", "handler mail", 1798326887581621, {"mail": []}]]}', 'cb3f870ca1cb39b321363413d10478f43bd3103236ec01799aac5f58b5e3d8ba', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798326888043729, 'failures', '10/s', 100000000, 1798326888193288000, 4, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798326888312985);
-INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (3, 'rdr_0randmfzasafxt2se7wdvbtm71', 'rejected', 1798326895948568, 1798334095948568, 'ann', 'fixed', '{"handler": "step", "state": "open", "generations": 3}', '{"groups": [{"destination": "", "category": "rejected", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["globex"], "oldest_at": "2026-12-26T23:14:54.091188Z", "newest_at": "2026-12-26T23:14:54.091188Z", "sample": ["dlv_65wmqd71c7g69p59dsfbfe8571"], "digest": "67ca01b8644ad10771538536646fb5464799dc43d1b15c97454cabe471cd6bc0", "evidence": [], "causes": ["permanent"], "destinations": ["handler step"], "event_types": [""], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "selected": 1, "in_doubt": 0, "died": [["", "handler step", 1798326894091188, {"step": []}]]}', '67ca01b8644ad10771538536646fb5464799dc43d1b15c97454cabe471cd6bc0', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, NULL, NULL, '10/s', 100000000, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1798326896438537, 'ann', 'early', 1798326896438537);
+INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (1, 'rdr_7vraxyex0sq7j0vqejv35fnz7e', 'done', 1798446557511001, 1798453757511001, 'library', 'fixed', '{"dead_until": 1798446557167589, "tenant": "acme", "handler": "mail", "state": "open", "generations": 3}', '{"groups": [{"destination": "", "category": "handler_error", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["acme"], "oldest_at": "2026-12-28T08:29:16.847423Z", "newest_at": "2026-12-28T08:29:16.847423Z", "sample": ["dlv_2rhycrzme5k80hm4kc285k7qmm"], "digest": "6e42b1e8bb93fd5582af9091bc8610c29b9c5189602b1ddb379c2af3407a7248", "evidence": [], "causes": ["permanent"], "destinations": ["handler mail"], "event_types": [""], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "selected": 1, "in_doubt": 0, "died": [["", "handler mail", 1798446556847423, {"mail": []}]]}', '6e42b1e8bb93fd5582af9091bc8610c29b9c5189602b1ddb379c2af3407a7248', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798446557525701, 'library', '10/s', 100000000, 1798446557700188000, 2, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798446557915355);
+INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (2, 'rdr_2xzqwbf2t8hez42yrrejsr2jmf', 'done', 1798446563324129, 1798453763324129, 'failures', 'fixed', '{"dead_until": 1798446563082765, "tenant": "initech", "handler": "mail", "state": "open", "generations": 3}', '{"groups": [{"destination": "", "category": "handler_error", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["initech"], "oldest_at": "2026-12-28T08:29:22.844179Z", "newest_at": "2026-12-28T08:29:22.844179Z", "sample": ["dlv_13p5g1cht7mwh2y9r8kjrkee96"], "digest": "cb3f870ca1cb39b321363413d10478f43bd3103236ec01799aac5f58b5e3d8ba", "evidence": [], "causes": ["permanent"], "destinations": ["handler mail"], "event_types": [""], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "selected": 1, "in_doubt": 0, "died": [["", "handler mail", 1798446562844179, {"mail": []}]]}', 'cb3f870ca1cb39b321363413d10478f43bd3103236ec01799aac5f58b5e3d8ba', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, 1798446563331195, 'failures', '10/s', 100000000, 1798446563484874000, 4, 1, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798446563552278);
+INSERT INTO redrive.redrive OVERRIDING SYSTEM VALUE VALUES (3, 'rdr_068tt563916nvsvap4t58wwva4', 'rejected', 1798446572611035, 1798453772611035, 'ann', 'fixed', '{"handler": "step", "state": "open", "generations": 3}', '{"groups": [{"destination": "", "category": "rejected", "matches": 1, "left_out": 0, "again": 1, "in_doubt": 0, "recognised": false}], "left_out": {}, "tenants": ["globex"], "oldest_at": "2026-12-28T08:29:30.286842Z", "newest_at": "2026-12-28T08:29:30.286842Z", "sample": ["dlv_65wmqd71c7g69p59dsfbfe8571"], "digest": "67ca01b8644ad10771538536646fb5464799dc43d1b15c97454cabe471cd6bc0", "evidence": [], "causes": ["permanent"], "destinations": ["handler step"], "event_types": [""], "returning": 0, "applied": [], "ambiguities": {}, "to": null, "copies_messages": false, "selected": 1, "in_doubt": 0, "died": [["", "handler step", 1798446570286842, {"step": []}]]}', '67ca01b8644ad10771538536646fb5464799dc43d1b15c97454cabe471cd6bc0', 1, 3, 20, 5, '10/s', 100000000, 0, NULL, NULL, NULL, NULL, NULL, NULL, '10/s', 100000000, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1798446573254074, 'ann', 'early', 1798446573254074);
 
 
 --
 -- Data for Name: redrive_item; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.redrive_item VALUES (1, 2, 18, 0, 'delivered', NULL, 1798326883453897, NULL, NULL, NULL);
-INSERT INTO redrive.redrive_item VALUES (2, 4, 31, 0, 'delivered', NULL, 1798326888312985, NULL, NULL, NULL);
+INSERT INTO redrive.redrive_item VALUES (1, 2, 18, 0, 'delivered', NULL, 1798446557915355, NULL, NULL, NULL);
+INSERT INTO redrive.redrive_item VALUES (2, 4, 31, 0, 'delivered', NULL, 1798446563552278, NULL, NULL, NULL);
 INSERT INTO redrive.redrive_item VALUES (3, 5, 39, 0, 'to_go', NULL, NULL, NULL, NULL, NULL);
 
 
@@ -5743,8 +5743,8 @@ INSERT INTO redrive.redrive_item VALUES (3, 5, 39, 0, 'to_go', NULL, NULL, NULL,
 -- Data for Name: rejection; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.rejection VALUES ('conflict', 9325, 1);
-INSERT INTO redrive.rejection VALUES ('conflict', 9437, 1);
+INSERT INTO redrive.rejection VALUES ('conflict', 29931, 1);
+INSERT INTO redrive.rejection VALUES ('conflict', 30103, 1);
 
 
 --
@@ -5815,23 +5815,23 @@ INSERT INTO redrive.schema_migration VALUES (0, '0.6.0', '06103f053fcba72168040c
 -- Data for Name: stored_secret; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.stored_secret VALUES ('dst_2yfrh785qx8qf8y5ynngqhcnqt', 1, 'ca3f3721c58a.7TeK8d2RmirwQvJS3nDMwc/sweZ2MoEF4tTqZ8f+rJwKbirWTSu7geX96a/b9F8xPxnvVHMvHtezFS1lUHGBbV/l');
-INSERT INTO redrive.stored_secret VALUES ('dst_2yfrh785qx8qf8y5ynngqhcnqt', 2, 'ca3f3721c58a.QDaFqrHPLNbhHN+ZA5voMkF8XAxqX2mdQu+hE39cLWOHWJaemg==');
-INSERT INTO redrive.stored_secret VALUES ('dst_0s3vcp8t03tp6xd5mgtrr5nd67', 2, 'ca3f3721c58a.c+jt4vMFr/b7c4KZnJck+z3IIZSHqW4aNy+r/aJMo9m34Z5eXA==');
-INSERT INTO redrive.stored_secret VALUES ('dst_0s3vcp8t03tp6xd5mgtrr5nd67', 3, 'ca3f3721c58a.i/JESyzl4+v1iVr4AQwi1XosFhHkZbeQ+37PZQt9RDO2u92apKh1ob5m4x3vALmSw/SA4Vz5uaOqc7KohXHCB0CiOo9b7w==');
-INSERT INTO redrive.stored_secret VALUES ('dst_50ptb1w6rdkj060783jevz7hzt', 2, 'ca3f3721c58a.JBe/GMJkOHdTEnhjJG0QZ+A/k48m9H2eXE8j7onPoA0uNOEr0Q==');
-INSERT INTO redrive.stored_secret VALUES ('dst_50ptb1w6rdkj060783jevz7hzt', 3, 'ca3f3721c58a.9H03RW1o1uuj7j3ASntW/21z1gIdl9oRmKsCVKbv4jrlGpl4Em4T7eoqXZRfZQ0LMIgWmA/5/ukoz4/OOhAcbCHsXiIfAQ==');
-INSERT INTO redrive.stored_secret VALUES ('dst_2yfrh785qx8qf8y5ynngqhcnqt', 3, 'ca3f3721c58a.JvcKz3+fu21ceSs1plrNV1vty6g64KlNTYuzHV8uF+yICbdmMPQM3vGXBPduhOMLLzEUV1AYvmsqrJsXZ16RPghGsKmXRA==');
+INSERT INTO redrive.stored_secret VALUES ('dst_2ak4w6071h40g7cbff4rqdcypj', 1, 'ca3f3721c58a.aBpuEE7lfeaMwKcCfKxHgGPALKcbwU8TVTSM+nlU5b1dTeog6QoDcz+XQtgtC0Ulmaw8p16m1wLqE8BrG65QUyWF');
+INSERT INTO redrive.stored_secret VALUES ('dst_2ak4w6071h40g7cbff4rqdcypj', 2, 'ca3f3721c58a./ysbSAlc3wAt3wB7Wzk5FR2Z0GVRh3RaZVUc85i+9BE0tJfNSA==');
+INSERT INTO redrive.stored_secret VALUES ('dst_66ws6n9925ky6qwz7gmtvfjart', 2, 'ca3f3721c58a.p5hFpZJq1DljlSHBPFKSuKHtEdgxp9wMxlapQgyvGHjPhx+hZA==');
+INSERT INTO redrive.stored_secret VALUES ('dst_66ws6n9925ky6qwz7gmtvfjart', 3, 'ca3f3721c58a.uTRdJqFGCFx35Le2pAgr4ll7G564ZxpJg0NbpYZSX2F7tem21pig0/f63fchkMmERxKxNaHZ4eCuXQ9bM80++ZITMNG40w==');
+INSERT INTO redrive.stored_secret VALUES ('dst_6qh3s0erjcbr4j5ms0k8yemz7a', 2, 'ca3f3721c58a.pY5P39J5Pj1998X/VKZoo7wHgohOdkcbxztmZFCGbuG3pO5I/Q==');
+INSERT INTO redrive.stored_secret VALUES ('dst_6qh3s0erjcbr4j5ms0k8yemz7a', 3, 'ca3f3721c58a./GpfFNNW/QjqUtPrHzgv75hxWqRDoNYosc+vsqwmztUKbT4RUtRkLnLW0chBMpJm8oP5GoJgE8opJiL6drVRhn+kBXWPYg==');
+INSERT INTO redrive.stored_secret VALUES ('dst_2ak4w6071h40g7cbff4rqdcypj', 3, 'ca3f3721c58a.LJHKLq9/fbfaMF1eCsSmdkOwTaBLlRoLdNUJyjGOhdJETHrE85sre6cXoK36RcZyh357GJhVVaAr/d5wAHB6E8HEsS7tGw==');
 
 
 --
 -- Data for Name: subscription; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.subscription VALUES ('dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'order.*');
-INSERT INTO redrive.subscription VALUES ('dst_7krd1pfqwdt2rhgxn8fbe40de6', 'redrive.removed.dst_7krd1pfqwdt2rhgxn8fbe40de6');
-INSERT INTO redrive.subscription VALUES ('dst_50ptb1w6rdkj060783jevz7hzt', 'order.*');
-INSERT INTO redrive.subscription VALUES ('dst_6ysnkmshyb2a4cy4z111n8gz5z', 'redrive.removed.dst_6ysnkmshyb2a4cy4z111n8gz5z');
+INSERT INTO redrive.subscription VALUES ('dst_66ws6n9925ky6qwz7gmtvfjart', 'order.*');
+INSERT INTO redrive.subscription VALUES ('dst_589mx218829zzwa3qfsvf0x3ef', 'redrive.removed.dst_589mx218829zzwa3qfsvf0x3ef');
+INSERT INTO redrive.subscription VALUES ('dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'order.*');
+INSERT INTO redrive.subscription VALUES ('dst_01dswpaaswe6mjdvhxk4s7qfxm', 'redrive.removed.dst_01dswpaaswe6mjdvhxk4s7qfxm');
 
 
 --
@@ -5839,24 +5839,24 @@ INSERT INTO redrive.subscription VALUES ('dst_6ysnkmshyb2a4cy4z111n8gz5z', 'redr
 --
 
 INSERT INTO redrive.tenant_minute VALUES (1767231000000000, 1, 'globex', 1, 1800000000, 1800000000);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 2, 'acme', 3, 76144, 40684);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 3, 'acme', 1, 408613, 408613);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 4, 'acme', 4, 458464, 162562);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 5, 'acme', 1, 64423, 64423);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 6, 'acme', 1, 47499, 47499);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 7, 'acme', 4, 417940, 189789);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 8, 'acme', 2, 228702, 124021);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 9, 'acme', 2, 213374, 113307);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 10, 'initech', 4, 560361, 202779);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 11, 'initech', 1, 76839, 76839);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 12, 'initech', 1, 39083, 39083);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 13, 'initech', 4, 466029, 223644);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 14, 'initech', 2, 240137, 130673);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 15, 'initech', 2, 262905, 135456);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 16, 'default', 1, 416289, 416289);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 16, 'globex', 3, 2276258, 1548424);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 16, 'acme', 3, 2532342, 1618083);
-INSERT INTO redrive.tenant_minute VALUES (1798326840000000, 17, 'globex', 4, 894145, 374509);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 2, 'acme', 3, 108470, 54277);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 3, 'acme', 1, 789707, 789707);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 4, 'acme', 4, 721408, 257046);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 5, 'acme', 1, 100161, 100161);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 6, 'acme', 1, 112381, 112381);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 7, 'acme', 4, 557487, 278098);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 8, 'acme', 2, 288531, 154378);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 9, 'acme', 2, 302187, 172023);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 10, 'initech', 4, 727589, 261949);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 11, 'initech', 1, 104607, 104607);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 12, 'initech', 1, 33721, 33721);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 13, 'initech', 4, 787189, 345364);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 14, 'initech', 2, 224167, 120982);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 15, 'initech', 2, 210598, 109516);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 16, 'default', 1, 451852, 451852);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 16, 'globex', 3, 2768224, 1906539);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 16, 'acme', 3, 3268599, 1999906);
+INSERT INTO redrive.tenant_minute VALUES (1798446540000000, 17, 'globex', 4, 995449, 427903);
 
 
 --
@@ -5870,30 +5870,30 @@ INSERT INTO redrive.tenant_occurrence VALUES ('globex', 'trial', 176722920000000
 -- Data for Name: tenant_schedule; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.tenant_schedule VALUES ('globex', 'hourly digest', 'digest', 'every 1h', '{"recipient":"hourly digest"}', 'latest', 86400000000, 'buffer_one', 0, 3303683272609096442, 1798326896780956, 1798329600000000, 1798329600000000, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.tenant_schedule VALUES ('globex', 'paused digest', 'digest', 'every 1h', '{"recipient":"paused digest"}', 'latest', 86400000000, 'buffer_one', 0, 4007266531674024148, 1798326896787583, 1798329600000000, NULL, NULL, NULL, 1798326896791007, 'library', 'unpaid');
+INSERT INTO redrive.tenant_schedule VALUES ('globex', 'hourly digest', 'digest', 'every 1h', '{"recipient":"hourly digest"}', 'latest', 86400000000, 'buffer_one', 0, 491830221658164063, 1798446573594486, 1798448400000000, 1798448400000000, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.tenant_schedule VALUES ('globex', 'paused digest', 'digest', 'every 1h', '{"recipient":"paused digest"}', 'latest', 86400000000, 'buffer_one', 0, 1124530987267493345, 1798446573601102, 1798448400000000, NULL, NULL, NULL, 1798446573604673, 'library', 'unpaid');
 
 
 --
 -- Data for Name: transition; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (1, 10, 1798326880179960, 0, 0, 'cancelled', NULL, 'library', 'wrong file', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (2, 13, 1798326881469366, 0, 0, 'resend', NULL, 'library', 'resent through the endpoints API', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (3, 13, 1798326881469366, 0, 0, 'copy_of', 'dlv_2np13f8hvk2dshr6gp1v49z8xd', NULL, NULL, NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (4, 12, 1798326881469366, 1, 0, 'resent', 'dlv_6by1ydrt9js0hn38y4d2110ngy', 'library', 'resent through the endpoints API', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (5, 15, 1798326881867556, 1, 0, 'discarded', NULL, 'library', 'removed through the endpoints API', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (6, 12, 1798326881931097, 1, 0, 'payload_erased', NULL, 'library', NULL, NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (7, 13, 1798326881931097, 1, 0, 'payload_erased', NULL, 'library', NULL, NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (8, 17, 1798326883266154, 1, 0, 'rescheduled', NULL, 'library', 'fixed', 1798326883266154);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (9, 23, 1798326884746188, 0, 0, 'cancelled', NULL, 'batches', 'wrong file', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (10, 26, 1798326886268708, 0, 0, 'resend', NULL, 'endpoints', 'resent through the endpoints API', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (11, 26, 1798326886268708, 0, 0, 'copy_of', 'dlv_7qr6q22jrmrg4fjawt65jngpfc', NULL, NULL, NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (12, 25, 1798326886268708, 1, 0, 'resent', 'dlv_2vjmss7s6bysg510f6r2zmq016', 'endpoints', 'resent through the endpoints API', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (13, 28, 1798326886692761, 1, 0, 'discarded', NULL, 'endpoints', 'removed through the endpoints API', NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (14, 25, 1798326886775760, 1, 0, 'payload_erased', NULL, 'endpoints', NULL, NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (15, 26, 1798326886775760, 1, 0, 'payload_erased', NULL, 'endpoints', NULL, NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (16, 30, 1798326888073358, 1, 0, 'rescheduled', NULL, 'failures', 'fixed', 1798326888073358);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (1, 10, 1798446553077002, 0, 0, 'cancelled', NULL, 'library', 'wrong file', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (2, 13, 1798446555084778, 0, 0, 'resend', NULL, 'library', 'resent through the endpoints API', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (3, 13, 1798446555084778, 0, 0, 'copy_of', 'dlv_4xmkpczqbfmhjqb9g04e556e52', NULL, NULL, NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (4, 12, 1798446555084778, 1, 0, 'resent', 'dlv_7zj1dpcv2635c122szrc5f5fbg', 'library', 'resent through the endpoints API', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (5, 15, 1798446555581065, 1, 0, 'discarded', NULL, 'library', 'removed through the endpoints API', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (6, 12, 1798446555660424, 1, 0, 'payload_erased', NULL, 'library', NULL, NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (7, 13, 1798446555660424, 1, 0, 'payload_erased', NULL, 'library', NULL, NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (8, 17, 1798446557580810, 1, 0, 'rescheduled', NULL, 'library', 'fixed', 1798446557580810);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (9, 23, 1798446559548297, 0, 0, 'cancelled', NULL, 'batches', 'wrong file', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (10, 26, 1798446561332430, 0, 0, 'resend', NULL, 'endpoints', 'resent through the endpoints API', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (11, 26, 1798446561332430, 0, 0, 'copy_of', 'dlv_5t4zn31h9600q3bwft0242efnz', NULL, NULL, NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (12, 25, 1798446561332430, 1, 0, 'resent', 'dlv_3yx1gmhjrecxg6wqeb9ff0tw5d', 'endpoints', 'resent through the endpoints API', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (13, 28, 1798446561882116, 1, 0, 'discarded', NULL, 'endpoints', 'removed through the endpoints API', NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (14, 25, 1798446562015375, 1, 0, 'payload_erased', NULL, 'endpoints', NULL, NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (15, 26, 1798446562015375, 1, 0, 'payload_erased', NULL, 'endpoints', NULL, NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (16, 30, 1798446563357722, 1, 0, 'rescheduled', NULL, 'failures', 'fixed', 1798446563357722);
 
 
 --
@@ -5902,212 +5902,212 @@ INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (16, 30, 179832688
 
 INSERT INTO redrive.work_counter VALUES ('attempts', 'digest', '', 'delivered ok', 1, 1, 1767231000000000);
 INSERT INTO redrive.work_counter VALUES ('completion', 'digest', '', '1', 1, 1, 1767231000000000);
-INSERT INTO redrive.work_counter VALUES ('completion', 'digest', '', 'sum', 1, 1974, 1767231000000000);
+INSERT INTO redrive.work_counter VALUES ('completion', 'digest', '', 'sum', 1, 2609, 1767231000000000);
 INSERT INTO redrive.work_counter VALUES ('duration', 'digest', '', '0.05', 1, 1, 1767231000000000);
-INSERT INTO redrive.work_counter VALUES ('duration', 'digest', '', 'sum', 1, 1974, 1767231000000000);
+INSERT INTO redrive.work_counter VALUES ('duration', 'digest', '', 'sum', 1, 2609, 1767231000000000);
 INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'digest', '', '', 1, 0, 1767231000000000);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'step', '', 'delivered ok', 2, 3, 1798326879166105);
-INSERT INTO redrive.work_counter VALUES ('completion', 'step', '', '1', 2, 3, 1798326879166105);
-INSERT INTO redrive.work_counter VALUES ('completion', 'step', '', 'sum', 2, 79780, 1798326879166105);
-INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', '0.05', 2, 3, 1798326879166105);
-INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', 'sum', 2, 3636, 1798326879166105);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'step', '', '', 2, 0, 1798326879166105);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'render', '', 'delivered ok', 3, 1, 1798326879364006);
-INSERT INTO redrive.work_counter VALUES ('completion', 'render', '', '1', 3, 1, 1798326879364006);
-INSERT INTO redrive.work_counter VALUES ('completion', 'render', '', 'sum', 3, 410666, 1798326879364006);
-INSERT INTO redrive.work_counter VALUES ('duration', 'render', '', '0.05', 3, 1, 1798326879364006);
-INSERT INTO redrive.work_counter VALUES ('duration', 'render', '', 'sum', 3, 2053, 1798326879364006);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'render', '', '', 3, 0, 1798326879364006);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'parse', '', 'delivered ok', 4, 3, 1798326880002030);
-INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', '1', 4, 3, 1798326880002030);
-INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', 'sum', 4, 452574, 1798326880002030);
-INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', '0.05', 4, 3, 1798326880002030);
-INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', 'sum', 4, 4042, 1798326880002030);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'parse', '', '', 4, 0, 1798326880002030);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 4, 1, 1798326880103146);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 4, 1, 1798326880103146);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 4, 16747, 1798326880103146);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 4, 1, 1798326880103146);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 4, 6815, 1798326880103146);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'report', '', '', 4, 0, 1798326880103146);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 5, 1, 1798326880275240);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 5, 1, 1798326880275240);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 5, 69449, 1798326880275240);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 5, 1, 1798326880275240);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 5, 5026, 1798326880275240);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'delivered ok', 6, 1, 1798326881303154);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 6, 1, 1798326881303154);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 6, 60049, 1798326881303154);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', '0.05', 6, 1, 1798326881303154);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'sum', 6, 12550, 1798326881303154);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', '', 6, 0, 1798326881303154);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'delivered ok', 7, 2, 1798326881707361);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_7krd1pfqwdt2rhgxn8fbe40de6', 'permanent gone', 7, 1, 1798326881707361);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 7, 2, 1798326881707361);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 7, 331785, 1798326881707361);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', '0.05', 7, 2, 1798326881707361);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_0s3vcp8t03tp6xd5mgtrr5nd67', 'sum', 7, 10753, 1798326881707361);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_7krd1pfqwdt2rhgxn8fbe40de6', '0.05', 7, 1, 1798326881707361);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_7krd1pfqwdt2rhgxn8fbe40de6', 'sum', 7, 19753, 1798326881707361);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_7krd1pfqwdt2rhgxn8fbe40de6', '', 7, 0, 1798326881707361);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'endpoint-health', '', 'delivered ok', 7, 1, 1798326881809070);
-INSERT INTO redrive.work_counter VALUES ('completion', 'endpoint-health', '', '1', 7, 1, 1798326881809070);
-INSERT INTO redrive.work_counter VALUES ('completion', 'endpoint-health', '', 'sum', 7, 35484, 1798326881809070);
-INSERT INTO redrive.work_counter VALUES ('duration', 'endpoint-health', '', '0.05', 7, 1, 1798326881809070);
-INSERT INTO redrive.work_counter VALUES ('duration', 'endpoint-health', '', 'sum', 7, 1210, 1798326881809070);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'endpoint-health', '', '', 7, 0, 1798326881809070);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent handler_error', 0, 1, 1798326882863941);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'retryable handler_error', 0, 1, 1798326882863941);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 0, 2, 1798326882863941);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 0, 7943, 1798326882863941);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'mail', '', '', 0, 0, 1798326882863941);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'delivered ok', 1, 2, 1798326883425575);
-INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', '1', 1, 2, 1798326883425575);
-INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', 'sum', 1, 791802, 1798326883425575);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'parse', '', 'delivered ok', 2, 3, 1798326884405233);
-INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', '1', 2, 3, 1798326884405233);
-INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', 'sum', 2, 551491, 1798326884405233);
-INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', '0.05', 2, 3, 1798326884405233);
-INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', 'sum', 2, 6134, 1798326884405233);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 2, 1, 1798326884575055);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 2, 1, 1798326884575055);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 2, 26554, 1798326884575055);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 2, 1, 1798326884575055);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 2, 11550, 1798326884575055);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 3, 1, 1798326884862894);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 3, 1, 1798326884862894);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 3, 84231, 1798326884862894);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 3, 1, 1798326884862894);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 3, 7392, 1798326884862894);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_50ptb1w6rdkj060783jevz7hzt', 'delivered ok', 4, 1, 1798326886034120);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 4, 1, 1798326886034120);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 4, 96749, 1798326886034120);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_50ptb1w6rdkj060783jevz7hzt', '0.1', 4, 1, 1798326886034120);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_50ptb1w6rdkj060783jevz7hzt', 'sum', 4, 57666, 1798326886034120);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_50ptb1w6rdkj060783jevz7hzt', '', 4, 0, 1798326886034120);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_50ptb1w6rdkj060783jevz7hzt', 'delivered ok', 5, 2, 1798326886542989);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_6ysnkmshyb2a4cy4z111n8gz5z', 'permanent gone', 5, 1, 1798326886542989);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 5, 2, 1798326886542989);
-INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 5, 331736, 1798326886542989);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_50ptb1w6rdkj060783jevz7hzt', '0.05', 5, 2, 1798326886542989);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_50ptb1w6rdkj060783jevz7hzt', 'sum', 5, 17075, 1798326886542989);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6ysnkmshyb2a4cy4z111n8gz5z', '0.05', 5, 1, 1798326886542989);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6ysnkmshyb2a4cy4z111n8gz5z', 'sum', 5, 21375, 1798326886542989);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_6ysnkmshyb2a4cy4z111n8gz5z', '', 5, 0, 1798326886542989);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'endpoint-health', '', 'delivered ok', 5, 1, 1798326886624387);
-INSERT INTO redrive.work_counter VALUES ('completion', 'endpoint-health', '', '1', 5, 1, 1798326886624387);
-INSERT INTO redrive.work_counter VALUES ('completion', 'endpoint-health', '', 'sum', 5, 36419, 1798326886624387);
-INSERT INTO redrive.work_counter VALUES ('duration', 'endpoint-health', '', '0.05', 5, 1, 1798326886624387);
-INSERT INTO redrive.work_counter VALUES ('duration', 'endpoint-health', '', 'sum', 5, 1608, 1798326886624387);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 1, 3, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 1, 6945, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent handler_error', 6, 1, 1798326887618925);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'retryable handler_error', 6, 1, 1798326887618925);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 6, 2, 1798326887618925);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 6, 7863, 1798326887618925);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'delivered ok', 7, 2, 1798326888289340);
-INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', '1', 7, 2, 1798326888289340);
-INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', 'sum', 7, 902215, 1798326888289340);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 7, 2, 1798326888289340);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 7, 1552, 1798326888289340);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'notes', 'delivered ok', 0, 2, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'uploads', 'delivered ok', 0, 2, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'step', '', 'delivered ok', 0, 1, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '1', 0, 2, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '5', 0, 2, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', 'sum', 0, 5003649, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('completion', 'step', '', '1', 0, 1, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('completion', 'step', '', 'sum', 0, 417141, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', '0.05', 0, 1, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', '0.1', 0, 1, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', 'sum', 0, 70739, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'uploads', '0.05', 0, 1, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'uploads', '0.25', 0, 1, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'uploads', 'sum', 0, 169251, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', '0.05', 0, 1, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', 'sum', 0, 852, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'notes', '', 0, 0, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'uploads', '', 0, 0, 1798326891492451);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'remove-file', '', 'delivered ok', 0, 2, 1798326891619945);
-INSERT INTO redrive.work_counter VALUES ('completion', 'remove-file', '', '1', 0, 2, 1798326891619945);
-INSERT INTO redrive.work_counter VALUES ('completion', 'remove-file', '', 'sum', 0, 46572, 1798326891619945);
-INSERT INTO redrive.work_counter VALUES ('duration', 'remove-file', '', '0.05', 0, 2, 1798326891619945);
-INSERT INTO redrive.work_counter VALUES ('duration', 'remove-file', '', 'sum', 0, 1631, 1798326891619945);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'remove-file', '', '', 0, 0, 1798326891619945);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'retryable handler_error', 1, 1, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'parse', '', 'delivered ok', 1, 1, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'step', '', 'permanent rejected', 1, 1, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_2yfrh785qx8qf8y5ynngqhcnqt', 'retryable http_5xx', 1, 1, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', '1', 1, 1, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', 'sum', 1, 355236, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', '0.05', 1, 1, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', 'sum', 1, 1573, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', '0.05', 1, 1, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', 'sum', 1, 3951, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_2yfrh785qx8qf8y5ynngqhcnqt', '0.05', 1, 1, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_2yfrh785qx8qf8y5ynngqhcnqt', 'sum', 1, 49196, 1798326894260226);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_2yfrh785qx8qf8y5ynngqhcnqt', '', 1, 0, 1798326894260226);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'step', '', 'delivered ok', 2, 3, 1798446551650521);
+INSERT INTO redrive.work_counter VALUES ('completion', 'step', '', '1', 2, 3, 1798446551650521);
+INSERT INTO redrive.work_counter VALUES ('completion', 'step', '', 'sum', 2, 116340, 1798446551650521);
+INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', '0.05', 2, 3, 1798446551650521);
+INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', 'sum', 2, 7870, 1798446551650521);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'step', '', '', 2, 0, 1798446551650521);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'render', '', 'delivered ok', 3, 1, 1798446551928656);
+INSERT INTO redrive.work_counter VALUES ('completion', 'render', '', '1', 3, 1, 1798446551928656);
+INSERT INTO redrive.work_counter VALUES ('completion', 'render', '', 'sum', 3, 791914, 1798446551928656);
+INSERT INTO redrive.work_counter VALUES ('duration', 'render', '', '0.05', 3, 1, 1798446551928656);
+INSERT INTO redrive.work_counter VALUES ('duration', 'render', '', 'sum', 3, 2207, 1798446551928656);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'render', '', '', 3, 0, 1798446551928656);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'parse', '', 'delivered ok', 4, 3, 1798446552695251);
+INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', '1', 4, 3, 1798446552695251);
+INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', 'sum', 4, 713637, 1798446552695251);
+INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', '0.05', 4, 3, 1798446552695251);
+INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', 'sum', 4, 9038, 1798446552695251);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'parse', '', '', 4, 0, 1798446552695251);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 4, 1, 1798446552878041);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 4, 1, 1798446552878041);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 4, 28218, 1798446552878041);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 4, 1, 1798446552878041);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 4, 11409, 1798446552878041);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'report', '', '', 4, 0, 1798446552878041);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 5, 1, 1798446553233909);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 5, 1, 1798446553233909);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 5, 107414, 1798446553233909);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 5, 1, 1798446553233909);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 5, 7253, 1798446553233909);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_66ws6n9925ky6qwz7gmtvfjart', 'delivered ok', 6, 1, 1798446554775763);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 6, 1, 1798446554775763);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 6, 136958, 1798446554775763);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_66ws6n9925ky6qwz7gmtvfjart', '0.05', 6, 1, 1798446554775763);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_66ws6n9925ky6qwz7gmtvfjart', 'sum', 6, 24577, 1798446554775763);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_66ws6n9925ky6qwz7gmtvfjart', '', 6, 0, 1798446554775763);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_589mx218829zzwa3qfsvf0x3ef', 'permanent gone', 7, 1, 1798446555387770);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_66ws6n9925ky6qwz7gmtvfjart', 'delivered ok', 7, 2, 1798446555387770);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 7, 2, 1798446555387770);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 7, 489873, 1798446555387770);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_589mx218829zzwa3qfsvf0x3ef', '0.05', 7, 1, 1798446555387770);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_589mx218829zzwa3qfsvf0x3ef', 'sum', 7, 41170, 1798446555387770);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_66ws6n9925ky6qwz7gmtvfjart', '0.05', 7, 2, 1798446555387770);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_66ws6n9925ky6qwz7gmtvfjart', 'sum', 7, 19583, 1798446555387770);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_589mx218829zzwa3qfsvf0x3ef', '', 7, 0, 1798446555387770);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'endpoint-health', '', 'delivered ok', 7, 1, 1798446555487814);
+INSERT INTO redrive.work_counter VALUES ('completion', 'endpoint-health', '', '1', 7, 1, 1798446555487814);
+INSERT INTO redrive.work_counter VALUES ('completion', 'endpoint-health', '', 'sum', 7, 13536, 1798446555487814);
+INSERT INTO redrive.work_counter VALUES ('duration', 'endpoint-health', '', '0.05', 7, 1, 1798446555487814);
+INSERT INTO redrive.work_counter VALUES ('duration', 'endpoint-health', '', 'sum', 7, 1850, 1798446555487814);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'endpoint-health', '', '', 7, 0, 1798446555487814);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent handler_error', 0, 1, 1798446556897986);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'retryable handler_error', 0, 1, 1798446556897986);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 0, 2, 1798446556897986);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 0, 8844, 1798446556897986);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'mail', '', '', 0, 0, 1798446556897986);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'delivered ok', 1, 2, 1798446557866185);
+INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', '1', 1, 1, 1798446557866185);
+INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', '5', 1, 1, 1798446557866185);
+INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', 'sum', 1, 1214242, 1798446557866185);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'parse', '', 'delivered ok', 2, 3, 1798446559075373);
+INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', '1', 2, 3, 1798446559075373);
+INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', 'sum', 2, 701868, 1798446559075373);
+INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', '0.05', 2, 3, 1798446559075373);
+INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', 'sum', 2, 6416, 1798446559075373);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 2, 1, 1798446559309414);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 2, 1, 1798446559309414);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 2, 47961, 1798446559309414);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 2, 1, 1798446559309414);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 2, 15824, 1798446559309414);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 3, 1, 1798446559719424);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 3, 1, 1798446559719424);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 3, 116932, 1798446559719424);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 3, 1, 1798446559719424);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 3, 12325, 1798446559719424);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'delivered ok', 4, 1, 1798446560966847);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 4, 1, 1798446560966847);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 4, 110280, 1798446560966847);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', '0.1', 4, 1, 1798446560966847);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'sum', 4, 76559, 1798446560966847);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', '', 4, 0, 1798446560966847);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_01dswpaaswe6mjdvhxk4s7qfxm', 'permanent gone', 5, 1, 1798446561723851);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'delivered ok', 5, 2, 1798446561723851);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', '1', 5, 2, 1798446561723851);
+INSERT INTO redrive.work_counter VALUES ('completion', 'webhook', '', 'sum', 5, 631241, 1798446561723851);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_01dswpaaswe6mjdvhxk4s7qfxm', '0.05', 5, 1, 1798446561723851);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_01dswpaaswe6mjdvhxk4s7qfxm', 'sum', 5, 33489, 1798446561723851);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', '0.05', 5, 2, 1798446561723851);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_6qh3s0erjcbr4j5ms0k8yemz7a', 'sum', 5, 20762, 1798446561723851);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_01dswpaaswe6mjdvhxk4s7qfxm', '', 5, 0, 1798446561723851);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'endpoint-health', '', 'delivered ok', 5, 1, 1798446561803289);
+INSERT INTO redrive.work_counter VALUES ('completion', 'endpoint-health', '', '1', 5, 1, 1798446561803289);
+INSERT INTO redrive.work_counter VALUES ('completion', 'endpoint-health', '', 'sum', 5, 16388, 1798446561803289);
+INSERT INTO redrive.work_counter VALUES ('duration', 'endpoint-health', '', '0.05', 5, 1, 1798446561803289);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 1, 3, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 1, 7467, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('duration', 'endpoint-health', '', 'sum', 5, 1774, 1798446561803289);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent handler_error', 6, 1, 1798446562887422);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'retryable handler_error', 6, 1, 1798446562887422);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 6, 2, 1798446562887422);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 6, 11912, 1798446562887422);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'delivered ok', 7, 2, 1798446563531686);
+INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', '1', 7, 2, 1798446563531686);
+INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', 'sum', 7, 873894, 1798446563531686);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 7, 2, 1798446563531686);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 7, 1049, 1798446563531686);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'notes', 'delivered ok', 0, 2, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'uploads', 'delivered ok', 0, 2, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'step', '', 'delivered ok', 0, 1, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '5', 0, 4, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', 'sum', 0, 6408691, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('completion', 'step', '', '1', 0, 1, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('completion', 'step', '', 'sum', 0, 455024, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', '0.05', 0, 1, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', '0.1', 0, 1, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', 'sum', 0, 117224, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'uploads', '0.05', 0, 1, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'uploads', '0.5', 0, 1, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'uploads', 'sum', 0, 352994, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', '0.05', 0, 1, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', 'sum', 0, 3172, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'notes', '', 0, 0, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'uploads', '', 0, 0, 1798446567195915);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'remove-file', '', 'delivered ok', 0, 2, 1798446567318201);
+INSERT INTO redrive.work_counter VALUES ('completion', 'remove-file', '', '1', 0, 2, 1798446567318201);
+INSERT INTO redrive.work_counter VALUES ('completion', 'remove-file', '', 'sum', 0, 100437, 1798446567318201);
+INSERT INTO redrive.work_counter VALUES ('duration', 'remove-file', '', '0.05', 0, 2, 1798446567318201);
+INSERT INTO redrive.work_counter VALUES ('duration', 'remove-file', '', 'sum', 0, 2087, 1798446567318201);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'remove-file', '', '', 0, 0, 1798446567318201);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'retryable handler_error', 1, 1, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'parse', '', 'delivered ok', 1, 1, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'step', '', 'permanent rejected', 1, 1, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'webhook', 'dst_2ak4w6071h40g7cbff4rqdcypj', 'retryable http_5xx', 1, 1, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', '1', 1, 1, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('completion', 'parse', '', 'sum', 1, 400183, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', '0.05', 1, 1, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('duration', 'parse', '', 'sum', 1, 3315, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', '0.05', 1, 1, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('duration', 'step', '', 'sum', 1, 3159, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_2ak4w6071h40g7cbff4rqdcypj', '0.1', 1, 1, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('duration', 'webhook', 'dst_2ak4w6071h40g7cbff4rqdcypj', 'sum', 1, 81633, 1798446570502738);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'webhook', 'dst_2ak4w6071h40g7cbff4rqdcypj', '', 1, 0, 1798446570502738);
 
 
 --
 -- Data for Name: worker; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (9, 9438, 1798326883326380, 1798326883509875, 1798326883509875, 'wrk_b74665dd96581126', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 9209, 1767231000000000, 1767231000000000, 1767231000000000, 'wrk_80dc5bf794c42be6', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 9255, 1798326878967563, 1798326879234092, 1798326879234092, 'wrk_76ce4fc12a0546b3', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '["default"]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 9255, 1798326879294285, 1798326879385483, 1798326879385483, 'wrk_5631efe4d6f713f6', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1]]', 1, NULL, 0, '["reports"]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (10, 9495, 1798326884266665, 1798326884611733, 1798326884611733, 'wrk_7230ba69af445740', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 9312, 1798326879854826, 1798326880126432, 1798326880126432, 'wrk_ad6668ecf860a910', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 9312, 1798326880236272, 1798326880294917, 1798326880294917, 'wrk_7c23c6408431e83a', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (15, 9623, 1798326888157875, 1798326888368667, 1798326888368667, 'wrk_2332b2f243bb8a99', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (6, 9372, 1798326881132014, 1798326881366052, 1798326881366052, 'wrk_b017562512ae979f', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (11, 9495, 1798326884812998, 1798326884886588, 1798326884886588, 'wrk_b74b4085228e0155', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (7, 9372, 1798326881568917, 1798326881833966, 1798326881833966, 'wrk_06eb06d9613c634f', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (8, 9438, 1798326882751964, 1798326882928377, 1798326882928377, 'wrk_a8cf4465d5fc672e', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (12, 9556, 1798326885789425, 1798326886104353, 1798326886104353, 'wrk_0648413d7c2f32d0', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (13, 9556, 1798326886376794, 1798326886651126, 1798326886651126, 'wrk_0ec0e650ff820da3', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (16, 9699, 1798326890966441, 1798326891661518, 1798326891661518, 'wrk_e417aa4e12b5b825', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 1, '["default", "cli"]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (14, 9623, 1798326887504597, 1798326887686708, 1798326887686708, 'wrk_ddcbfcdb1d99e93d', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (17, 9775, 1798326893989637, 1798326894363914, 1798326894363914, 'wrk_dc95eef7b0acfb64', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 1, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (9, 30106, 1798446557663000, 1798446558029747, 1798446558029747, 'wrk_8001e9ddf7cf56a5', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 29798, 1767231000000000, 1767231000000000, 1767231000000000, 'wrk_5ffcedf88f059c3d', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 29846, 1798446551145335, 1798446551766264, 1798446551766264, 'wrk_4ee4d8fe7cfef878', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '["default"]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 29846, 1798446551833192, 1798446551966082, 1798446551966082, 'wrk_9702bfad37a0dff7', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1]]', 1, NULL, 0, '["reports"]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (10, 30181, 1798446558902578, 1798446559365311, 1798446559365311, 'wrk_2dc893f31609d019', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 29910, 1798446552419002, 1798446552921940, 1798446552921940, 'wrk_c61492e774177045', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 29910, 1798446553167713, 1798446553265867, 1798446553265867, 'wrk_3c620574884854dd', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (15, 30344, 1798446563434714, 1798446563627321, 1798446563627321, 'wrk_32104822ecd8ac4b', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (6, 29998, 1798446554444194, 1798446554930099, 1798446554930099, 'wrk_284fa8c624eeabd7', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (11, 30181, 1798446559634333, 1798446559750089, 1798446559750089, 'wrk_42dbbef035f96bb4', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (7, 29998, 1798446555213861, 1798446555526880, 1798446555526880, 'wrk_c870d4a97cd38907', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (8, 30106, 1798446556750849, 1798446557032867, 1798446557032867, 'wrk_708f1f152369acb9', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (12, 30254, 1798446560671335, 1798446561086344, 1798446561086344, 'wrk_78ad6430664a7cc1', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (13, 30254, 1798446561472776, 1798446561834388, 1798446561834388, 'wrk_9d6da8ccb32235dc', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (16, 30420, 1798446566380248, 1798446567350283, 1798446567350283, 'wrk_0d92ab9e8ec49a5f', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 1, '["default", "cli"]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (14, 30344, 1798446562755961, 1798446562957400, 1798446562957400, 'wrk_6efb61cda4f7026c', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (17, 30534, 1798446570178704, 1798446570622107, 1798446570622107, 'wrk_adbf2aef456e608c', 'vm', '0.6.0', '[["cleanup", 1], ["digest", 1], ["endpoint-health", 1], ["mail", 1], ["parse", 1], ["remove-file", 1], ["render", 1], ["report", 1], ["step", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 1, '[]');
 
 
 --
 -- Data for Name: worker_minute; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker_minute VALUES (1767231000000000, 1, 2, 1, 0, 1, 1974);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 2, 8, 5, 0, 3, 3636);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 3, 3, 2, 0, 1, 2053);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 4, 7, 3, 0, 4, 10857);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 5, 2, 1, 0, 1, 5026);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 6, 4, 3, 0, 1, 12550);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 7, 8, 4, 0, 4, 31716);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 8, 4, 2, 0, 2, 7943);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 9, 3, 1, 0, 2, 1294);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 10, 6, 2, 0, 4, 17684);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 11, 2, 1, 0, 1, 7392);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 12, 4, 3, 0, 1, 57666);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 13, 7, 3, 0, 4, 40058);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 14, 3, 1, 0, 2, 7863);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 15, 4, 2, 0, 2, 1552);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 16, 18, 11, 0, 7, 242473);
-INSERT INTO redrive.worker_minute VALUES (1798326840000000, 17, 8, 4, 0, 4, 60371);
+INSERT INTO redrive.worker_minute VALUES (1767231000000000, 1, 2, 1, 0, 1, 2609);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 2, 10, 7, 0, 3, 7870);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 3, 3, 2, 0, 1, 2207);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 4, 7, 3, 0, 4, 20447);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 5, 2, 1, 0, 1, 7253);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 6, 3, 2, 0, 1, 24577);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 7, 7, 3, 0, 4, 62603);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 8, 4, 2, 0, 2, 8844);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 9, 4, 2, 0, 2, 2132);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 10, 6, 2, 0, 4, 22240);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 11, 2, 1, 0, 1, 12325);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 12, 4, 3, 0, 1, 76559);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 13, 6, 2, 0, 4, 56025);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 14, 4, 2, 0, 2, 11912);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 15, 3, 1, 0, 2, 1049);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 16, 15, 8, 0, 7, 475477);
+INSERT INTO redrive.worker_minute VALUES (1798446540000000, 17, 8, 4, 0, 4, 93442);
 
 
 --
 -- Data for Name: redrive_archive; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_archive VALUES (1, '0e0de390e647aa3760e60ba95f6a5463', 'notes', 'notes:2026-01-01T00:00Z', 'globex', 'note', NULL, 1, 0, 0, 0, 2113686891292133, NULL, 2113686891292133);
-INSERT INTO redrive_cleanup.redrive_archive VALUES (2, 'd898bffc9a6e2cabde78a77bbf9e4b85', 'notes', 'notes:2026-01-01T00:00Z', 'acme', 'note', NULL, 0, 0, 1, 0, 2113686891328723, NULL, NULL);
+INSERT INTO redrive_cleanup.redrive_archive VALUES (1, '0c2470b22129535e5de42fcccbd8f360', 'notes', 'notes:2026-01-01T00:00Z', 'globex', 'note', NULL, 1, 0, 0, 0, 2113806567029283, NULL, 2113806567029283);
+INSERT INTO redrive_cleanup.redrive_archive VALUES (2, '3cc39cc9b6e4d99c1890bd6dc41066f2', 'notes', 'notes:2026-01-01T00:00Z', 'acme', 'note', NULL, 0, 0, 1, 0, 2113806567091567, NULL, NULL);
 
 
 --
 -- Data for Name: redrive_archive_part; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_archive_part VALUES ('0e0de390e647aa3760e60ba95f6a5463', 0, '{"table": "note", "columns": ["id", "tenant_id", "path", "created_at"], "types": ["integer", "text", "text", "timestamp without time zone"], "record": [0], "link": [], "row_key": null}', '[["2","globex","2.txt","2020-01-01 00:00:00"]]');
+INSERT INTO redrive_cleanup.redrive_archive_part VALUES ('0c2470b22129535e5de42fcccbd8f360', 0, '{"table": "note", "columns": ["id", "tenant_id", "path", "created_at"], "types": ["integer", "text", "text", "timestamp without time zone"], "record": [0], "link": [], "row_key": null}', '[["2","globex","2.txt","2020-01-01 00:00:00"]]');
 
 
 --
@@ -6132,28 +6132,28 @@ INSERT INTO redrive_cleanup.redrive_archive_part VALUES ('0e0de390e647aa3760e60b
 -- Data for Name: redrive_partition; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_6caeya2vh8840h44qnjxgyxck4', 'uploads:2026-01-01T00:00Z', 2, 0, 'globex', '{"tenant": "globex", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, 'b748a4ada8c423a10725a0a4280039601f39d9c414e0fbff4babe498f95f866a', 'done', NULL, 1798326891113539, 1798326891168173, NULL, 54692, '4fb42cfc5704', NULL);
-INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_13at0nj0kgrs0g0n2k9xma4q6j', 'uploads:2026-01-01T00:00Z', 1, 0, 'acme', '{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, 'de733df955e79efd98fb652967fa9363fc4199775830aced332d78cdf7d1f6d3', 'done', NULL, 1798326891216978, 1798326891229863, NULL, 12927, '4fb42cfc5704', NULL);
-INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_4strh4trs2m50g1weq4w318h6y', 'notes:2026-01-01T00:00Z', 2, 0, 'globex', '{"tenant": "globex", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, 'dac45e1931b55db09a5385a664beec90d2cb85fca05390494ff7a110c826d09a', 'done', NULL, 1798326891279338, 1798326891307175, NULL, 27885, 'ffbd63db1a2b', NULL);
-INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_2y9sbzqcw6zqcnav3tewnrg7px', 'notes:2026-01-01T00:00Z', 1, 0, 'acme', '{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, '321fc02735feec27db11ae7505d55628b60f48e54237e52f38882f56d9865b78', 'done', NULL, 1798326891326619, 1798326891340875, NULL, 14291, 'ffbd63db1a2b', NULL);
+INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_6caeya2vh8840h44qnjxgyxck4', 'uploads:2026-01-01T00:00Z', 2, 0, 'globex', '{"tenant": "globex", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, 'ffc5a0644c2022b32d687ee089541c5e629d63aa5c94427941ce6cdfac456bbe', 'done', NULL, 1798446566710936, 1798446566859171, NULL, 148339, '4fb42cfc5704', NULL);
+INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_13at0nj0kgrs0g0n2k9xma4q6j', 'uploads:2026-01-01T00:00Z', 1, 0, 'acme', '{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, '2f5fd75e63186232e7d547cba9b884ef28bf798f5c244d65621c1c16ad40a1b4', 'done', NULL, 1798446566924325, 1798446566945961, NULL, 21698, '4fb42cfc5704', NULL);
+INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_4strh4trs2m50g1weq4w318h6y', 'notes:2026-01-01T00:00Z', 2, 0, 'globex', '{"tenant": "globex", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, 'a727b09fd52183ae831b06d90c3e07a329adc36afde2945fa2e16dec0efc88ee', 'done', NULL, 1798446567023679, 1798446567071524, NULL, 47912, 'ffbd63db1a2b', NULL);
+INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_2y9sbzqcw6zqcnav3tewnrg7px', 'notes:2026-01-01T00:00Z', 1, 0, 'acme', '{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, '391a66a58b8c6bc1e225c38a686c1220fa3597caf89ce947c4c80d6ec5471864', 'done', NULL, 1798446567086556, 1798446567117760, NULL, 31256, 'ffbd63db1a2b', NULL);
 
 
 --
 -- Data for Name: redrive_receipt; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_receipt VALUES ('uploads:2026-01-01T00:00Z', 2, 1, 1798326891113539, '4fb42cfc5704', NULL, 1751673600000000, 1, 0, 'b4d9e376100b7aa3e1da0fac75535deadf2d37189e787b2ea4c816dbc915f64f', 'b748a4ada8c423a10725a0a4280039601f39d9c414e0fbff4babe498f95f866a');
-INSERT INTO redrive_cleanup.redrive_receipt VALUES ('uploads:2026-01-01T00:00Z', 1, 1, 1798326891216978, '4fb42cfc5704', NULL, 1751673600000000, 1, 0, 'e463342d622a2e26504e54adea8b94158a4e6956ab147b901f43afbade9da34d', 'de733df955e79efd98fb652967fa9363fc4199775830aced332d78cdf7d1f6d3');
-INSERT INTO redrive_cleanup.redrive_receipt VALUES ('notes:2026-01-01T00:00Z', 2, 1, 1798326891279338, 'ffbd63db1a2b', NULL, 1751673600000000, 1, 0, '25d759ba5d7fc0408688c56fff107ce31804f8469122836b5836916e583d02f4', 'dac45e1931b55db09a5385a664beec90d2cb85fca05390494ff7a110c826d09a');
-INSERT INTO redrive_cleanup.redrive_receipt VALUES ('notes:2026-01-01T00:00Z', 1, 1, 1798326891326619, 'ffbd63db1a2b', NULL, 1751673600000000, 1, 0, 'd75180652764f0cd1154490b6b70abb14d28eafa5f55789ecab82578deeb5d14', '321fc02735feec27db11ae7505d55628b60f48e54237e52f38882f56d9865b78');
+INSERT INTO redrive_cleanup.redrive_receipt VALUES ('uploads:2026-01-01T00:00Z', 2, 1, 1798446566710936, '4fb42cfc5704', NULL, 1751673600000000, 1, 0, '2deb438cbfa734575c7ac4a0e03a0ac0f0407b4d1758b6cffe111271de753ba5', 'ffc5a0644c2022b32d687ee089541c5e629d63aa5c94427941ce6cdfac456bbe');
+INSERT INTO redrive_cleanup.redrive_receipt VALUES ('uploads:2026-01-01T00:00Z', 1, 1, 1798446566924325, '4fb42cfc5704', NULL, 1751673600000000, 1, 0, '63d3e97ac0dfd1e53b66f2b7b3c7e21520c80c566072b9d7cabc23a1503d294b', '2f5fd75e63186232e7d547cba9b884ef28bf798f5c244d65621c1c16ad40a1b4');
+INSERT INTO redrive_cleanup.redrive_receipt VALUES ('notes:2026-01-01T00:00Z', 2, 1, 1798446567023679, 'ffbd63db1a2b', NULL, 1751673600000000, 1, 0, '62c02d8420b5c1ac1feeadfa1cf486affd89dd5e30b8a3ff8818369934dac4ba', 'a727b09fd52183ae831b06d90c3e07a329adc36afde2945fa2e16dec0efc88ee');
+INSERT INTO redrive_cleanup.redrive_receipt VALUES ('notes:2026-01-01T00:00Z', 1, 1, 1798446567086556, 'ffbd63db1a2b', NULL, 1751673600000000, 1, 0, '0da769a7558136447a3121e10b75d08e8e126f035cc672eab04035554bddad5c', '391a66a58b8c6bc1e225c38a686c1220fa3597caf89ce947c4c80d6ec5471864');
 
 
 --
 -- Data for Name: redrive_sweep; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_sweep VALUES ('notes:2026-01-01T00:00Z', 'notes', 'ffbd63db1a2b', 'note id tenant_id created_at - archive 315360000000000', 1767225600000000, 1751673600000000, 1751673600000000, 'c4c4c144ebcf98c323941c384a7abf2f', 1798326889660716, '["globex", null]', 2, 2, 1798326889725581, NULL, NULL, NULL);
-INSERT INTO redrive_cleanup.redrive_sweep VALUES ('uploads:2026-01-01T00:00Z', 'uploads', '4fb42cfc5704', 'upload id tenant_id created_at - after_delete remove-file - path', 1767225600000000, 1751673600000000, 1751673600000000, 'c4c87687aadc83f32835978e639b8a2c', 1798326890264827, '["globex", null]', 2, 2, 1798326890335315, NULL, NULL, NULL);
+INSERT INTO redrive_cleanup.redrive_sweep VALUES ('notes:2026-01-01T00:00Z', 'notes', 'ffbd63db1a2b', 'note id tenant_id created_at - archive 315360000000000', 1767225600000000, 1751673600000000, 1751673600000000, 'da7ef024a87d61e1a8439042395735f6', 1798446565035802, '["globex", null]', 2, 2, 1798446565104693, NULL, NULL, NULL);
+INSERT INTO redrive_cleanup.redrive_sweep VALUES ('uploads:2026-01-01T00:00Z', 'uploads', '4fb42cfc5704', 'upload id tenant_id created_at - after_delete remove-file - path', 1767225600000000, 1751673600000000, 1751673600000000, 'e2410de4bce13990e74eed1a5e4fad4b', 1798446565643812, '["globex", null]', 2, 2, 1798446565716710, NULL, NULL, NULL);
 
 
 SELECT pg_catalog.setval('redrive.batch_batch_seq', 7, true);
