@@ -102,18 +102,18 @@ def test_first_signal_lets_running_jobs_finish_before_the_worker_exits(
 
 
 @pytest.mark.promise("worker-second-signal", "cli-exit-codes")
-def test_second_signal_stops_the_worker_without_waiting_for_running_jobs(
+def test_second_sigint_stops_the_worker_without_waiting_for_running_jobs(
     folder: Path, running: list[subprocess.Popen[str]]
 ) -> None:
     enqueue(folder, "hang", "30", "a")
     process = spawn("worker", "-v", cwd=folder)
     running.append(process)
     until(lambda: (folder / "hanging").exists())
-    process.terminate()
+    process.send_signal(signal.SIGINT)
     assert process.stderr is not None
     while "draining" not in process.stderr.readline():
         pass
-    process.terminate()
+    process.send_signal(signal.SIGINT)
     assert process.wait(5) == 130
     assert counts(folder)["leased"] == 1
     assert ledger_verifies(folder)
@@ -183,7 +183,7 @@ def test_sigterm_to_all_worker_processes_at_once_still_shuts_down_gracefully(
 
 @pytest.mark.promise("worker-second-signal")
 @pytest.mark.full
-def test_second_signal_to_the_supervisor_kills_every_worker_process(
+def test_second_sigint_to_the_supervisor_kills_every_worker_process(
     folder: Path, running: list[subprocess.Popen[str]]
 ) -> None:
     for number in range(2):
@@ -192,12 +192,12 @@ def test_second_signal_to_the_supervisor_kills_every_worker_process(
     running.append(process)
     until(lambda: len(pids_of(folder)) == 2)
     pids = children(process.pid)
-    process.terminate()
+    process.send_signal(signal.SIGINT)
     assert process.stderr is not None
-    while "a second signal" not in process.stderr.readline():
+    while "draining" not in process.stderr.readline():
         pass
     started_at = time.monotonic()
-    process.terminate()
+    process.send_signal(signal.SIGINT)
     assert process.wait(5) == 130
     assert time.monotonic() - started_at < 5
     assert not any(map(alive, pids))
@@ -446,7 +446,7 @@ def test_ctrl_c_at_a_terminal_shuts_down_child_processes_gracefully(folder: Path
         wait_for="2 processes",
         ready=lambda pid: len(children(pid)) == 2,
     )
-    assert (code, "Traceback" in output, "second signal:" in output) == (0, False, False)
+    assert (code, "Traceback" in output, "second Ctrl-C:" in output) == (0, False, False)
 
 
 @pytest.mark.promise("cli-terminal-safe")

@@ -367,3 +367,18 @@ def test_each_job_starts_with_an_empty_query_log_and_releases_its_connection(
     else:
         assert len(backends) == len(runs)
         until(lambda: not site.django_backends())
+
+
+@pytest.mark.promise("worker-drain")
+@pytest.mark.full
+def test_repeated_sigterm_to_the_process_group_lets_tasks_finish(site: Site) -> None:
+    site.enqueue(*DJANGO_TASKS, until="signalled")
+    worker = site.start_worker("--drain", "1m")
+    until(lambda: len(site.count("started")) == len(DJANGO_TASKS))
+    for _ in range(3):
+        os.killpg(worker.pid, signal.SIGTERM)
+        with pytest.raises(subprocess.TimeoutExpired):
+            worker.wait(0.3)
+    site.release("signalled")
+    assert worker.wait(60) == 0
+    assert site.states() == dict.fromkeys(DJANGO_TASKS, "delivered")

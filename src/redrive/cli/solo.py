@@ -42,7 +42,7 @@ def main(fd: int) -> int:
     try:
         app = _load_application(startup_message)
         app.worker_settings = settings
-        run(app, burst=True, linger=startup_message["idle_s"], solo=fd, owned=True, supervised=True)
+        run(app, burst=True, linger=startup_message["idle_s"], solo=fd, owned=True)
     except (RedriveError, ImportError) as exc:
         sys.stderr.write(f"redrive: {exc}\n")
         return 2

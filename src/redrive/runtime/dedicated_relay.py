@@ -18,9 +18,9 @@ from redrive.runtime.periodic import check_schedules, shared_jobs
 from redrive.runtime.relay_role import RelayRole
 from redrive.runtime.runner import SCHEDULE_INTERVAL_S, create_scheduler, enable_logs, prepare_ledger, run_loop
 from redrive.runtime.selection import select_handlers
+from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.webhooks.disabling import AutoDisabler
-from redrive.worker.children import STOP_SIGNALS
 from redrive.worker.closer import OutcomeWriter
 from redrive.worker.heartbeat import Heartbeat
 from redrive.worker.maintenance import MaintenanceTask, in_thread
@@ -35,13 +35,13 @@ if TYPE_CHECKING:
 def run(app: Application) -> None:
     """Run a relay until SIGTERM or SIGINT."""
 
-    async def main() -> None:
+    async def main(signals: StopSignals) -> None:
         stop = asyncio.Event()
-        for signum in STOP_SIGNALS:
-            asyncio.get_running_loop().add_signal_handler(signum, stop.set)
+        signals.handle_in_loop(stop.set)
         await relay(app, stop)
 
-    run_loop(main())
+    with stop_signals() as signals:
+        run_loop(main(signals))
 
 
 async def relay(app: Application, stop: asyncio.Event) -> None:

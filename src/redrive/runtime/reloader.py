@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import signal
 import subprocess
 from collections.abc import Callable, Generator, Sequence
 from importlib.util import cache_from_source
@@ -12,8 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from redrive.errors import ConfigError
-from redrive.runtime.supervisor import EXIT_INTERRUPTED
-from redrive.worker.children import STOP_SIGNALS
+from redrive.runtime.stop_signals import EXIT_INTERRUPTED, stop_signals
 
 _TICK_MS: Final = 100
 _IGNORED_DIRS: Final = frozenset({"site-packages", "node_modules"})
@@ -39,27 +37,22 @@ def run_with_reload(command: Command, config: str | None, report: Callable[[str]
 
     ``command`` and ``report`` are as for the supervisor. ``config`` is a configuration file to watch as well.
     """
-    signals: list[int] = []
-    with contextlib.ExitStack() as stack:
-        for signum in STOP_SIGNALS:
-            stack.callback(
-                signal.signal,
-                signum,
-                signal.signal(signum, lambda received_signum, frame: signals.append(received_signum)),
-            )
-        changes = stack.enter_context(contextlib.closing(_watch_changes(Path(config or "redrive.toml").resolve())))
+    with (
+        stop_signals() as signals,
+        contextlib.closing(_watch_changes(Path(config or "redrive.toml").resolve())) as changes,
+    ):
         next(changes)  # start watching before the worker reads any file
         report(f"watching {Path.cwd()} for changes")
         child: _ReloadableWorker | None = _ReloadableWorker(command)
         is_outdated = False
         for changed in changes:
-            if changed and not signals:
+            if changed and not signals.received:
                 report(f"{os.path.relpath(min(changed))} changed; reloading after running attempts finish")
                 is_outdated = True
             if child is not None:
-                if len(signals) > 1:
+                if signals.is_forced:
                     child.process.kill()
-                if is_outdated or signals:
+                if is_outdated or signals.received:
                     child.pipe.close()
                 if (status := child.process.poll()) is None:
                     continue
@@ -67,11 +60,11 @@ def run_with_reload(command: Command, config: str | None, report: Callable[[str]
                     report(f"the worker exited with status {status}; it restarts when a file changes")
                     child.pipe.close()
                 child = None
-            if signals:
+            if signals.received:
                 break
             if is_outdated:
                 child, is_outdated = _ReloadableWorker(command), False
-    return EXIT_INTERRUPTED if len(signals) > 1 else 0
+    return EXIT_INTERRUPTED if signals.is_forced else 0
 
 
 def _watch_changes(config: Path) -> Generator[set[str], None, None]:

@@ -6,16 +6,13 @@ import asyncio
 import contextlib
 import logging
 import math
-import os
 import secrets
-import signal
 import sys
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from multiprocessing import parent_process
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.bridge.outbox import open_outboxes
@@ -28,7 +25,6 @@ from redrive.ledger.maintenance.signals import read_signals
 from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import is_postgres
 from redrive.ledger.tables.retention import record_explicit_rules
-from redrive.process.fork import is_forked_child
 from redrive.process.threads import LoopThreads, to_daemon_thread
 from redrive.producer.job_spec import prepare_scheduled_job
 from redrive.queues.database import DatabaseMechanism
@@ -54,6 +50,7 @@ from redrive.runtime.periodic import (
 from redrive.runtime.pools import discovery_task, finishing_pools
 from redrive.runtime.recycling import create_recycler, without_start_delay
 from redrive.runtime.selection import select_handlers
+from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
 from redrive.runtime.turn_keeper import TurnKeeper
@@ -62,7 +59,6 @@ from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.disabling import AutoDisabler
 from redrive.webhooks.handler import WebhookHandler, wall_us
 from redrive.webhooks.sender import Sender
-from redrive.worker.children import STOP_SIGNALS, original_signals, restore_signals
 from redrive.worker.engine import Worker
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S
 from redrive.worker.maintenance import Maintenance, MaintenanceTask, in_thread, on_signals
@@ -104,43 +100,28 @@ def run(
     solo: int | None = None,
     solo_command: Sequence[str] | None = None,
     owned: bool = False,
-    supervised: bool = False,
 ) -> BurstResult | None:
-    """Run :func:`work` with signal handling. The first SIGTERM or SIGINT drains, and the second exits immediately.
-
-    A child process can receive the same SIGTERM from both its parent and the service manager. Repeated SIGTERMs are
-    therefore ignored if the process is ``supervised``, forked or started by ``multiprocessing``.
+    """Run :func:`work` with signal handling: SIGTERM or SIGINT drains, and a second SIGINT exits immediately.
 
     Set ``owned`` if the process runs only this worker. After a signal or recycling, it then exits soon after draining,
     even if handlers have left threads running.
     """
-    signals_are_forwarded = supervised or is_forked_child() or parent_process() is not None
     drain_s = app.worker_settings.drain_s
-    received_signals: list[signal.Signals] = []
 
-    async def main() -> BurstResult | None:
+    async def main(signals: StopSignals) -> BurstResult | None:
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()
         threads = LoopThreads()
         loop.set_default_executor(threads)
         drain_deadline = math.inf
 
-        def on_signal(signum: signal.Signals) -> None:
+        def drain() -> None:
             nonlocal drain_deadline
-            received_signals.append(signum)
-            if (received_signals.count(signal.SIGINT) if signals_are_forwarded else len(received_signals)) > 1:
-                # No work is lost: the leases expire, and the reaper records each as an attempt.
-                _log.warning("second signal: stopping at once")
-                sys.stderr.flush()
-                os._exit(130)
-            if not stop.is_set():
-                _log.info("draining")
-                drain_deadline = time.monotonic() + drain_s
-                stop.set()
+            _log.info("draining")
+            drain_deadline = time.monotonic() + drain_s
+            stop.set()
 
-        for signum in STOP_SIGNALS:
-            with contextlib.suppress(NotImplementedError, ValueError, RuntimeError):
-                loop.add_signal_handler(signum, on_signal, signum)
+        signals.handle_in_loop(drain)
         try:
             return await work(
                 app,
@@ -162,13 +143,8 @@ def run(
     # The worker owns this process, so it may change interpreter settings (docs/decisions/0012).
     sys.setswitchinterval(0.0005)
     open_files.raise_limit(app.worker_settings)
-    with reduce_gc_frequency(), original_signals():
-        try:
-            return run_loop(main())
-        finally:
-            # A worker that is exiting keeps ignoring signals, because its parent may forward a duplicate SIGTERM.
-            if not (owned or (signals_are_forwarded and received_signals)):
-                restore_signals()
+    with reduce_gc_frequency(), stop_signals() as signals:
+        return run_loop(main(signals))
 
 
 def enable_logs() -> None:

@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from redrive.runtime.stop_signals import EXIT_INTERRUPTED, StopSignals, stop_signals
 from redrive.worker.siblings import LoadTable
 
 MIN_RESTART_DELAY_S: Final = 0.5
@@ -38,7 +39,6 @@ EXIT_TIMEOUT_S: Final = 3.0
 """Seconds that a process may take to exit after its worker stops."""
 FATAL_EXIT_CODES: Final = frozenset({2, 4})
 """Exit codes that a restart cannot fix: invalid settings or an environment mismatch."""
-EXIT_INTERRUPTED: Final = 130
 MAX_RETIRING: Final = 3
 """Maximum number of recycled processes that may still be finishing their attempts beside each worker."""
 _NOTICE_VARIABLE: Final = "_REDRIVE_RECYCLING"
@@ -92,10 +92,10 @@ class Supervisor:
         """The delay before a first restart. It doubles with each consecutive failure."""
         self._linger_s = linger_s
         """Seconds after the drain timeout before a child is killed."""
-        self._signal_count = 0
-        self._forwarded_count = 0
-        """How many of the received signals have been passed on to the children."""
-        self._first_signal = ""
+        self._signals = StopSignals()
+        self._was_drained = False
+        """Whether the first signal has been passed on to the children."""
+        self._was_killed = False
         self._kill_at: float | None = None
         self._startup_refused = False
         """Whether a child exited with an error that a restart cannot fix."""
@@ -105,8 +105,8 @@ class Supervisor:
     def run(self) -> int:
         """Supervise the children and return their highest exit status. Call this in the main thread.
 
-        A child killed by signal n counts as 128 + n, and one that cannot be spawned as at least 1. The first SIGTERM
-        or SIGINT drains all children. The second kills them and returns 130.
+        A child killed by signal n counts as 128 + n, and one that cannot be spawned as at least 1. SIGTERM or SIGINT
+        drains all children. A second SIGINT kills them and returns 130.
         """
         read_fd, write_fd = os.pipe()
         notice_reader, notice_writer = os.pipe()
@@ -114,7 +114,7 @@ class Supervisor:
         with contextlib.suppress(OSError):  # without a temporary directory, jobs are not spread
             self._loads = LoadTable(len(self._children))
         try:
-            with self._signal_selector() as selector:
+            with stop_signals() as self._signals, self._signal_selector() as selector:
                 selector.register(notice_reader, selectors.EVENT_READ)
                 while True:
                     self._forward_signals()
@@ -132,7 +132,7 @@ class Supervisor:
                 os.close(fd)
             if self._loads is not None:
                 self._loads.close()
-        if self._signal_count > 1:
+        if self._signals.is_forced:
             return EXIT_INTERRUPTED
         return max((child.status for child in self._children), default=0)
 
@@ -143,48 +143,30 @@ class Supervisor:
         for fd in (reader, writer):
             os.set_blocking(fd, False)
         old_fd = signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
-        old_handlers = {
-            signal.SIGTERM: signal.signal(signal.SIGTERM, self._on_signal),
-            signal.SIGINT: signal.signal(signal.SIGINT, self._on_signal),
-            signal.SIGCHLD: signal.signal(signal.SIGCHLD, lambda signum, frame: None),
-        }
+        old_handler = signal.signal(signal.SIGCHLD, lambda signum, frame: None)
         selector = _WakeupSelector(reader)
         try:
             yield selector
         finally:
             selector.close()
-            for signum, handler in old_handlers.items():
-                signal.signal(signum, handler)
+            signal.signal(signal.SIGCHLD, old_handler)
             signal.set_wakeup_fd(old_fd)
             os.close(reader)
             os.close(writer)
 
-    def _on_signal(self, signum: int, frame: object) -> None:
-        self._signal_count += 1
-        self._first_signal = self._first_signal or signal.Signals(signum).name
-
     def _forward_signals(self) -> None:
         """Forward new signals to the children and enforce the drain deadline."""
-        # Read the counter once, so a signal that arrives now is handled by the next call.
-        signal_count = self._signal_count
-        if self._forwarded_count >= signal_count and not self._is_drain_overdue():
-            return
-        if self._forwarded_count == 0 and signal_count == 1:
-            count = sum(not child.is_retiring for child in self._children)
-            self._report(
-                f"{self._first_signal}: draining {count} worker{'s' * (count != 1)}; a second signal kills them"
-            )
+        if self.was_stopped and not self._was_drained:
+            self._was_drained = True
+            name, count = self._signals.received[0].name, sum(not child.is_retiring for child in self._children)
+            self._report(f"{name}: draining {count} worker{'s' * (count != 1)}; a second Ctrl-C kills them")
             self._stop()
-        elif self._forwarded_count < signal_count:
-            self._report("second signal: killing the workers; their leases will expire")
+        if self._signals.is_forced and not self._was_killed:
+            self._report("second Ctrl-C: killing the workers; their leases will expire")
             self._kill()
-        else:
+        elif self._kill_at is not None and time.monotonic() >= self._kill_at:
             self._report("killing a worker that exceeded the drain timeout; its leases will expire")
             self._kill()
-        self._forwarded_count = signal_count
-
-    def _is_drain_overdue(self) -> bool:
-        return self._kill_at is not None and time.monotonic() >= self._kill_at
 
     def _stop(self) -> None:
         self._kill_at = time.monotonic() + self._drain_s + self._linger_s
@@ -195,6 +177,7 @@ class Supervisor:
                 child.process.terminate()
 
     def _kill(self) -> None:
+        self._was_killed = True
         self._kill_at = None
         for child in self._children:
             child.restart_at = None
@@ -204,11 +187,11 @@ class Supervisor:
     @property
     def was_stopped(self) -> bool:
         """Whether a stop signal was received."""
-        return self._signal_count > 0
+        return bool(self._signals.received)
 
     @property
     def _stopping(self) -> bool:
-        return self._signal_count > 0 or self._startup_refused
+        return self.was_stopped or self._startup_refused
 
     def _start_due_children(self, parent_fd: int, notice_fd: int) -> None:
         now = time.monotonic()

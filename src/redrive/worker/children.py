@@ -25,21 +25,11 @@ def original_signals() -> Iterator[None]:
 
     A child otherwise ignores SIGTERM and forwards it to the worker through the event loop's wakeup socket.
     """
-    if threading.current_thread() is not threading.main_thread():
-        yield  # only the main thread installs signal handlers
-        return
     _original_handlers.update({signum: signal.getsignal(signum) or signal.SIG_DFL for signum in STOP_SIGNALS})
     try:
         yield
     finally:
         _original_handlers.clear()
-
-
-def restore_signals() -> None:
-    """Reinstall the handlers saved by :func:`original_signals`. A closed uvloop leaves its own in place."""
-    if threading.current_thread() is threading.main_thread():
-        for signum, handler in _original_handlers.items():
-            signal.signal(signum, handler)
 
 
 def call(function: Callable[..., Any], *args: Any) -> Any:

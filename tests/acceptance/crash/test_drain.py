@@ -1,4 +1,4 @@
-"""SIGTERM: what runs may finish, what has not begun goes back uncharged, and a second signal ends it at once."""
+"""SIGTERM: what runs may finish, what has not begun goes back uncharged, and a second SIGINT ends it at once."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from tests.acceptance.crash.rig import Process, Rig, until
 JOBS, THREADS = 6, 2
 
 
-def _start_draining_worker(rig: Rig) -> Process:
+def _start_draining_worker(rig: Rig, signum: signal.Signals = signal.SIGTERM) -> Process:
     """A worker with two jobs running and four waiting for a thread, which has been told to stop."""
     rig.produce()
     worker = rig.start("serve")
     until(
         lambda: len(rig.starts()) == THREADS and len(_deliveries_in(rig, "leased")) == JOBS, "all are leased, two run"
     )
-    worker.signal(signal.SIGTERM)
+    worker.signal(signum)
     until(lambda: len(_deliveries_in(rig, "waiting")) == JOBS - THREADS, "what has not begun is given back")
     return worker
 
@@ -52,11 +52,11 @@ def test_sigterm_finishes_running_jobs_and_requeues_the_rest_without_an_attempt(
 @pytest.mark.promise("worker-second-signal", "verify-after-kill")
 @pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
-def test_second_sigterm_stops_the_worker_without_waiting_for_running_jobs(make_rig: MakeRig) -> None:
+def test_second_sigint_stops_the_worker_without_waiting_for_running_jobs(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=60.0)
-    worker = _start_draining_worker(rig)
+    worker = _start_draining_worker(rig, signal.SIGINT)
     started_at = time.monotonic()
-    worker.signal(signal.SIGTERM)
+    worker.signal(signal.SIGINT)
     assert worker.wait(10) == 130
     assert time.monotonic() - started_at < 5
     running = _deliveries_in(rig, "leased")

@@ -112,8 +112,8 @@ def worker(
 ) -> int | None:
     """Run workers, or list the running ones.
 
-    The first SIGTERM or SIGINT starts a graceful shutdown, in which running attempts get the --drain time to finish. A
-    second signal exits immediately, and unfinished attempts are recovered when their leases expire.
+    SIGTERM or Ctrl-C starts a graceful shutdown, in which running attempts get the --drain time to finish. Only a
+    second Ctrl-C (SIGINT) exits immediately, and unfinished attempts are then recovered when their leases expire.
 
     With --burst, the worker exits with 0 once nothing has been due or running for the --linger time. With --until-idle,
     it also waits for retries, which can take days under the default policies.
@@ -224,7 +224,6 @@ def _run_worker(
             solo=isolation_pipe,
             solo_command=command,
             owned=True,  # the process runs only this worker, so it may exit despite leftover threads
-            supervised=not announce,
         )
     if announce:
         session.out.note(_exit_reason(session, app, burst_result, until_idle))
