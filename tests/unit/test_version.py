@@ -63,3 +63,16 @@ def test_package_version_is_newer_than_every_pinned_development_build() -> None:
     """A build with the same version would replace this one's PostgreSQL functions with its own."""
     for baseline in BASELINES:
         assert is_older(Version(baseline["version"]).public, __version__), "increment the development version"
+
+
+def test_builds_listed_with_a_release_differ_from_it_only_in_their_version() -> None:
+    """The release's recordings and upgrade tests therefore cover those builds too."""
+    builds = [(release, commit) for release in RELEASES for commit in release.get("same_source", ())]
+    assert builds
+    for release, commit in builds:
+        command = ["git", "diff", "--unified=0", release["commit"], commit, "--", "src", "pyproject.toml"]
+        lines = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+        changed = {line[1:] for line in lines if line.startswith(("+", "-")) and not line.startswith(("+++", "---"))}
+        versions = (release["version"], version_at(commit))
+        assert changed == {f'{name} = "{version}"' for name in ("version", "__version__") for version in versions}
+        assert is_older(versions[1], __version__), "increment the development version"
