@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 from pathlib import Path
 
 import psycopg
 import pytest
+from tests.brokers.support import connect, new_queue
 from tests.endpoints.test_upgrade import Release
 
 from redrive import DestinationSettings, Redrive
@@ -36,14 +39,19 @@ GRANTS = {
 
 
 @pytest.fixture
-def urls(database: str, tmp_path: Path):
-    """The URL of each role, after this release has migrated a ledger of the previous one."""
+def urls(request: pytest.FixtureRequest, database: str, tmp_path: Path):
+    """The URL of each role, after this release has migrated a ledger of 1167db8.
+
+    The parameter names a release that migrates the ledger first.
+    """
     Release("0.6.0.dev0+1167db8", database, tmp_path).run("init")
     roles = {kind: f"{kind}_{database.rpartition('/')[2]}" for kind in GRANTS}
     with psycopg.connect(database, autocommit=True) as conn:
         for kind, role in roles.items():
             conn.execute(f'CREATE ROLE "{role}" LOGIN; ' + GRANTS[kind].format(role=f'"{role}"'))
         try:
+            if intermediate := getattr(request, "param", None):
+                Release(intermediate, database, tmp_path / intermediate).run("ledger", "migrate")
             with Redrive(database) as app:
                 app.init()
             yield {kind: database.replace("postgres@", f"{role}@") for kind, role in roles.items()}
@@ -96,3 +104,42 @@ def test_older_worker_without_default_privileges_keeps_claiming_and_deleting(
         assert app.operations.show(job.delivery_id).disposition == "delivered"
     with psycopg.connect(urls["without-defaults"]) as conn:
         assert conn.execute("DELETE FROM redrive.job_result WHERE false").rowcount == 0  # fires the batches' trigger
+
+
+@pytest.mark.parametrize("urls", [None, "0.6.0"], ids=["from-1167db8", "through-0.6.0"], indirect=True)
+def test_basic_producer_sends_fifo_groups_in_order(request: pytest.FixtureRequest, urls: dict[str, str]) -> None:
+    table = new_queue(request, "sqs.fifo")
+
+    async def send_async(app: Redrive) -> None:
+        await app.send_async("orders", "3", key=3, group="a", priority=0)
+        async with await psycopg.AsyncConnection.connect(urls["producer"]) as conn:
+            await app.send_async("orders", "4", key=4, group="a", priority=0, connection=conn)
+
+    with Redrive(urls["producer"], queues={"orders": table}) as app, psycopg.connect(urls["producer"]) as conn:
+        app.send("orders", "1", key=1, group="a", priority=3)  # without its sequence, this would be published last
+        app.send("orders", "rolled back", key=0, group="a", connection=conn)
+        conn.rollback()
+        conn.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
+        assert [app.send("orders", "2", key=2, group="a", connection=conn).created for _ in range(2)] == [True, False]
+        conn.commit()
+        asyncio.run(send_async(app))
+    with Redrive(urls["worker"], queues={"orders": table}) as app, connect(table) as client:
+        client.setup()
+        app.run(burst=True)
+        assert [item.message.body for item in client.take(4)] == [b"1", b"2", b"3", b"4"]
+        assert app.operations.verify().ok
+        assert app.ledger.read_sync(lambda tx: tx.rows("SELECT count(*) FROM {schema}.order_member")) == [(4,)]
+
+
+def test_producer_cannot_block_a_delivery_of_another_transaction(urls: dict[str, str], database: str) -> None:
+    ran: list = []
+    with application(database, ran) as owner, psycopg.connect(urls["producer"]) as conn:
+        owner.enqueue("job", "before", key=1)
+        conn.execute("SELECT txid_current()")
+        owner.enqueue("job", "during", key=2)
+        seqs = [seq for (seq,) in conn.execute("SELECT seq FROM redrive.delivery")]
+        rows = [[seq, 1, seq, 1, "stuck"] for seq in seqs], [[seq, 1, seq] for seq in seqs]
+        conn.execute("SELECT redrive.enrol_1(%s::jsonb, %s::jsonb)", [json.dumps(part) for part in rows])
+        conn.commit()
+        assert conn.execute("SELECT hold, blocked_us FROM redrive.delivery_state").fetchall() == [(0, None)] * 2
+        assert owner.ledger.read_sync(lambda tx: tx.rows("SELECT * FROM {schema}.order_member")) == []

@@ -82,13 +82,13 @@ def _new_members(request: WriteRequest[Any], results: Any) -> Iterator[_NewMembe
 
 def _enrol(tx: Tx, members: Sequence[_NewMember]) -> None:
     seqs = sorted(member.seq for member in members)
-    blocked = {row[0]: row for row in tx.rows(sql("order_enrol"), (int_array(tx, seqs), ledger_now(tx, 0)))}
+    waiting = {row[0]: row for row in tx.rows(sql("order_candidates"), (int_array(tx, seqs),))}
     member_rows, queue_rows = [], []
     # Merging inserts jobs in key order. Dealing out the sorted seqs restores the order of the request.
     for place, (seq, tenant, ordering) in zip(seqs, members, strict=True):
-        if seq not in blocked:
+        if seq not in waiting:
             continue  # replaced by a later job of the same request
-        _, due_at, destination = blocked[seq]
+        _, due_at, destination = waiting[seq]
         if ordering.lock is not None:
             queue_row = (seq, lock_id(tenant, ordering.lock), due_at)
             member_rows.append((seq, queue_row[1], place, 0, ordering.lock))
@@ -96,6 +96,10 @@ def _enrol(tx: Tx, members: Sequence[_NewMember]) -> None:
             queue_row = (seq, sequence_id(tenant, destination, ordering.sequence), ordering.position or place)
             member_rows.append((*queue_row, int(ordering.blocks_when_dead), ordering.sequence))
         queue_rows.append(queue_row)
+    if tx.dialect == "postgres":  # a function, so that restricted producers need no further grants
+        tx.rows(sql("order_enrol"), (json.dumps(member_rows), json.dumps(queue_rows)))
+        return
+    tx.run(sql("order_block_new"), (int_array(tx, waiting), ledger_now(tx, 0)))
     tx.run(sql("order_members_add"), (json.dumps(member_rows),))
     tx.run(sql("order_queue_add"), (json.dumps(queue_rows),))
     tx.run(sql("order_wake"), (int_array(tx, dict.fromkeys(key_id for _, key_id, _ in queue_rows)),))

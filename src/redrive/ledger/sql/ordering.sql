@@ -1,28 +1,28 @@
 -- Locks and sequences. The migration "ordering" describes the tables, and lifecycle/turns.py the rules.
 -- 30000000000000000 is domain.ordering.BLOCKED_OFFSET_US.
 
--- name: order_enrol (postgres)
--- Block new deliveries, and return each one's due time and destination. $1 seqs $2 now
-UPDATE {schema}.delivery_state s
-SET hold = CASE WHEN s.hold = 0 THEN 3 ELSE s.hold END, deadline_at = s.deadline_at + 30000000000000000,
-    blocked_at = $2::bigint, blocked_us = 0
-WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0
-RETURNING s.seq, s.available_at, (SELECT d.destination FROM {schema}.delivery d WHERE d.seq = s.seq)
+-- name: order_candidates (postgres)
+-- The due time and destination of each new delivery that is still waiting. $1 seqs
+SELECT s.seq, s.available_at, (SELECT d.destination FROM {schema}.delivery d WHERE d.seq = s.seq)
+FROM {schema}.delivery_state s WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0
 
--- name: order_enrol (sqlite)
+-- name: order_candidates (sqlite)
+SELECT s.seq, s.available_at, (SELECT d.destination FROM delivery d WHERE d.seq = s.seq)
+FROM delivery_state s WHERE s.seq IN (SELECT value FROM json_each(?1)) AND s.disposition + 0 = 0
+
+-- name: order_enrol (postgres)
+-- $1 the rows of order_members_add $2 the rows of order_queue_add
+SELECT 1 FROM {schema}.enrol_1($1::text::jsonb, $2::text::jsonb)
+
+-- name: order_block_new (sqlite)
+-- $1 seqs $2 now
 UPDATE delivery_state
 SET hold = CASE WHEN hold = 0 THEN 3 ELSE hold END, deadline_at = deadline_at + 30000000000000000,
     blocked_at = ?2, blocked_us = 0
-WHERE seq IN (SELECT value FROM json_each(?1)) AND disposition + 0 = 0
-RETURNING seq, available_at, (SELECT d.destination FROM delivery d WHERE d.seq = delivery_state.seq)
-
--- name: order_members_add (postgres)
--- $1 JSON [[seq, key_id, place, blocks_when_dead, name], ...]
-INSERT INTO {schema}.order_member (seq, key_id, place, blocks_when_dead, name)
-SELECT (j ->> 0)::bigint, (j ->> 1)::bigint, (j ->> 2)::bigint, (j ->> 3)::smallint, j ->> 4
-FROM jsonb_array_elements($1::text::jsonb) j
+WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: order_members_add (sqlite)
+-- $1 JSON [[seq, key_id, place, blocks_when_dead, name], ...]
 INSERT INTO order_member (seq, key_id, place, blocks_when_dead, name)
 SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]'),
        json_extract(value, '$[3]'), json_extract(value, '$[4]')
