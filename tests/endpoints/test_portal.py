@@ -89,7 +89,7 @@ def test_deliveries_are_filtered_and_paged(shop, visitor, monkeypatch):
     (pending,) = shop.publish().deliveries
 
     def listed(page):
-        return re.findall(r'/deliveries/(\w+)"', page.text)
+        return re.findall(r"/deliveries/(\w+)\?", page.text)
 
     assert listed(visitor.get(path)) == listed(visitor.get(f"{path}?status=nonsense")) == [pending, succeeded[2]]
     first = visitor.get(f"{path}?status=succeeded")

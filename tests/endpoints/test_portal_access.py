@@ -31,7 +31,7 @@ def test_link_opens_one_session_and_leaves_the_address_bar(shop, scheme):
     assert visitor.get("/").status_code == 403
     assert visitor.client.head(MOUNT + path).status_code == 200
     page = visitor.get(path)
-    assert (page.status_code, str(page.url)) == (200, f"{scheme}://testserver{MOUNT}/")
+    assert (page.status_code, page.url.path, list(page.url.params)) == (200, f"{MOUNT}/", ["portal_account"])
     cookie, *attributes = page.history[0].headers["set-cookie"].split("; ")
     assert {"HttpOnly", "SameSite=lax", f"Path={MOUNT}"} <= set(attributes)
     assert ("Secure" in attributes) == (scheme == "https")

@@ -169,3 +169,31 @@ def test_every_page_and_form_is_accessible_and_fits_the_window(chromium, shop):
 def test_any_brand_colour_keeps_text_readable(chromium, shop, color):
     with open_portal(chromium, shop, color=color) as page:
         check(page, f"color-{color[1:]}")
+
+
+@pytest.mark.promise("portal-tab-account")
+@pytest.mark.full_except("with-scripts")
+@pytest.mark.parametrize("mode", ["with-scripts", "with-axe", "without-scripts"])
+def test_two_tabs_keep_working_in_their_own_accounts(chromium, shop, mode):
+    inspect = check if mode == "with-axe" else lambda page, name: None
+    with open_portal(chromium, shop, scripts=mode != "without-scripts") as acme_tab:
+        zenith_tab = acme_tab.context.new_page()
+        zenith_tab.goto(shop.zenith.portal_link(MOUNT))
+        for tenant, tab in (("acme", acme_tab), ("zenith", zenith_tab)):
+            press(tab, "Add endpoint", "link")
+            expect(tab.get_by_role("dialog").locator(".account strong")).to_have_text(tenant)
+            tab.get_by_label("Endpoint URL").fill(shop.hooks.url(f"/{tenant}"))
+            inspect(tab, f"tab-{tenant}-form")
+            press(tab, "Add endpoint")
+            tab.reload()
+            expect(tab.locator("header .account strong")).to_have_text(tenant)
+            assert [endpoint.url for endpoint in shop.app.endpoints(tenant).list()] == [shop.hooks.url(f"/{tenant}")]
+            inspect(tab, f"tab-{tenant}")
+
+        zenith_tab.goto(f"{MOUNT}/events")
+        inspect(zenith_tab, "choose-account")
+        press(zenith_tab, "Continue in zenith", "link")
+        press(zenith_tab, "Sign out")
+        assert zenith_tab.go_back().status == 403
+        press(acme_tab, "Endpoints", "link")
+        expect(acme_tab.locator("header .account strong")).to_have_text("acme")

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from starlette.concurrency import run_in_threadpool
@@ -23,6 +26,12 @@ if TYPE_CHECKING:
 
 SOURCE: Final = "portal"
 COOKIE: Final = "portal_session"
+"""Prefix of each account's cookie. Release 0.6.0 set one cookie with this name, which is still accepted."""
+_COOKIE_NAME: Final = re.compile(rf"{COOKIE}(_[0-9a-f]{{32}})?")
+MAX_ACCOUNTS: Final = 20
+"""Sessions that a browser keeps. Their cookies take 2 KB, and proxies commonly refuse a header of 8 KB."""
+ACCOUNT_PARAMETER: Final = "portal_account"
+"""Query parameter that keeps a tab in its account. It selects among the visitor's sign-ins, and grants no access."""
 ResolveTenant = Callable[[Any], "str | Awaitable[str | None] | None"]
 """Function that maps a Starlette request to its tenant or customer :class:`Actor`, or to None if anonymous."""
 
@@ -41,7 +50,7 @@ class Customer(NamedTuple):
 
     @property
     def account(self) -> str:
-        """A digest of the tenant. Each form carries it, so that the form cannot act on another tenant."""
+        """A digest of the tenant. Each URL and form carries it, so that neither can reach another tenant."""
         return hashlib.sha256(self.tenant.encode()).hexdigest()[:32]
 
 
@@ -58,39 +67,73 @@ def customer_actor(identity: object, name: str = "customer") -> Actor:
 
 
 class PortalAccess:
-    """Sign-in and sessions. The host application's login takes precedence over a link's session."""
+    """Sign-in and sessions. The host application's login takes precedence over a link's session.
+
+    A browser has one session cookie for each account, so that opening a link does not affect another account's tabs.
+    """
 
     def __init__(self, app: Redrive, resolve_tenant: ResolveTenant | None, origin: str | None) -> None:
         self._app = app
         self._resolve_tenant = resolve_tenant
         self.origin = origin
 
-    async def customer(self, request: Request) -> Customer | None:
-        """Return the signed-in visitor, or None."""
+    async def customers(self, request: Request, account: str | None) -> list[Customer]:
+        """Return the visitor of the host's login, whatever its account, or else those of the browser's sessions.
+
+        If ``account`` is set, other accounts' sessions are left out.
+        """
         if self._resolve_tenant is not None:
             identity = await resolve_actor(cast("ResolveActor", self._resolve_tenant), request)
             if identity is not None:
-                return Customer(customer_actor(identity))
-        session = request.cookies.get(COOKIE)
-        try:
-            return await run_in_threadpool(self._session_customer, session) if session else None
-        except Unauthenticated:
-            return None
+                return [Customer(customer_actor(identity))]
+        sessions = await run_in_threadpool(self._sessions, request, account)
+        return sorted({customer.tenant: customer for customer in sessions.values()}.values(), key=attrgetter("tenant"))
 
     def use_link(self, token: str) -> tuple[str, Customer]:
         """Exchange a link's token for a session secret and its visitor. Raises :class:`Unauthenticated`."""
         session = self._app.tokens.sign_in(token, source=SOURCE)
         return session, self._session_customer(session)
 
-    def open_session(self, request: Request, response: Response, session: str) -> None:
-        """Set the session cookie."""
-        set_cookie(request, response, COOKIE, session, SESSION_TTL_US // 1_000_000, self.origin)
+    def open_session(self, request: Request, response: Response, session: str, account: str) -> None:
+        """Set the account's session cookie, and delete the oldest cookies if there are too many."""
+        sessions = {}
+        if COOKIE in request.cookies:
+            # A server that still runs 0.6.0 would apply this cookie to the new tab, so move it to its account's name.
+            set_cookie(request, response, COOKIE, "", 0, self.origin)
+            with suppress(Unauthenticated):
+                sessions[_cookie_name(self._session_customer(request.cookies[COOKIE]).account)] = request.cookies[
+                    COOKIE
+                ]
+        sessions[_cookie_name(account)] = session
+        for name, secret in sessions.items():
+            set_cookie(request, response, name, secret, SESSION_TTL_US // 1_000_000, self.origin)
+        other_names = [name for name in _cookie_names(request) if name not in (COOKIE, *sessions)]
+        for name in other_names[: len(sessions) - MAX_ACCOUNTS]:
+            set_cookie(request, response, name, "", 0, self.origin)
 
-    def close_session(self, request: Request, response: Response) -> None:
-        """End the request's link session, if it has one, and delete its cookie."""
-        if session := request.cookies.get(COOKIE):
-            self._app.tokens.sign_out(session)
-        set_cookie(request, response, COOKIE, "", 0, self.origin)
+    def close_sessions(self, request: Request, response: Response, account: str | None) -> None:
+        """End the browser's sessions of one account, or of all accounts if it is None, and delete their cookies."""
+        for name in self._sessions(request, account):
+            self._app.tokens.sign_out(request.cookies[name])
+            set_cookie(request, response, name, "", 0, self.origin)
+
+    def _sessions(self, request: Request, account: str | None) -> dict[str, Customer]:
+        """Return the visitors of the valid sessions, by cookie name. The ledger decides a session's account."""
+        sessions = {}
+        names = [name for name in _cookie_names(request) if account is None or name in (COOKIE, _cookie_name(account))]
+        for name in names[-2 * MAX_ACCOUNTS :]:  # links that open at the same moment can exceed the limit
+            with suppress(Unauthenticated):
+                sessions[name] = self._session_customer(request.cookies[name])
+        return {name: customer for name, customer in sessions.items() if account in (None, customer.account)}
 
     def _session_customer(self, session: str) -> Customer:
         return Customer(customer_actor(self._app.tokens.authenticate(session, source=SOURCE)), has_link_session=True)
+
+
+def _cookie_name(account: str) -> str:
+    return f"{COOKIE}_{account}"
+
+
+def _cookie_names(request: Request) -> list[str]:
+    """Return the names of the session cookies. Browsers send the oldest first (RFC 6265, section 5.4)."""
+    return [name for name in request.cookies if _COOKIE_NAME.fullmatch(name)]

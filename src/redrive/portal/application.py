@@ -5,21 +5,22 @@ from __future__ import annotations
 import logging
 import math
 import secrets
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from importlib.resources import files
 from typing import TYPE_CHECKING, Final, NamedTuple
-from urllib.parse import quote, urlencode
+from urllib.parse import urlencode, urlsplit
 
 from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import RedirectResponse, Response
-from starlette.routing import Route, Router
+from starlette.routing import Route, Router, compile_path
 from starlette.types import Receive, Scope, Send
 
-from redrive.auth.browser import read_form, with_security_headers
+from redrive.auth.browser import mount_path, read_form, with_security_headers
 from redrive.auth.resolver import is_same_origin
 from redrive.errors import (
     ConfigError,
@@ -33,7 +34,7 @@ from redrive.errors import (
     Unauthenticated,
 )
 from redrive.portal import actions, messages, pages
-from redrive.portal.access import PortalAccess, ResolveTenant
+from redrive.portal.access import Customer, PortalAccess, ResolveTenant
 from redrive.portal.brand import DEFAULT_COLOR, Brand
 from redrive.portal.context import CustomerContext, FormError, PageContext
 
@@ -85,6 +86,7 @@ VIEWS: Final[Mapping[str, View]] = {
     f"{_DELIVERY}/resend": View(pages.show_delivery, actions.resend),
     f"{_DELIVERY}/erase": View(pages.show_delivery, actions.erase_payload, "erase"),
 }
+_VIEW_PATTERNS: Final = tuple(compile_path(path)[0] for path in VIEWS)
 
 
 class Portal:
@@ -163,17 +165,27 @@ class Portal:
 
     async def _serve_view(self, view: View, page: PageContext) -> Response:
         request = page.request
-        customer = page.customer = await self._access.customer(request)
-        if customer is None:
+        customers = await self._access.customers(request, page.account)
+        if not customers:
             return self._ask_to_sign_in(page)
         form: Mapping[str, str] = {}
         if request.method == "POST":
             try:
                 form = await read_form(request, _MAX_FIELDS)
             except (InvalidInput, ClientDisconnect) as exc:
+                _enter_account(page, customers)
                 return page.message(messages.FORM_TOO_LARGE if isinstance(exc, PayloadTooLarge) else messages.BAD_FORM)
-            if form.get("account") != customer.account:
-                return page.message(messages.ACCOUNT_CHANGED)
+            if page.account not in (None, form.get("account", "")):
+                return page.message(messages.ACCOUNT_CHANGED, choices=customers)
+            page.account = form.get("account", "")
+        names_account = page.account is not None
+        customer = _enter_account(page, customers)
+        if customer is None:
+            message = messages.ACCOUNT_CHANGED if names_account else messages.CHOOSE_ACCOUNT
+            return page.message(message, choices=customers, keep_path=not names_account)
+        if not names_account and "text/html" in request.headers.get("accept", ""):
+            # A browser needs the account in its address bar, for reloads and the back button.
+            return RedirectResponse(page.current_url(customer.account), 303)
 
         def run() -> Response:
             context = CustomerContext(page, self._app.endpoints(customer.tenant), view.dialog, form)
@@ -189,35 +201,40 @@ class Portal:
         return await run_in_threadpool(run)
 
     def _ask_to_sign_in(self, page: PageContext) -> Response:
-        request, login_url = page.request, self._brand.login_url
-        if login_url is None or request.method == "POST":
+        login_url = self._brand.login_url
+        if login_url is None or page.request.method == "POST":
             return page.message(messages.SIGNED_OUT)
-        query = request.scope["query_string"].decode("latin-1")
-        target = quote(request.scope["path"]) + (f"?{query}" if query else "")
-        return RedirectResponse(f"{login_url}{'&' if '?' in login_url else '?'}{urlencode({'next': target})}", 303)
+        query = urlencode({"next": page.current_url(None)})
+        return RedirectResponse(f"{login_url}{'&' if '?' in login_url else '?'}{query}", 303)
 
     async def _follow_link(self, page: PageContext) -> Response:
         """Exchange a link for a session, and redirect so that the token leaves the address bar."""
         request = page.request
         if request.method == "HEAD":  # link checkers must not consume the link
             return Response()
-        current = page.customer = await self._access.customer(request)
+        signed_in = await self._access.customers(request, page.account)
         if "token" not in request.query_params:
-            return page.message(messages.SIGNED_OUT) if current is None else page.redirect("/")
+            return page.redirect("/") if signed_in else page.message(messages.SIGNED_OUT)
         try:
             session, customer = await run_in_threadpool(self._access.use_link, request.query_params["token"])
         except Unauthenticated:
-            return page.message(messages.LINK_EXPIRED)
+            return page.message(messages.LINK_EXPIRED, choices=signed_in)
+        has_host_login = bool(signed_in) and not signed_in[0].has_link_session
+        if has_host_login and signed_in[0].tenant != customer.tenant:
+            return page.message(messages.LINK_FOR_OTHER_ACCOUNT, choices=signed_in)
+        page.enter(customer)
         response = page.redirect("/")
-        if current is None or current.has_link_session:
-            self._access.open_session(request, response, session)
-        elif current.tenant != customer.tenant:
-            return page.message(messages.LINK_FOR_OTHER_ACCOUNT)
+        if not has_host_login:
+            await run_in_threadpool(self._access.open_session, request, response, session, customer.account)
         return response
 
     async def _sign_out(self, page: PageContext) -> Response:
+        """End the session of the tab's account. A request that names no account ends all of the browser's."""
+        if page.account is None:
+            with suppress(InvalidInput, ClientDisconnect):
+                page.account = (await read_form(page.request)).get("account")
         response = page.redirect("/login")
-        await run_in_threadpool(self._access.close_session, page.request, response)
+        await run_in_threadpool(self._access.close_sessions, page.request, response, page.account)
         return response
 
     async def _serve_asset(self, page: PageContext) -> Response:
@@ -227,8 +244,30 @@ class Portal:
         return Response(asset[1], media_type=asset[0], headers={"cache-control": "public, max-age=31536000, immutable"})
 
     async def _not_found(self, page: PageContext) -> Response:
-        page.customer = await self._access.customer(page.request)
+        _enter_account(page, await self._access.customers(page.request, page.account))
         return page.message(messages.NOT_FOUND)
+
+
+def _enter_account(page: PageContext, customers: Sequence[Customer]) -> Customer | None:
+    """Set and return the page's visitor. Return None if the tab's account is ambiguous or not signed in."""
+    matches = [customer for customer in customers if page.account in (None, customer.account)]
+    if len(matches) != 1 or (page.account is None and _is_from_portal_page(page.request)):
+        return None
+    page.enter(matches[0])
+    return matches[0]
+
+
+def _is_from_portal_page(request: Request) -> bool:
+    """Return whether a request follows a link in the portal. The links of release 0.6.0 name no account."""
+    try:
+        referrer = urlsplit(request.headers.get("referer", ""))
+    except ValueError:
+        return False
+    is_same_site = request.headers.get("sec-fetch-site") == "same-origin" or referrer.netloc == request.url.netloc
+    mount = mount_path(request)
+    if not is_same_site or not referrer.path.startswith(f"{mount}/"):
+        return False
+    return any(pattern.match(referrer.path.removeprefix(mount)) for pattern in _VIEW_PATTERNS)
 
 
 def _submit(view: View, context: CustomerContext) -> Response:

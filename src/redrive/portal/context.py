@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from starlette.requests import Request
@@ -13,7 +13,7 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from redrive.auth.browser import mount_path
 from redrive.portal import formatting, messages
-from redrive.portal.access import Customer
+from redrive.portal.access import ACCOUNT_PARAMETER, Customer
 from redrive.portal.brand import Brand
 
 if TYPE_CHECKING:
@@ -41,18 +41,37 @@ class FormError(NamedTuple):
 
 
 class PageContext:
-    """A request whose visitor may not be signed in."""
+    """A request whose visitor may not be signed in.
+
+    Attributes:
+        account: Digest of the tab's account, which every link and redirect carries. None if it is not known.
+        customer: The visitor, if signed in to that account.
+    """
 
     def __init__(self, request: Request, brand: Brand, assets_version: str) -> None:
         self.request = request
         self.brand = brand
         self.assets_version = assets_version
+        self.account = request.query_params.get(ACCOUNT_PARAMETER)
         self.customer: Customer | None = None
 
+    def enter(self, customer: Customer) -> None:
+        """Make a visitor's account the account of this tab."""
+        self.customer, self.account = customer, customer.account
+
     def href(self, path: str, **query: object) -> str:
-        """Return the URL of a path in the portal. Query parameters that are None are omitted."""
+        """Return the URL of a path in the portal, in the tab's account. Parameters that are None are omitted."""
+        query = {ACCOUNT_PARAMETER: self.account, **query}
         parameters = urlencode({name: value for name, value in query.items() if value is not None})
         return f"{mount_path(self.request)}{path}{'?' if parameters else ''}{parameters}"
+
+    def current_url(self, account: str | None) -> str:
+        """Return the requested URL, in ``account`` if it is set."""
+        query = {**self.request.query_params, **({} if account is None else {ACCOUNT_PARAMETER: account})}
+        path, mount = quote(self.request.scope["path"], safe="/@:+=~"), mount_path(self.request)
+        if not f"{path}/".startswith(f"{mount}/"):  # some servers leave the root path out
+            path = mount + path
+        return path + (f"?{urlencode(query)}" if query else "")
 
     def redirect(self, path: str, **query: object) -> Response:
         """Redirect to a path in the portal."""
@@ -60,16 +79,41 @@ class PageContext:
 
     def render(self, template: str, **variables: object) -> Response:
         """Render a template inside the layout."""
-        layout = {"brand": self.brand, "customer": self.customer, "href": self.href, "version": self.assets_version}
+        layout = {"brand": self.brand, "customer": self.customer, "href": self.href, "asset": self._asset_url}
         defaults = {"confirmation": None, "dialog": None, "error": None}
         return HTMLResponse(_templates().get_template(template).render({**layout, **defaults, **variables}))
 
-    def message(self, message: messages.ErrorPage, reference: str | None = None) -> Response:
-        """Render a page that needs no database. ``reference`` identifies a fault's log entry."""
+    def message(
+        self,
+        message: messages.ErrorPage,
+        reference: str | None = None,
+        *,
+        choices: Sequence[Customer] = (),
+        keep_path: bool = False,
+    ) -> Response:
+        """Render a page that needs no database.
+
+        Args:
+            message: The page's status and text.
+            reference: Identifies a fault's log entry.
+            choices: Visitors in whose accounts the page offers to continue.
+            keep_path: Continue on the requested page instead of the list of endpoints.
+        """
+        account_urls = {
+            choice.tenant: self.current_url(choice.account)
+            if keep_path
+            else self.href("/", **{ACCOUNT_PARAMETER: choice.account})
+            for choice in choices
+        }
         text = message.text.format(name=self.brand.name)
-        response = self.render("message.html", title=message.title, text=text, reference=reference)
+        response = self.render(
+            "message.html", title=message.title, text=text, reference=reference, accounts=account_urls
+        )
         response.status_code = message.status
         return response
+
+    def _asset_url(self, name: str) -> str:
+        return f"{mount_path(self.request)}/assets/{name}?v={self.assets_version}"
 
 
 class CustomerContext:

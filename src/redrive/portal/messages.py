@@ -28,8 +28,11 @@ LINK_FOR_OTHER_ACCOUNT: Final = ErrorPage(
     409, "This link is for another account", "Switch to that account in {name}, and open your webhooks from there."
 )
 ACCOUNT_CHANGED: Final = ErrorPage(
-    409, "You have switched accounts", "Nothing was changed, because the form was opened in a different account."
+    409,
+    "You have switched accounts",
+    "Nothing was changed, because this page belongs to a different account. To use it, switch back in {name}.",
 )
+CHOOSE_ACCOUNT: Final = ErrorPage(409, "Choose an account", "Select the account whose webhooks you want to manage.")
 CROSS_SITE: Final = ErrorPage(403, "The request was blocked", "Nothing was changed. Reload the page and try again.")
 BAD_FORM: Final = ErrorPage(400, "The form could not be read", "Nothing was changed. Reload the page and try again.")
 FORM_TOO_LARGE: Final = ErrorPage(

@@ -21,6 +21,10 @@ def tenant_of(request):
     return org if request.user.username.endswith(f"@{org}") else None
 
 
+def tenant_in_session(request):
+    return request.session.get("org", "acme")
+
+
 class Portal(TransactionTestCase):
     @override_settings(REDRIVE={"PORTAL": PORTAL, "PORTAL_TENANT": f"{__name__}.tenant_of"})
     def test_logged_in_user_manages_the_endpoints_of_their_tenant(self):
@@ -31,7 +35,7 @@ class Portal(TransactionTestCase):
         ada, outsider = log_in("ada@acme"), log_in("bob@zenith", is_superuser=True)
         assert reverse("redrive_portal:portal", kwargs={"org": "acme"}) == HOME
         assert self.client.get(HOME).url == f"/accounts/login/?{urlencode({'next': HOME})}"
-        assert Client().get(app.endpoints("acme").portal_link(HOME), follow=True).redirect_chain == [(HOME, 303)]
+        self.assertContains(Client().get(app.endpoints("acme").portal_link(HOME), follow=True), "<strong>acme<")
         assert outsider.get(HOME).status_code == 403
         form = ada.get(f"{HOME}endpoints/new").content.decode()
         assert ada.get(re.search(r'stylesheet" href="([^"]*)', form)[1])["content-type"].startswith("text/css")
@@ -53,8 +57,20 @@ class Portal(TransactionTestCase):
         client = Client()
         with self.modify_settings(MIDDLEWARE={"append": "django.contrib.auth.middleware.LoginRequiredMiddleware"}):
             page = client.get(app.endpoints("acme").portal_link(HOME), follow=True)
-        assert (page.status_code, page.redirect_chain) == (200, [(HOME, 303)])
+        assert (page.status_code, page.request["PATH_INFO"]) == (200, HOME)
         assert [(cookie["path"], cookie["httponly"]) for cookie in client.cookies.values()] == [(HOME[:-1], True)]
+        self.assertContains(client.get(app.endpoints("zenith").portal_link(HOME), follow=True), "<strong>zenith<")
+        self.assertContains(client.get(page.redirect_chain[-1][0]), "<strong>acme<")
+
+    @override_settings(REDRIVE={"PORTAL": PORTAL, "PORTAL_TENANT": f"{__name__}.tenant_in_session"})
+    def test_tab_is_refused_after_the_user_switches_tenant(self):
+        ada = log_in("ada")
+        tab_url = ada.get(HOME, headers={"accept": "text/html"}).url
+        self.assertContains(ada.get(tab_url), "<strong>acme<")
+        session = ada.session
+        session["org"] = "zenith"
+        session.save()
+        assert ada.get(tab_url).status_code == 409
 
     def test_invalid_options_name_the_setting(self):
         for options in ({}, {"name": "Shop", "colour": "#000"}, {"name": "Shop", "color": "red"}):

@@ -60,6 +60,10 @@ document.addEventListener("submit", (event) => {
 });
 
 // A reload should not repeat the confirmation.
-if (new URLSearchParams(location.search).has("done")) history.replaceState(null, "", location.pathname);
+const address = new URL(location);
+if (address.searchParams.has("done")) {
+  for (const name of ["done", "count"]) address.searchParams.delete(name);
+  history.replaceState(null, "", address);
+}
 enhance(document);
 setTimeout(refresh, 1000, 1500);
