@@ -253,11 +253,23 @@ class PostgresServer:
             else:
                 statement = sql.SQL("ALTER SYSTEM SET {} = {}").format(sql.Identifier(name), sql.Literal(value))
                 connection.execute(statement)
+        self._reload()
+
+    def _reload(self) -> None:
         before = self._config_load_time()
         with self.connect() as connection:
             connection.execute("SELECT pg_reload_conf()")
         # A new session starts with what the main process had read by then.
         wait_until("the configuration was read again", lambda: self._config_load_time() > before)
+
+    def require_password(self, role: str, password: str) -> None:
+        """Give an existing role a new password, and refuse its logins over TCP without that password."""
+        with self.connect() as connection:
+            connection.execute(sql.SQL("ALTER ROLE {} PASSWORD {}").format(sql.Identifier(role), sql.Literal(password)))
+        rules, rule = self.data / "pg_hba.conf", f"host all {role} 127.0.0.1/32 md5\n"  # also accepts SCRAM
+        if rule not in (text := rules.read_text()):
+            rules.write_text(rule + text)
+            self._reload()
 
     def _config_load_time(self) -> Any:
         with self.connect() as connection:

@@ -281,7 +281,7 @@ def _postgres_engine(url: str) -> Engine:
     return sa.create_engine(
         "postgresql+psycopg://",
         # Prepared statements would be lost behind a pooler.
-        creator=lambda: track(psycopg.connect(parsed.conninfo, prepare_threshold=None)),
+        creator=lambda: track(psycopg.connect(parsed.current_conninfo(), prepare_threshold=None)),
         isolation_level="READ COMMITTED",
         max_overflow=-1,
         hide_parameters=True,

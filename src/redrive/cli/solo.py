@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from redrive.domain.breaker import BreakerRules
 from redrive.errors import ConfigError, RedriveError
+from redrive.ledger import opening
 from redrive.runtime.isolation import mark_as_child
 from redrive.runtime.runner import run
 from redrive.runtime.supervisor import stop_with_parent
@@ -82,6 +83,8 @@ def _load_application(startup_message: dict[str, Any]) -> Any:
                 param="solo_app",
             )
     app.close()
+    if startup_message.get("has_url_source") and (source := opening.get_url_source(app.url)):
+        opening.set_url_source(startup_message["ledger"], source)  # the password in the parent's URL may have expired
     app.url, app.environment = startup_message["ledger"], startup_message["environment"]
     app.max_payload_bytes = startup_message.get("max_payload_bytes", app.max_payload_bytes)
     return app

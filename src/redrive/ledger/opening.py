@@ -180,6 +180,26 @@ def check_url(url: str) -> None:
     path_of(url)
 
 
+def set_url_source(url: str, source: Callable[[], str]) -> None:
+    """Make this process take the parameters of each new connection to a PostgreSQL URL from ``source()``.
+
+    This applies in every schema, but not to other URLs of the database, which may log in as another role. Any thread
+    may call ``source``, which returns the URL with its current credentials.
+    """
+    from redrive.ledger.postgres.connect import PostgresUrl, url_sources
+
+    url_sources[PostgresUrl.parse(url).conninfo] = source
+
+
+def get_url_source(url: str) -> Callable[[], str] | None:
+    """Return the function that :func:`set_url_source` registered for the URL, or None."""
+    if not is_postgres(url):
+        return None
+    from redrive.ledger.postgres.connect import PostgresUrl, url_sources
+
+    return url_sources.get(PostgresUrl.parse(url).conninfo)
+
+
 def redact_url(url: str) -> str:
     """Return the URL with any password removed, for messages and logs. Never raises."""
     if url.startswith(("http://", "https://")):  # a REST API URL

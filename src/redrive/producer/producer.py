@@ -127,7 +127,7 @@ class Producer:
         """Reset state in a forked child. Rejection counts stay with the parent."""
         self._open_lock = threading.Lock()
         self.rejections = RejectionCounter()
-        opening.reset_after_fork(self.place)
+        opening.reset_after_fork(self._locate())
         if self.producer == self._process_name:
             self.producer = self._process_name = _process_name()
 
@@ -159,6 +159,9 @@ class Producer:
 
     @url.setter
     def url(self, url: str) -> None:
+        self._set_url(url)
+
+    def _set_url(self, url: str) -> None:
         self._url = url
         # Remember where a relative SQLite path points now. That location is not fixed until the ledger is used.
         self._place, self._in_use = opening.with_absolute_path(url), False
@@ -170,6 +173,10 @@ class Producer:
         The path is resolved against the working directory. If a daemon has changed to ``/`` and the file is not there,
         the directory in which the application was created or last used applies.
         """
+        return self._locate()
+
+    def _locate(self) -> str:
+        """Compute :attr:`place` from the URL as it is now. Unlike a subclass's ``place``, this takes no lock."""
         return self._place if self._in_use else opening.locate_ledger(self._url, self._place)
 
     def init(self) -> list[str]:
@@ -193,7 +200,7 @@ class Producer:
             with fork.FORK_LOCK, self._open_lock:
                 ledger = self._ledger
                 if ledger is None:
-                    resolved_url = self.place
+                    resolved_url = self._locate()
                     ledger = self._ledger = opening.open_ledger(resolved_url, self.environment, self._clock)
                     self._place, self._in_use = resolved_url, True
         if (report := current_dry_run()) is not None:

@@ -24,6 +24,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive.errors import ConfigError
+from redrive.ledger import opening
 from redrive.runtime import main_guard
 
 if TYPE_CHECKING:
@@ -343,6 +344,7 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
         "homes": modules,
         "path": path,
         "ledger": app.place,
+        "has_url_source": opening.get_url_source(app.place) is not None,
         "environment": app.environment,
         "max_payload_bytes": app.max_payload_bytes,
         "worker": asdict(settings),

@@ -187,7 +187,7 @@ def _open_postgres(url: str) -> Iterator[Rows]:
     from redrive.ledger.postgres.connect import PostgresUrl
 
     parsed = PostgresUrl.parse(url)
-    with closing(psycopg.connect(parsed.conninfo, row_factory=dict_row)) as conn:
+    with closing(psycopg.connect(parsed.current_conninfo(), row_factory=dict_row)) as conn:
         conn.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
         conn.read_only = True
         texts = _sql("postgres")

@@ -21,6 +21,7 @@ from uuid import UUID
 import pytest
 from celery import Celery
 from kombu import Exchange, Queue, pools
+from psycopg.conninfo import conninfo_to_dict
 from starlette.testclient import TestClient
 from tests.acceptance.cli_rig import children, command, environment, ok, until
 
@@ -370,10 +371,17 @@ def read():
 
 
 @pytest.mark.full
-def test_django_project_captures_and_replays_with_its_management_command(shop: Shop) -> None:
+def test_django_project_captures_and_replays_with_its_management_command(shop: Shop, url: str) -> None:
     Path("project").mkdir()
     for name, source in DJANGO_PROJECT.items():
         Path("project", name).write_text(source)
+    if url.startswith("postgres"):
+        options = conninfo_to_dict(url)
+        database = {"ENGINE": "django.db.backends.postgresql", "NAME": options.pop("dbname"), "OPTIONS": options}
+        with Path("project/settings.py").open("a") as settings:
+            settings.write(f"DATABASES['default'] = {database!r}\n")
+        shop.configure(url)
+        shop.app.init()
     manage = (sys.executable, "-m", "django", "redrive", "worker")
     with (
         shop.celery_worker(module="project"),

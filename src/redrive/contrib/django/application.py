@@ -15,7 +15,7 @@ from django.db import connections
 
 from redrive.app import Redrive
 from redrive.contrib.django.conf import Config, check_keys, read_config
-from redrive.contrib.django.databases import is_testing, ledger_url, sqlite_url, temporary_database
+from redrive.contrib.django.databases import is_testing, ledger_url, postgres_url, sqlite_url, temporary_database
 from redrive.contrib.django.immediate import ImmediateJobs
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
 from redrive.errors import ConfigError
@@ -106,8 +106,13 @@ class DjangoRedrive(Redrive):
     def url(self, url: str) -> None:
         if url:  # settle the default first, so that it does not replace this URL later
             self._follow_database()
-        # ``_place`` is the URL with an absolute path. ``_in_use`` becomes true once that ledger is opened.
-        self._url, self._place, self._in_use = url, opening.with_absolute_path(url), False
+        self._set_url(url)
+
+    @property
+    def place(self) -> str:
+        """The ledger's URL with a relative SQLite path made absolute."""
+        self._follow_database()
+        return super().place
 
     @property
     def ledger(self) -> Ledger:
@@ -139,12 +144,19 @@ class DjangoRedrive(Redrive):
             # A run with only SimpleTestCase creates no test database, and must not reach the real ledger.
             is_off_limits = is_testing() and not self.has_test_database
             shared_url = None if is_off_limits else ledger_url(self.connection, self.config.ledger_parameters)
-            self._last_database_state, self._shared_url = state, shared_url
+            if shared_url is not None and opening.is_postgres(shared_url):
+                opening.set_url_source(shared_url, self._current_postgres_url)
             self.rejections = RejectionCounter()  # or close() would write their counts to the previous ledger
             self.close()
-            self.url = shared_url or sqlite_url(temporary_database())
+            self._set_url(shared_url or sqlite_url(temporary_database()))
+            # Record the state last, so that a child forked by another thread meanwhile starts again.
+            self._shared_url, self._last_database_state = shared_url, state
             if shared_url is None:
                 self.init()
+
+    def _current_postgres_url(self) -> str:
+        """Ask Django's backend for the connection parameters again, because its password may be an expiring token."""
+        return postgres_url(self.connection, self.config.ledger_parameters)
 
     def current_transaction(self) -> Any:
         """Return Django's connection if it is in an ``atomic()`` block on the ledger's database, otherwise None."""

@@ -19,7 +19,7 @@ from redrive.errors import ConfigError
 def ledger_url(connection: Any, parameters: Mapping[str, str]) -> str | None:
     """Return the URL of a ledger in a connection's database, or None if the database is in memory."""
     if connection.vendor == "postgresql":
-        return _postgres_url(connection, parameters)
+        return postgres_url(connection, parameters)
     if connection.vendor != "sqlite":
         raise ConfigError(
             f"DATABASES[{connection.alias!r}] cannot hold the ledger, because it is not SQLite or PostgreSQL",
@@ -36,7 +36,8 @@ def sqlite_url(path: Path) -> str:
     return f"sqlite:///{quote(str(path.absolute()))}"
 
 
-def _postgres_url(connection: Any, parameters: Mapping[str, str]) -> str:
+def postgres_url(connection: Any, parameters: Mapping[str, str]) -> str:
+    """Return the URL of a ledger in a PostgreSQL database, with the backend's current connection parameters."""
     query = {
         name: str(value)
         for name, value in connection.get_connection_params().items()

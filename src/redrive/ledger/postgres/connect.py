@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
@@ -77,6 +77,8 @@ _RESERVED: Final = frozenset(_RESERVED_TEXT.split())
 """Reserved words. They cannot be schema names, because redrive's statements do not quote the schema."""
 _open_connections: WeakSet[psycopg.Connection[Any]] = WeakSet()
 """All connections that redrive has open in this process."""
+url_sources: dict[str, Callable[[], str]] = {}
+"""By :attr:`PostgresUrl.conninfo`, functions that return the same database's URL with its current credentials."""
 _log = logging.getLogger("redrive.ledger")
 _NUMBERED_KEY: Final = re.compile(
     r"\b((delivery|delivery_state|event|dead_letter|gate_event|operator_token|pause|redrive|repeat|transition|worker"
@@ -176,6 +178,20 @@ class PostgresUrl:
             conninfo, display_url, identity, schema, notify, pooled, detect_pooler="pooled" not in redrive_params
         )
 
+    def current_conninfo(self) -> str:
+        """Return the connection string for a new connection, from this URL's entry in :data:`url_sources` if any."""
+        if (source := url_sources.get(self.conninfo)) is None:
+            return self.conninfo
+        database = driver().conninfo.conninfo_to_dict(self.conninfo)["dbname"]
+        try:
+            # Keep the database: after a test run, Django's settings name the real database again.
+            return f"{PostgresUrl.parse(source()).conninfo}&dbname={quote(database, safe='')}"
+        except Exception as exc:
+            raise LedgerUnavailable(
+                f"cannot connect to {self}: reading the current credentials raised {type(exc).__name__}",
+                hint="to see the error, which may contain a secret, call Django's connection.get_connection_params()",
+            ) from None
+
     def __str__(self) -> str:
         return self.where
 
@@ -234,15 +250,16 @@ class _OptionsNotApplied(Exception):
 
 def _connect(url: PostgresUrl, *, bare: bool) -> psycopg.Connection[Any]:
     psycopg_module = driver()
+    conninfo = url.current_conninfo()
     extra_args = {}
     sets_options = not url.pooled and not bare
     if sets_options:
-        url_options = psycopg_module.conninfo.conninfo_to_dict(url.conninfo).get("options") or ""
+        url_options = psycopg_module.conninfo.conninfo_to_dict(conninfo).get("options") or ""
         extra_args["options"] = f"{url_options} {_OPTIONS}".strip()
     with translate_errors(url.where):
         try:
             conn: psycopg.Connection[Any] = psycopg_module.connect(
-                url.conninfo,
+                conninfo,
                 autocommit=True,
                 prepare_threshold=None,
                 cursor_factory=psycopg_module.RawCursor,

@@ -1,0 +1,1 @@
+"""A database backend whose password changes, as with RDS IAM authentication."""
