@@ -75,6 +75,7 @@ AUDIT_DETAILS = {
     "sweep.cancelled sweep.confirmed sweep.resumed sweep.run": "`sweep POLICY:TIME` | The confirmed rows, by table",
     "sweep.exported sweep.restore sweep.restored": "`sweep POLICY:TIME` | The tenants, and the restored counts",
     "token.created token.revoked": "`token NAME` | Role, tenants, event types and expiry",
+    "token.sessions_revoked": "`tenant NAME` or `user NAME` | The tenants, the user, and the revoked counts",
 }
 """The target and recorded values of audit actions. Each key lists the actions that share a row."""
 

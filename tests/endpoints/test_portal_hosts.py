@@ -31,13 +31,15 @@ def test_example_prints_a_working_link_and_cleans_up(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
-def test_guide_mounts_the_portal_and_creates_a_link(tmp_path, monkeypatch):
+def test_guide_mounts_the_portal_and_creates_and_revokes_a_link(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     names = {}
-    mount, create_link, _ = examples("portal")
+    mount, create_link, revoke, _ = examples("portal")
     exec(mount, names)
     with names["app"] as app:
         app.init()
         exec(create_link, names)
         browser = TestClient(names["site"])
         assert browser.get(names["link"]).status_code == 200
+        exec(revoke, names)
+        assert browser.get("/webhooks/").status_code == 403

@@ -9,7 +9,6 @@ from tests.tenancy.world import dump
 
 from redrive.access.declaration import declaration_of, operations_of
 from redrive.api.derived import SERVICES
-from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.errors import RedriveError
@@ -20,7 +19,7 @@ from redrive.recovery.resend import Resend
 
 OPERATIONS = {
     f"{attribute}.{method.__name__}": declaration_of(method)
-    for attribute, service in {**SERVICES, "tokens": Tokens}.items()
+    for attribute, service in SERVICES.items()
     for method in operations_of(service)
 }
 """Every declaration, by the method's attribute path on ``Redrive``."""
@@ -237,6 +236,7 @@ def cases(world, tenant):
         "sweeps.export": [*sweep, {"sweep": world.sweep, "tenant": tenant.name}],
         "tokens.create": [{"name": "bob", "role": Role.ADMIN, "tenants": [tenant.name]}],
         "tokens.revoke": [{"token_id": "tok_unknown"}],
+        "tokens.revoke_sessions": [{"tenant": tenant.name}, {"tenant": tenant.name, "user": "bob"}],
         "operations.purge": [{"rules": RetentionRules.parse({"delivered": "1d"})}],
         "operations.repair_clock": whole_ledger,
         "destinations.set_schema": [{"event_type": "order.paid", "schema": {}, "current": None}] * 2,

@@ -89,7 +89,7 @@ COMMANDS = {
 }
 """Arguments that aim each command at a tenant's objects."""
 TESTED_BELOW = {"purge", "sweep run", "sweep confirm", "sweep resume", "tune", "enqueue", "publish", "destination add"}
-TESTED_BELOW |= {"retention uninstall"}
+TESTED_BELOW |= {"retention uninstall", "token revoke-sessions"}
 LEDGER_WIDE = {
     *("audit checkpoint", "audit export", "audit list", "audit verify", "backup", "check", "config", "dead import"),
     *("doctor", "envelope list", "figures", "init", "ledger copy", "ledger reopen", "limit list", "metrics", "migrate"),
@@ -286,3 +286,14 @@ def test_sweep_plans_and_reports_list_only_the_selected_tenant(world, cli, monke
         output = ok(*shlex.split(line), "-o", "json").out
         assert ("acme" in output, "zenith" in output) == (True, False)
         assert "zenith" in ok(*shlex.split(line), "-o", "json", "--all-tenants").out
+
+
+def test_revoking_sessions_stays_in_the_selected_tenant(world, cli, monkeypatch):
+    for tenant in ("acme", "zenith", "zenith"):
+        world.app.endpoints(tenant).portal_link("/portal", user="bob")
+    monkeypatch.setenv("REDRIVE_TENANT", "acme")
+    revoke = ("token", "revoke-sessions", "-o", "json")
+    for selection in ((), ("--tenant", ""), ("--user", "")):
+        assert run(*revoke, *selection).error["code"] == "invalid_input"
+    assert ok(*revoke, "--user", "bob").json == {"links": 1, "sessions": 0}
+    assert ok(*revoke, "--tenant", "zenith").json == {"links": 2, "sessions": 0}

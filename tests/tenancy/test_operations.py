@@ -11,7 +11,6 @@ from redrive.access.endpoint_routes import ENDPOINT_ROUTES
 from redrive.api.derived import SERVICES
 from redrive.api.route import ApiRoute
 from redrive.api.router import routes
-from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Actor, Role
 from redrive.errors import Forbidden, NotFound
 
@@ -34,7 +33,7 @@ INTERNAL = {
 def test_every_public_method_has_declared_access_rules_and_a_test_case(world):
     methods = {
         f"{attribute}.{name}"
-        for attribute, service in {**SERVICES, "tokens": Tokens}.items()
+        for attribute, service in SERVICES.items()
         for name, member in vars(service).items()
         if inspect.isfunction(member)
         and name == member.__name__

@@ -24,6 +24,7 @@ from redrive.api.route import ApiRoute, service_route
 from redrive.api.routes.pagination import EmptyRequest, PageParams, Reason, WhyNot, paginate
 from redrive.api.routes.redrives import Pace
 from redrive.api.routes.work import Time
+from redrive.auth.tokens import Tokens
 from redrive.cleanup.sweeps import Sweeps
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Rate
@@ -66,6 +67,7 @@ SERVICES: Final[Mapping[str, type]] = {
     "schedules": Schedules,
     "sweeps": Sweeps,
     "tenant_schedules": TenantSchedules,
+    "tokens": Tokens,
 }
 """The services that the API exposes, by their attribute path on ``Redrive`` and on ``Client``."""
 _PLACEHOLDERS: Final[Mapping[str, Any]] = {"delivery": DeliveryId, "destination": DestinationName, "redrive": RedriveId}

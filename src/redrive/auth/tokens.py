@@ -12,7 +12,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from redrive.access.declaration import BY_TENANT, operation
+from redrive.access import lookup
+from redrive.access.declaration import BY_TENANT, operation, post
 from redrive.domain.actor import Actor, Role, check_customer_scope, name_set, require_permission
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.identity import to_text
@@ -59,8 +60,18 @@ class TokenView(Record):
         return cls(token_id, actor, role, _parse_names(tenants), _parse_names(event_types), *other_columns)
 
 
+@dataclass(frozen=True, slots=True)
+class SessionRevocation(Record):
+    """The result of revoking sign-in links and sessions."""
+
+    links: int
+    """Number of unused links that were revoked."""
+    sessions: int
+    """Number of sessions that were ended."""
+
+
 class Tokens:
-    """Manage access tokens and console sessions. Available as ``app.tokens``.
+    """Manage access tokens, and the sessions of the console and the portal. Available as ``app.tokens``.
 
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
@@ -156,6 +167,50 @@ class Tokens:
 
         return self._ledger.transact_sync(write, "operator")
 
+    @operation(Role.ADMIN, "revoke sessions", BY_TENANT, post("/sessions/revoke", "revoke_sessions"))
+    def revoke_sessions(
+        self, *, tenant: str | None = None, user: str | None = None, reason: str | None = None, actor: str = "library"
+    ) -> SessionRevocation:
+        """Revoke the unused sign-in links and end the sessions of a tenant, a user, or one user in a tenant.
+
+        This takes effect on the next request. Tokens, and links that are created later, remain valid.
+
+        Args:
+            tenant: Tenant whose portal links and sessions to revoke. If omitted, ``user`` is signed out of every tenant
+                that you can access and, if you can access all tenants, out of the console.
+            user: The ``user`` of the portal links, or the name of the token that signed in. If omitted, all of the
+                tenant's users are signed out.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log. Must be an admin.
+
+        Raises:
+            InvalidInput: Neither ``tenant`` nor ``user`` is set.
+        """
+        if tenant is None and user is None:
+            raise InvalidInput("set tenant, user or both to select the sessions to revoke", param="tenant")
+        user = None if user is None else check_label(user, "user")
+        tenants = lookup.resolve_tenants(actor, None if tenant is None else check_label(tenant, "tenant"))
+
+        def revoke_kind(tx: Tx, now: int, kind: str) -> int:
+            parameters = (kind, now, str(actor), user)
+            if tenants is None:
+                return tx.run(sql("token_revoke_user"), parameters)
+            return sum(
+                tx.run(sql("token_revoke_tenant"), (*parameters, json.dumps([name]))) for name in sorted(tenants)
+            )
+
+        def write(tx: Tx, now: int) -> SessionRevocation:
+            # Revoking the links waits for a sign-in that is using one, so the next statement sees its new session.
+            links = revoke_kind(tx, now, "link")
+            sessions = revoke_kind(tx, now, "session")
+            target = f"user {user}" if tenant is None else f"tenant {tenant}"
+            tenant_names = None if tenants is None else sorted(tenants)
+            details = json.dumps({"tenants": tenant_names, "user": user, "links": links, "sessions": sessions})
+            append_audit(tx, now, actor, "token.sessions_revoked", target, reason, None, details)
+            return SessionRevocation(links, sessions)
+
+        return self._ledger.transact_sync(write, "operator")
+
     def create_sign_in_link(self, name: str, role: Role) -> str:
         """Return the secret for a single-use link that signs in ``name`` with ``role`` and expires in one hour.
 
@@ -190,7 +245,7 @@ class Tokens:
             )
             if kind == "link" and not tx.run(sql("token_use"), (row_id, now, name)):
                 raise Unauthenticated(
-                    "the link was already used",
+                    "the link was already used or revoked",
                     param="token",
                     hint="create a token: redrive token create --role operator",
                 )
@@ -273,7 +328,7 @@ def _get_valid_row(tx: Tx, now: int, secret: str, source: str, kinds: Sequence[s
     _, kind, _, role, *_, expires_at, ended_at = rows[0]
     hint = None if role == Role.CUSTOMER.label else "create a new token: redrive token create --role operator"
     if ended_at is not None:
-        reason = "was already used" if kind == "link" else "was revoked"
+        reason = "was already used or revoked" if kind == "link" else "was revoked"
         raise Unauthenticated(f"the {kind} {reason}", param="token", hint=hint)
     if expires_at <= now:
         expiry_text = format_iso(expires_at)[:16].replace("T", " ")

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
     from redrive.client.sweeps import RemoteSweeps
     from redrive.client.tenant_schedules import RemoteTenantSchedules
+    from redrive.client.tokens import RemoteTokens
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.webhooks.publish import Event
 
@@ -343,6 +344,13 @@ class Client:
         from redrive.client.tenant_schedules import RemoteTenantSchedules
 
         return RemoteTenantSchedules(self._http)
+
+    @property
+    def tokens(self) -> RemoteTokens:
+        """The interface for revoking sign-in links and sessions."""
+        from redrive.client.tokens import RemoteTokens
+
+        return RemoteTokens(self._http)
 
     @property
     def sweeps(self) -> RemoteSweeps:

@@ -278,7 +278,8 @@ class Endpoints(EndpointDeliveries):
 
         Args:
             portal_url: URL or path at which the portal is mounted.
-            user: Name under which the visitor's changes appear in the audit log.
+            user: Name under which the visitor's changes appear in the audit log, and by which you can revoke the link
+                and its session.
             expires_in: Time within which the link must be opened, up to one day.
             actor: User whose permissions apply. Customers cannot create links.
         """

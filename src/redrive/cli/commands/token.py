@@ -11,6 +11,7 @@ from redrive.cli.command import WhyNot, command
 from redrive.cli.output import format_time
 from redrive.cli.session import CliSession
 from redrive.domain.actor import Role
+from redrive.domain.text import plural
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 
@@ -132,6 +133,41 @@ def revoke(
     return 0
 
 
+def revoke_sessions(
+    session: CliSession,
+    tenant: Annotated[
+        str | None,
+        typer.Option(
+            "--tenant",
+            help="Tenant whose portal links and sessions to revoke (default: the tenant setting, or all tenants)",
+            metavar="TENANT",
+        ),
+    ] = None,
+    user: Annotated[
+        str | None,
+        typer.Option("--user", help="User whose links and sessions to revoke (default: all users)", metavar="NAME"),
+    ] = None,
+    reason: WhyNot = None,
+) -> int | None:
+    """Revoke the sign-in links and end the sessions of a tenant or a user.
+
+    Pass --tenant, --user or both. Without a tenant, the user is signed out of every tenant's portal and the console.
+    Tokens remain valid.
+
+    Example: redrive token revoke-sessions --tenant acme --user user-17 --reason "left the company"
+    """
+    if tenant is None and user is None:
+        raise InvalidInput("pass --tenant, --user or both to select the sessions to revoke", param="tenant")
+    revocation = session.backend().tokens.revoke_sessions(tenant=tenant, user=user, reason=reason, actor=session.actor)
+    if not session.out.is_table:
+        session.out.document(revocation.as_dict())
+        return 0
+    scope = "" if session.selected_tenant is None else f" in tenant {session.selected_tenant}"
+    session.out.line(f"revoked {plural(revocation.links, 'link')} and {plural(revocation.sessions, 'session')}{scope}")
+    return 0
+
+
 command(group, "create", settings=("actor",), changes=True)(create)
 command(group, "list")(list_)
 command(group, "revoke", settings=("actor",), changes=True)(revoke)
+command(group, "revoke-sessions", settings=("actor",), changes=True)(revoke_sessions)

@@ -25,6 +25,18 @@ ORDER BY operator_token DESC
 UPDATE {schema}.operator_token SET ended_at = $2::bigint, ended_by = $3::text
 WHERE token_id = $1::text AND kind = 'token' AND ended_at IS NULL
 
+-- name: token_revoke_tenant
+-- End a tenant's portal links or sessions.
+-- $1 kind $2 now $3 actor $4 user, or null for all $5 JSON list of the one tenant
+UPDATE {schema}.operator_token SET ended_at = $2::bigint, ended_by = $3::text
+WHERE role = 'customer' AND tenants = $5::text AND ($4::text IS NULL OR actor = $4::text)
+  AND kind = $1::text AND ended_at IS NULL AND expires_at > $2::bigint
+
+-- name: token_revoke_user
+-- End a user's links or sessions, of the portal and the console. $1 kind $2 now $3 actor $4 user
+UPDATE {schema}.operator_token SET ended_at = $2::bigint, ended_by = $3::text
+WHERE actor = $4::text AND kind = $1::text AND ended_at IS NULL AND expires_at > $2::bigint
+
 -- name: token_use
 -- Consume a single-use link, or end a session. $1 operator_token $2 now $3 actor
 UPDATE {schema}.operator_token SET ended_at = $2::bigint, ended_by = $3::text

@@ -1,0 +1,5 @@
+-- Find the sign-in links and sessions of a tenant or a user, to revoke them. Older releases keep working.
+
+-- A customer has exactly one tenant. The tenants of a staff token could exceed the size of an index entry.
+CREATE INDEX operator_token_by_tenant ON operator_token (tenants) WHERE role = 'customer';
+CREATE INDEX operator_token_by_actor ON operator_token (actor);
