@@ -12,8 +12,9 @@ from redrive.config.limits import validate_limits
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
+from redrive.errors import LedgerVersion, NotFound
 from redrive.ledger.base import EnqueueRequest, PublishRequest
-from redrive.ledger.tables.retention import RetentionRules, accepts_default_rules
+from redrive.ledger.tables.retention import RetentionRules, read_default_rules
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
@@ -76,7 +77,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
         max_payload_bytes: Maximum payload size, up to 256 MiB. Defaults to 1 MiB.
         address_policy: SSRF policy for webhooks. By default, only public HTTPS on port 443 is allowed.
         retention: When workers delete finished deliveries, such as ``{"delivered": "90d"}``. By default nothing is
-            deleted.
+            deleted, unless ``redrive init`` stored periods in the ledger.
         limits: Limits that workers apply unless an operator has overridden them, such as ``{"tenant": {"acme": {"rate":
             "5/s"}}}``. None leaves the stored limits unchanged.
         schedules: Recurring jobs, in addition to those registered with :meth:`schedule`. An entry replaces a registered
@@ -156,12 +157,18 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
 
     @property
     def retention(self) -> RetentionRules | None:
-        """The periods for which the ledger keeps finished deliveries, or None if it keeps them all."""
-        if self._retention is None and self._default_retention is not None:
-            rules, since = self._default_retention
-            if self.ledger.read_sync(partial(accepts_default_rules, since=since)):
-                return rules  # not cached, because a worker with explicit rules may start later
-        return self._retention
+        """The periods for which the ledger keeps finished deliveries, or None if it keeps them all.
+
+        Unless you set them, they are read from the ledger, where ``redrive init`` may have stored a default.
+        """
+        if self._retention is not None:
+            return self._retention
+        rules, since = self._default_retention or (None, 0)
+        try:
+            # Not cached, because a worker with explicit rules may start later.
+            return self.ledger.read_sync(partial(read_default_rules, configured=rules, since=since))
+        except (NotFound, LedgerVersion):  # the ledger has yet to be created or migrated
+            return None
 
     @retention.setter
     def retention(self, rules: RetentionRules | None) -> None:
@@ -169,7 +176,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
 
     @property
     def has_explicit_retention(self) -> bool:
-        """Whether :attr:`retention` was set, rather than taken from ``default_retention``."""
+        """Whether :attr:`retention` was set, rather than taken from ``default_retention`` or the ledger."""
         return self._retention is not None
 
     def set_default_retention(self, rules: RetentionRules, since: datetime | None = None) -> None:

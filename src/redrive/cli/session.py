@@ -122,7 +122,7 @@ class CliSession:
             app.address_policy = settings.addresses(app.address_policy)
             if settings.is_set("retention"):
                 app.retention = settings.retention
-            elif has_default_retention and app.retention is not None:
+            elif has_default_retention and app.has_explicit_retention:
                 self.out.note(
                     f"warning: the application sets retention; remove default_retention from "
                     f"{settings.origin('default_retention')}, because it does not apply"

@@ -185,7 +185,7 @@ class Settings:
         None,
         types.RETENTION,
         "How long to keep finished deliveries, such as ``delivered=90d,no_op=7d``.",
-        default_text="forever",
+        default_text="the periods that ``redrive init`` chose, or else forever",
     )
     retry_share: float = setting(
         0.25,

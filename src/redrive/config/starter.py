@@ -7,11 +7,16 @@ from pathlib import Path
 from typing import Final
 
 from redrive.config.settings import FILE, Settings
-from redrive.domain.units import SECOND
+from redrive.domain.units import DAY, SECOND
+from redrive.ledger.tables.retention import RetentionRules
 
+STARTER_RETENTION: Final = RetentionRules(delivered=30 * DAY, no_op=30 * DAY, cancelled=30 * DAY, dead=90 * DAY)
+"""The periods in :data:`STARTER`."""
 STARTER: Final = """\
 # How long the ledger keeps finished deliveries, unless the `retention` setting or your application says otherwise.
 # Unfinished deliveries, open dead letters and the audit log are never deleted.
+# `redrive init` also stores these periods in the ledger, so they still apply if you delete these lines.
+# To keep everything, add: retention.delivered = "forever"
 default_retention.delivered = "30d"
 default_retention.no_op = "30d"
 default_retention.cancelled = "30d"

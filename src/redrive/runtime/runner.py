@@ -24,7 +24,7 @@ from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.signals import read_signals
 from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import is_postgres
-from redrive.ledger.tables.retention import record_explicit_rules
+from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
 from redrive.process.threads import LoopThreads, to_daemon_thread
 from redrive.producer.job_spec import prepare_scheduled_job
 from redrive.queues.database import DatabaseMechanism
@@ -379,15 +379,21 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
         await run_unless_stopped(stopping, to_daemon_thread(app.destinations.reconcile))
     if app.configured_limits is not None:
         await run_unless_stopped(stopping, to_daemon_thread(app.limits.apply))
-    if app.has_explicit_retention:
-        record = to_daemon_thread(app.ledger.transact_sync, record_explicit_rules, "maintenance")
-        with contextlib.suppress(LedgerBusy):  # the next worker to start records it
-            await run_unless_stopped(stopping, record)
+    with contextlib.suppress(LedgerBusy):  # the next worker to start records it
+        await run_unless_stopped(stopping, to_daemon_thread(_record_retention, app))
     if app.endpoint_template is not None:
         from redrive.endpoints import upkeep
 
         upkeep.check_template(app.endpoint_template, app.signing.schemes, app.job_handlers)
         await run_unless_stopped(stopping, to_daemon_thread(upkeep.adopt_template, app.ledger, app.endpoint_template))
+
+
+def _record_retention(app: Application) -> None:
+    """Keep processes that lack this worker's retention settings from deleting deliveries that this worker keeps."""
+    if app.has_explicit_retention:
+        app.ledger.transact_sync(record_explicit_rules, "maintenance")
+    elif (rules := app.retention) is not None:
+        app.ledger.transact_sync(partial(update_default_rules, rules=rules), "maintenance")
 
 
 def _webhook_handler(

@@ -7,6 +7,7 @@ import contextlib
 import platform
 import sqlite3
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -47,15 +48,15 @@ def init(session: CliSession) -> int | None:
     """Create the ledger, the database that stores deliveries.
 
     The ledger is one SQLite file or one PostgreSQL schema. It records its environment name, and commands configured for
-    another environment refuse to use it. In a project without a configuration file, creating a ledger also writes
-    redrive.toml with a retention period of 30 days.
+    another environment refuse to use it. In a project without a configuration file, a new ledger gets a retention
+    period of 30 days, which is stored in the ledger and written to redrive.toml.
 
     Example: redrive init --ledger postgresql://app@localhost/shop --environment production
     """
     from redrive.config.settings import FILE
-    from redrive.config.starter import has_config_file, write_starter
+    from redrive.config.starter import STARTER_RETENTION, write_starter
     from redrive.ledger import opening
-    from redrive.ledger.tables.retention import history_start
+    from redrive.ledger.tables.retention import history_start, store_default_rules
 
     app = session.app()
     if current_dry_run() is not None:
@@ -64,8 +65,12 @@ def init(session: CliSession) -> int | None:
     pending_migrations = opening.pending_migrations(app.url).held
     path = opening.path(app.url)
     created = any(migration.version == 1 for migration in migrations)
-    needs_retention = created and app.retention is None
-    is_new_project = needs_retention and not has_config_file(session.settings)
+    is_new_project = created and _is_new_project(session)
+    default_rules = None
+    if created and not app.has_explicit_retention:
+        default_rules = STARTER_RETENTION if is_new_project else app.retention
+    if default_rules is not None:
+        app.ledger.transact_sync(partial(store_default_rules, rules=default_rules))
     wrote_config = is_new_project and write_starter(Path.cwd(), app.ledger.read_sync(history_start))
     if not session.out.is_table:
         session.out.document(
@@ -90,8 +95,12 @@ def init(session: CliSession) -> int | None:
     else:
         session.out.line(f"ledger {location} already exists for environment {app.environment!r}; nothing was changed")
     if wrote_config:
-        session.out.note(f"wrote {FILE}: finished deliveries are deleted after 30 days, or 90 if dead-lettered")
-    elif needs_retention:
+        session.out.note(f"wrote {FILE}")
+    if default_rules == STARTER_RETENTION:
+        session.out.note("stored in the ledger: finished deliveries are deleted after 30 days, or 90 if dead-lettered")
+    elif default_rules is not None:
+        session.out.note(f"stored in the ledger: the retention periods {default_rules}")
+    elif created and not app.has_explicit_retention:
         session.out.note(
             f"the ledger keeps every delivery; to limit its size, add this to {FILE}: "
             'retention = { delivered = "30d", no_op = "30d", cancelled = "30d", dead = "90d" }'
@@ -154,17 +163,25 @@ def migrate(session: CliSession, sql: ShowSql = False, finish: Finish = False, f
     return 0
 
 
+def _is_new_project(session: CliSession) -> bool:
+    """Return whether the project has neither a configuration file nor any retention setting."""
+    from redrive.config.settings import FILE
+    from redrive.config.starter import has_config_file
+
+    has_retention = session.app().has_explicit_retention or session.settings.default_retention is not None
+    return not (has_retention or has_config_file(session.settings) or Path(FILE).exists())
+
+
 def _describe_init(session: CliSession) -> None:
     """End a dry run of ``init``, which must not create the file or the schema."""
     from redrive.config.settings import FILE
-    from redrive.config.starter import has_config_file
     from redrive.ledger import opening
 
     app = session.app()
     if opening.check_creation(app.url, app.environment):
         _describe_migrations(app.url, app.environment)
     changes = [f"create ledger {opening.path(app.url) or opening.redact_url(app.url)} for {app.environment!r}"]
-    if not app.has_explicit_retention and not has_config_file(session.settings) and not Path(FILE).exists():
+    if _is_new_project(session):
         changes.append(f"write {FILE}")
     stop_if_dry_run(*changes, created=True)
 

@@ -257,3 +257,10 @@ DELETE FROM repeat_count WHERE seq IN (SELECT value FROM json_each(?1))
 -- The ledger's creation time, or the enqueue time of its first delivery if that was copied from an older ledger.
 SELECT least(l.created_at, coalesce((SELECT d.first_queued_at FROM {schema}.delivery d ORDER BY d.seq LIMIT 1), l.created_at))
 FROM {schema}.ledger l
+
+-- name: retention_default_rules
+SELECT default_rules FROM {schema}.retention
+
+-- name: retention_store_default_rules
+-- $1 rules
+UPDATE {schema}.retention SET default_rules = $1::text

@@ -203,6 +203,33 @@ def record_explicit_rules(tx: Tx, now: int) -> None:
     tx.run(sql("maintenance_turn"), (_EXPLICIT_RULES, now, now))
 
 
+def store_default_rules(tx: Tx, now: int, rules: RetentionRules) -> None:
+    """Store the rules for processes that have none configured."""
+    tx.run(sql("retention_store_default_rules"), (str(rules),))
+
+
+def update_default_rules(tx: Tx, now: int, rules: RetentionRules) -> None:
+    """Replace the stored default rules. A ledger that has none stays without them."""
+    if _stored_rules(tx) not in (None, rules):
+        store_default_rules(tx, now, rules)
+
+
+def read_default_rules(tx: Tx, configured: RetentionRules | None = None, since: int = 0) -> RetentionRules | None:
+    """Return the rules for a process without explicit ones: the ``configured`` default, or else the stored one.
+
+    ``configured`` applies only to a ledger whose history began at or after ``since``.
+    """
+    if configured is not None and accepts_default_rules(tx, since):
+        return configured
+    stored = _stored_rules(tx)
+    return stored if stored is not None and accepts_default_rules(tx, 0) else None
+
+
+def _stored_rules(tx: Tx) -> RetentionRules | None:
+    text = tx.rows(sql("retention_default_rules"))[0][0]
+    return None if text is None else RetentionRules.parse(text)
+
+
 def accepts_default_rules(tx: Tx, since: int) -> bool:
     """Return whether the ledger's history began at or after ``since``, and no worker has had rules of its own."""
     return history_start(tx) >= since and not tx.rows(sql("maintenance_ran"), (_EXPLICIT_RULES,))
