@@ -14,15 +14,24 @@ spec:
       containers:
         - name: worker
           image: shop
-          command: ["redrive", "worker", "--drain", "20s"]
+          command: ["redrive", "worker", "--drain", "20s", "--probe", "0.0.0.0:8790"]
+          securityContext:
+            readOnlyRootFilesystem: true
           env:
             - name: REDRIVE_APP
               value: shop:jobs
             - name: REDRIVE_LEDGER
               valueFrom:
                 secretKeyRef: {name: shop-ledger, key: url}
-          readinessProbe: # checks the configuration and the ledger connection
-            exec:
-              command: ["redrive", "check"]
-            periodSeconds: 60
-            timeoutSeconds: 10
+          startupProbe: # allows two minutes to import the application
+            httpGet: {path: /live, port: 8790}
+            periodSeconds: 2
+            failureThreshold: 60
+          livenessProbe: # restarts a hung worker; a database outage does not fail it
+            httpGet: {path: /live, port: 8790}
+            periodSeconds: 10
+            timeoutSeconds: 5
+          readinessProbe: # holds a rollout until the new workers can claim deliveries
+            httpGet: {path: /ready, port: 8790}
+            periodSeconds: 5
+            timeoutSeconds: 5

@@ -9,9 +9,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import httpx
 import pytest
 from tests.acceptance.cli_rig import environment, until
 from tests.services import python
+from tests.services.process import free_port
 
 from redrive import Redrive
 
@@ -37,8 +39,17 @@ def commands() -> dict[str, list[str]]:
         "systemd": re.findall(r"^ExecStart=\S*/(redrive .*)$", unit, re.MULTILINE)[0].split(),
         "docker": json.loads(re.findall(r"^CMD (\[.*\])$", image, re.MULTILINE)[0]),
         "kubernetes": json.loads(re.findall(r"command: (\[.*worker.*\])", pods)[0]),
-        "probe": json.loads(re.findall(r"command: (\[.*check.*\])", pods)[0]),
     }
+
+
+def probes_pass(platform: str, port: int) -> bool:
+    """Run the example's probes against a worker that listens on ``port``."""
+    if platform == "docker":
+        (check,) = re.findall(r"^HEALTHCHECK .* CMD (.*)$", (DEPLOY / "Dockerfile").read_text(), re.MULTILINE)
+        _, *arguments = json.loads(check.replace("8790", str(port)))
+        return subprocess.run([sys.executable, *arguments], check=False).returncode == 0
+    paths = re.findall(r"path: (\S+), port: 8790", (DEPLOY / "kubernetes.yaml").read_text())
+    return {httpx.get(f"http://127.0.0.1:{port}{path}", trust_env=False).status_code for path in paths} == {200}
 
 
 @pytest.mark.promise("deploy-examples")
@@ -49,14 +60,15 @@ def test_example_command_runs_a_job_and_shuts_down_gracefully_on_sigterm(platfor
         app.init()
         app.handler("touch")(lambda ctx, name: None)
         app.enqueue("touch", "done", key=1)
-    program, *arguments = commands()[platform]
+    port = free_port()
+    program, *arguments = (re.sub(r".*:8790$", f"127.0.0.1:{port}", word) for word in commands()[platform])
     assert program == "redrive"
     env = environment(REDRIVE_APP="shop:jobs")
     worker = python.Popen([sys.executable, "-m", "redrive", *arguments], cwd=tmp_path, env=env)
     try:
         until((tmp_path / "done").exists)
-        probe = [sys.executable, "-m", "redrive", *commands()["probe"][1:]]
-        assert python.run(probe, cwd=tmp_path, env=env, stdout=subprocess.DEVNULL, check=False).returncode == 0
+        if platform != "systemd":
+            until(lambda: probes_pass(platform, port))
         worker.send_signal(signal.SIGTERM)
         assert worker.wait(25) == 0
     finally:

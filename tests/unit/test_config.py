@@ -51,6 +51,7 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "tenant": [(c, c) for c in ("acme", "b", "c", "d", "e")],
     "check_schemas": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "console": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
+    "probe": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
     "public_url": [(f"HTTPS://Ops.example.com:443/{c}/", f"https://ops.example.com/{c}") for c in "ABcde"],
     "trusted_proxies": [(f"10.{n}.0.0/16,::1", (f"10.{n}.0.0/16", "::1/128")) for n in range(5)],
     "sign_in_link": [("false", False), ("true", True), ("false", False), ("true", True), ("false", False)],
@@ -71,7 +72,7 @@ TABLES = {"limits", "breaker", "schedules", "recovery", "cleanup", "queues", "si
 def toml(name: str, text: str, value: Any) -> str:
     if isinstance(value, bool):
         return f"{name} = {str(value).lower()}\n"
-    if isinstance(value, tuple) and name != "console":
+    if isinstance(value, tuple) and name not in ("console", "probe"):
         return f"{name} = {list(value)}\n".replace("'", '"')
     if isinstance(value, int | float) and not text.endswith("s") and not text.endswith("m"):
         return f"{name} = {value}\n"

@@ -304,6 +304,12 @@ class Settings:
         default_text="all",
         worker="pools",
     )
+    probe: tuple[str, int] | None = setting(
+        None,
+        types.ADDRESS,
+        "``HOST:PORT`` at which a worker serves its liveness and readiness probes, ``/live`` and ``/ready``.",
+        default_text="off",
+    )
 
     def origin(self, name: str) -> str:
         """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""

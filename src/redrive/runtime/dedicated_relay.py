@@ -15,6 +15,7 @@ from redrive.queues.broker import TicketBroker
 from redrive.queues.url import DATABASE
 from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.periodic import check_schedules, shared_jobs
+from redrive.runtime.probe_reports import ProbeReporter
 from redrive.runtime.relay_role import RelayRole
 from redrive.runtime.runner import SCHEDULE_INTERVAL_S, create_scheduler, enable_logs, prepare_ledger, run_loop
 from redrive.runtime.selection import select_handlers
@@ -32,19 +33,20 @@ if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
 
-def run(app: Application) -> None:
-    """Run a relay until SIGTERM or SIGINT."""
+def run(app: Application, probe_fd: int | None = None) -> None:
+    """Run a relay until SIGTERM or SIGINT. ``probe_fd`` is the probe server's pipe for progress reports."""
 
     async def main(signals: StopSignals) -> None:
         stop = asyncio.Event()
         signals.handle_in_loop(stop.set)
-        await relay(app, stop)
+        with ProbeReporter(probe_fd, app, stop) as reporter:
+            await relay(app, stop, reporter)
 
     with stop_signals() as signals:
         run_loop(main(signals))
 
 
-async def relay(app: Application, stop: asyncio.Event) -> None:
+async def relay(app: Application, stop: asyncio.Event, reporter: ProbeReporter | None = None) -> None:
     """Send wake-up messages to workers, run schedules and maintain the ledger until ``stop`` is set.
 
     Raises:
@@ -71,12 +73,18 @@ async def relay(app: Application, stop: asyncio.Event) -> None:
         registration = Registration(register, stop, app.random, prepare)
         if await registration.start():
             async with HookRunner(app).running(stop):
-                await _serve(app, RelayRole(app, broker), registration, stop)
+                await _serve(app, RelayRole(app, broker), registration, stop, reporter)
     finally:
         await broker.close()
 
 
-async def _serve(app: Application, role: RelayRole, registration: Registration, stop: asyncio.Event) -> None:
+async def _serve(
+    app: Application,
+    role: RelayRole,
+    registration: Registration,
+    stop: asyncio.Event,
+    reporter: ProbeReporter | None,
+) -> None:
     """Run the relay's tasks and heartbeat until ``stop`` is set, then give up the role and deregister.
 
     The relay role belongs to one elected process, which wakes workers and runs maintenance for them.
@@ -98,6 +106,8 @@ async def _serve(app: Application, role: RelayRole, registration: Registration, 
         ledger_time=ledger.estimate,
     )
     heartbeat.start()
+    if reporter is not None:
+        reporter.watch_relay(heartbeat)
     serve_task = asyncio.create_task(role.serve(_maintenance_jobs(app, role, registration, heartbeat), dedicated=True))
     serve_task.add_done_callback(lambda _: stop.set())
     try:

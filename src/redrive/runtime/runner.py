@@ -48,6 +48,7 @@ from redrive.runtime.periodic import (
     finishing_tenant_schedules,
 )
 from redrive.runtime.pools import discovery_task, finishing_pools
+from redrive.runtime.probe_reports import ProbeReporter, longest_handler_s
 from redrive.runtime.recycling import create_recycler, without_start_delay
 from redrive.runtime.selection import select_handlers
 from redrive.runtime.stop_signals import StopSignals, stop_signals
@@ -60,7 +61,6 @@ from redrive.webhooks.disabling import AutoDisabler
 from redrive.webhooks.handler import WebhookHandler, wall_us
 from redrive.webhooks.sender import Sender
 from redrive.worker.engine import Worker
-from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S
 from redrive.worker.maintenance import Maintenance, MaintenanceTask, in_thread, on_signals
 from redrive.worker.middleware import with_middleware
 from redrive.worker.registration import run_unless_stopped
@@ -100,11 +100,12 @@ def run(
     solo: int | None = None,
     solo_command: Sequence[str] | None = None,
     owned: bool = False,
+    probe_fd: int | None = None,
 ) -> BurstResult | None:
     """Run :func:`work` with signal handling: SIGTERM or SIGINT drains, and a second SIGINT exits immediately.
 
     Set ``owned`` if the process runs only this worker. After a signal or recycling, it then exits soon after draining,
-    even if handlers have left threads running.
+    even if handlers have left threads running. ``probe_fd`` is the probe server's pipe for progress reports.
     """
     drain_s = app.worker_settings.drain_s
 
@@ -123,15 +124,17 @@ def run(
 
         signals.handle_in_loop(drain)
         try:
-            return await work(
-                app,
-                until_idle=until_idle,
-                burst=burst,
-                linger=linger,
-                stop=stop,
-                solo=solo,
-                solo_command=solo_command,
-            )
+            with ProbeReporter(probe_fd, app, stop) as reporter:
+                return await work(
+                    app,
+                    until_idle=until_idle,
+                    burst=burst,
+                    linger=linger,
+                    stop=stop,
+                    solo=solo,
+                    solo_command=solo_command,
+                    reporter=reporter,
+                )
         finally:
             # Outcomes have been recorded where possible. Leftover handler threads get the remaining drain time.
             threads.patience_s = max(0.0, min(drain_s, drain_deadline - time.monotonic()))
@@ -177,6 +180,7 @@ async def work(
     stop: asyncio.Event | None = None,
     solo: int | None = None,
     solo_command: Sequence[str] | None = None,
+    reporter: ProbeReporter | None = None,
 ) -> BurstResult | None:
     """Run a worker for the application's jobs and webhooks in the current event loop.
 
@@ -201,7 +205,7 @@ async def work(
     async with hooks.running(stop or asyncio.Event()):
         if stop is not None and stop.is_set():
             return None  # the start hooks may not have finished
-        return await _work(app, hooks, until_idle, burst, linger_s, stop, solo, solo_command)
+        return await _work(app, hooks, until_idle, burst, linger_s, stop, solo, solo_command, reporter)
 
 
 async def _work(
@@ -213,6 +217,7 @@ async def _work(
     stop: asyncio.Event | None,
     parent_fd: int | None,
     child_command: Sequence[str] | None,
+    reporter: ProbeReporter | None,
 ) -> BurstResult | None:
     """Assemble and run the worker. It enqueues the runs of every schedule, including those of other pools.
 
@@ -301,7 +306,7 @@ async def _work(
             grants=[job.grant for job in app.job_handlers.values()],
             solo=parent_fd is not None,
             on_solo=on_solo if isolation_pool is None else isolation_pool.scale_to_demand,
-            held_s=max((job.timeout_s or DEFAULT_BLOCK_LIMIT_S for job in app.job_handlers.values()), default=0.0),
+            held_s=longest_handler_s(app),
             more=consumers.has_more,
             prepare=prepare,
             on_recorded=turn_keeper.on_outcomes,
@@ -316,6 +321,8 @@ async def _work(
                 else lease.destination
             ),
         )
+        if reporter is not None:
+            reporter.watch_worker(worker)
         jobs = background_jobs(app, worker, auto_disabler, child=parent_fd is not None)
         if parent_fd is None:
             jobs.append(turn_keeper.task)

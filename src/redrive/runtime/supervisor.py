@@ -69,7 +69,7 @@ class Supervisor:
     ``command(fd)`` returns a child's command line. ``fd`` is a pipe that closes when the supervisor exits, which the
     child passes to :func:`stop_with_parent`. Children are restarted with exponential backoff up to
     :data:`MAX_RESTART_DELAY_S`, unless none is running and none can be spawned. With ``until_idle``, a child that exits
-    with status 0 is not restarted. ``report`` receives status messages.
+    with status 0 is not restarted. ``report`` receives status messages. Children inherit ``pass_fds``.
     """
 
     def __init__(
@@ -82,8 +82,10 @@ class Supervisor:
         report: Callable[[str], None],
         first_pause_s: float = MIN_RESTART_DELAY_S,
         linger_s: float = KILL_GRACE_S,
+        pass_fds: Sequence[int] = (),
     ) -> None:
         self._command = command
+        self._pass_fds = pass_fds
         self._children = [_SupervisedWorker(number + 1) for number in range(count)]
         self._drain_s = drain_s
         self._until_idle = until_idle
@@ -101,6 +103,10 @@ class Supervisor:
         """Whether a child exited with an error that a restart cannot fix."""
         self._loads: LoadTable | None = None
         """Shared memory in which the children publish how many jobs they run, to spread jobs evenly."""
+
+    def pids(self) -> list[int]:
+        """Return the process IDs of the running children. Thread-safe."""
+        return [process.pid for child in self._children.copy() if (process := child.process) is not None]
 
     def run(self) -> int:
         """Supervise the children and return their highest exit status. Call this in the main thread.
@@ -201,12 +207,13 @@ class Supervisor:
             child.restart_at = None
             child.started = now
             child.must_run_again = False
+            shared_fds = (*self._pass_fds, *(() if self._loads is None else (self._loads.fd,)))
             environment = os.environ if self._loads is None else self._loads.environment(child.number - 1)
             try:
                 # Use a new session, so that Ctrl-C reaches only the supervisor and is forwarded once.
                 child.process = subprocess.Popen(  # noqa: S603 - the command is our own
                     list(self._command(parent_fd)),
-                    pass_fds=(parent_fd, notice_fd, *(() if self._loads is None else (self._loads.fd,))),
+                    pass_fds=(parent_fd, notice_fd, *shared_fds),
                     env={**environment, _NOTICE_VARIABLE: f"{os.getpid()}:{notice_fd}"},
                     start_new_session=True,
                 )

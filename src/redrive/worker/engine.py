@@ -173,6 +173,7 @@ class Worker:
         """Both are created after registration, before the first claim."""
         self._fatal_error: BaseException | None = None
         self._claim_task: asyncio.Task[None] | None = None
+        self._claim_failures = FailureStreak("claiming", random)
         self._pending_claim: _PendingClaim | None = None
         self._lanes = Lanes(settings.retry_share)
         """Divides claims among first attempts, retries and replays."""
@@ -190,6 +191,21 @@ class Worker:
     def is_recycling(self) -> bool:
         """Whether the worker has reached a limit on jobs or memory, and claims no more deliveries."""
         return self._recycler is not None and self._recycler.is_due
+
+    @property
+    def has_started(self) -> bool:
+        """Whether the worker has registered and begun to claim."""
+        return self._claim_task is not None
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the worker only finishes its running attempts."""
+        return self._stopping.is_set() or self.is_recycling
+
+    @property
+    def reaches_ledger(self) -> bool:
+        """Whether heartbeats, claims and writes of outcomes succeed. Requires :attr:`has_started`."""
+        return self._heartbeat.is_current and self._outcome_writer.healthy and not self._claim_failures.count
 
     def wake(self) -> None:
         """Claim as soon as possible, because there may be new work. Call this in the event loop's thread."""
@@ -310,7 +326,7 @@ class Worker:
 
     async def _claim(self, exit_condition: ExitCondition) -> None:
         """Claim deliveries, start them and wait for more, until stopped or out of work."""
-        failures = FailureStreak("claiming", self._random)
+        failures = self._claim_failures
         while not self._stopping.is_set():
             if self.is_recycling and self._pending_claim is None:
                 await exit_condition.wait_until_finished()

@@ -96,6 +96,8 @@ class Heartbeat:
         """The ledger time one full heartbeat period before this worker started."""
         self._last_beat_at = lease_clock()
         """The time of the last successful heartbeat."""
+        self._last_skip_at = self._last_beat_at
+        """The time at which a dormant worker last found that it needed no heartbeat."""
         self._clock_offset = _clock_offset(started_us)
         """By how many seconds ledger time was ahead of :func:`lease_clock` when that beat began."""
         self._since = self._last_beat_at
@@ -107,6 +109,11 @@ class Heartbeat:
     def healthy(self) -> bool:
         """Whether the last heartbeat succeeded. If not, the worker must extend its leases before claiming."""
         return not self._failures.count
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the last heartbeat succeeded, and the next one is not overdue, as it is on a silent connection."""
+        return self.healthy and lease_clock() < max(self._last_beat_at, self._last_skip_at) + 3 * self._interval_s
 
     def proves_loss(self, ledger_us: int) -> bool:
         """Return whether a lease that expired by the ledger time ``ledger_us`` proves its worker dead. Thread-safe.
@@ -157,6 +164,7 @@ class Heartbeat:
             and not self._held()
             and lease_clock() < self._last_beat_at + 0.9 * MAX_INTERVAL_S
         ):
+            self._last_skip_at = lease_clock()
             return
         offset_s = _clock_offset(
             self._ledger_time()

@@ -6,7 +6,7 @@ import contextlib
 import json
 import os
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -48,7 +48,7 @@ _WORKER_SETTINGS: Final = (
     "log_format",
     *_HANDLER_SETTINGS,
 )
-_SERVER_SETTINGS: Final = ("console", "public_url", "trusted_proxies", "sign_in_link")
+_SERVER_SETTINGS: Final = ("console", "public_url", "trusted_proxies", "sign_in_link", "probe")
 UntilIdle = Annotated[
     bool, typer.Option("--until-idle", help="Exit when no work remains, after waiting for scheduled retries")
 ]
@@ -65,18 +65,18 @@ Reload = Annotated[
 ReloaderPipe = Annotated[int | None, typer.Option("--reloader-pipe", hidden=True)]
 Solo = Annotated[bool, typer.Option("--solo", hidden=True)]
 ParentPipe = Annotated[int | None, typer.Option("--parent-pipe", hidden=True)]
+ProbePipe = Annotated[int | None, typer.Option("--probe-pipe", hidden=True)]
 
 
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
     command(app, "up", settings=(*_WORKER_SETTINGS, *_SERVER_SETTINGS))(up)
     group = typer.Typer()
-    default(group, settings=(*_WORKER_SETTINGS, "processes"))(worker)
+    default(group, settings=(*_WORKER_SETTINGS, "processes", "probe"))(worker)
     command(group, "list")(list_)
     app.add_typer(group, name="worker")
-    command(
-        app, "relay", settings=("mechanism", "slots", "lease", "reap", "retention", "log_format", *_HANDLER_SETTINGS)
-    )(relay)
+    relay_settings = ("mechanism", "slots", "lease", "reap", "retention", "log_format", *_HANDLER_SETTINGS, "probe")
+    command(app, "relay", settings=relay_settings)(relay)
 
 
 def up(
@@ -94,10 +94,9 @@ def up(
     if reload:
         return _reload(session, "up", exits_when_idle=until_idle)
     _drain_on_parent_exit(session, reloader_pipe)
-    with session.out.log_failed_attempts():
-        return _run_worker(
-            session, "up", until_idle, server_context=contextlib.nullcontext() if until_idle else serve_console(session)
-        )
+    with session.out.log_failed_attempts(), _serve_probes(session) as probe_fd:
+        console = contextlib.nullcontext() if until_idle else serve_console(session)
+        return _run_worker(session, "up", until_idle, server_context=console, probe_fd=probe_fd)
 
 
 def worker(
@@ -109,6 +108,7 @@ def worker(
     solo: Solo = False,
     reload: Reload = False,
     reloader_pipe: ReloaderPipe = None,
+    probe_pipe: ProbePipe = None,
 ) -> int | None:
     """Run workers, or list the running ones.
 
@@ -134,11 +134,13 @@ def worker(
             from redrive.runtime.isolation import mark_as_child
 
             mark_as_child()
+        isolation_pipe = parent_pipe if solo else None
         return _run_worker(
-            session, "worker", until_idle, linger_s, announce=False, isolation_pipe=parent_pipe if solo else None
+            session, "worker", until_idle, linger_s, announce=False, isolation_pipe=isolation_pipe, probe_fd=probe_pipe
         )
     if session.settings.processes == 1 and not session.app(handlers=True).worker_settings.recycles:
-        return _run_worker(session, "worker", until_idle, linger_s)
+        with _serve_probes(session) as probe_fd:
+            return _run_worker(session, "worker", until_idle, linger_s, probe_fd=probe_fd)
     return _supervise(session, until_idle, linger_s)
 
 
@@ -158,9 +160,21 @@ def relay(session: CliSession) -> int | None:
     session.out.note(
         f"redrive worker relay: {app.ledger.where} ({app.environment}), mechanism {redacted(app.mechanism)}"
     )
-    with _application_logs(session, app):
-        run(app)
+    with _application_logs(session, app), _serve_probes(session) as probe_fd:
+        run(app, probe_fd)
     return 0
+
+
+def _serve_probes(
+    session: CliSession, pids: Callable[[], list[int]] = lambda: [os.getpid()]
+) -> contextlib.AbstractContextManager[int | None]:
+    """Return a context that serves the probes of ``pids()``, if configured, and gives the pipe for their reports."""
+    if session.settings.probe is None:
+        return contextlib.nullcontext()
+    from redrive.runtime.probe_server import serve_probes
+
+    session.app(handlers=True)  # an application may fork or patch threading when it is imported
+    return serve_probes(session.settings.probe, pids)
 
 
 def _drain_on_parent_exit(session: CliSession, pipe: int | None) -> None:
@@ -201,6 +215,7 @@ def _run_worker(
     announce: bool = True,
     isolation_pipe: int | None = None,
     server_context: contextlib.AbstractContextManager[None] | None = None,
+    probe_fd: int | None = None,
 ) -> int:
     """Run a worker in this process until it exits. ``isolation_pipe`` is set only in an isolated child."""
     app = session.app(handlers=True)
@@ -224,6 +239,7 @@ def _run_worker(
             solo=isolation_pipe,
             solo_command=command,
             owned=True,  # the process runs only this worker, so it may exit despite leftover threads
+            probe_fd=probe_fd,
         )
     if announce:
         session.out.note(_exit_reason(session, app, burst_result, until_idle))
@@ -328,14 +344,19 @@ def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) ->
     drain_s = app.worker_settings.drain_s
     app.close()
     arguments = child_arguments(session, until_idle, linger_s)
-    supervisor = Supervisor(
-        lambda fd: [*arguments, "--parent-pipe", str(fd)],
-        count,
-        drain_s=drain_s,
-        until_idle=until_idle or linger_s is not None,
-        report=session.out.print_stderr,
-    )
-    status = supervisor.run()
+    supervisor: Supervisor | None = None
+    with _serve_probes(session, lambda: [] if supervisor is None else supervisor.pids()) as probe_fd:
+        if probe_fd is not None:
+            arguments += ["--probe-pipe", str(probe_fd)]
+        supervisor = Supervisor(
+            lambda fd: [*arguments, "--parent-pipe", str(fd)],
+            count,
+            drain_s=drain_s,
+            until_idle=until_idle or linger_s is not None,
+            report=session.out.print_stderr,
+            pass_fds=() if probe_fd is None else (probe_fd,),
+        )
+        status = supervisor.run()
     if linger_s is not None and status == 0:
         from redrive.runtime.backlog import next_due as query_next_due
 
