@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from tests.acceptance.cli_rig import environment, ok
 from tests.acceptance.failover_rig import rewindable
+from tests.acceptance.test_ledger_copy import execute
 from tests.compatibility.record import commits, extract
 
 from redrive import UNIQUE, JobSpec, Policy, Redrive
@@ -149,6 +150,8 @@ def test_older_release_runs_the_members_and_deletes_them_without_losing_their_re
     with Redrive(url) as app:
         app.init()
         batch = create(app, "import", [3, 1, 2])
+        # Admit the older worker, which stands for one that started before the first batch.
+        execute(url, "DELETE FROM " + ("ledger_feature" if url.startswith("sqlite") else "redrive.ledger_feature"))
         old_environment = {**environment(), "PYTHONPATH": str(tmp_path / "old" / "src")}
         subprocess.run([sys.executable, "-c", OLD_WORKER, url], env=old_environment, check=True, timeout=120)
         assert [member.deleted for member in batch.members()] == [True] * 3

@@ -126,10 +126,12 @@ def test_killed_workers_cause_no_overlap_reordering_or_stuck_key(
         try:
             for release in releases:
                 fleet.start(release)
+            until(lambda: len(app.operations.status().workers) == len(releases))
             for round_number in range(KILLS):
                 producers = [pool.submit(produce, app, engine, seed, round_number) for seed in range(PRODUCERS)]
                 time.sleep(0.3)
-                fleet.start(fleet.kill(rng.choice(list(fleet.workers))))
+                fleet.kill(rng.choice(list(fleet.workers)))
+                fleet.start("new")  # the ledger no longer admits the older release
                 committed.update(*(producer.result() for producer in producers))
             until(lambda: app.operations.status().dispositions["delivered"].count == len(committed), 150)
         finally:

@@ -211,7 +211,7 @@ def test_dead_letter_import_reads_no_messages_in_a_dry_run_or_while_an_older_ver
     configure(orders=rabbit.table(), plain={"kind": "rabbitmq", "url": rabbit.url})
     app.ledger.transact_sync(lambda tx, now: tx.rows(sql("worker_insert"), ("w", "h", 1, "0.4.0", "[]", now, 1, None)))
     assert import_letters("--dry-run")["depth"] == 1
-    assert "0.4.0" in run("dead", "import", "orders", "-o", "json").error["message"]
+    assert run("dead", "import", "orders", "-o", "json").error["code"] == "conflict"
     for name in ("plain", "missing"):
         assert run("dead", "import", name, "-o", "json").error["param"] == "queue"
     assert [message.delivery_info["redelivered"] for message in rabbit.consume(rabbit.dead)] == [False]

@@ -12,7 +12,7 @@ from tests.acceptance.test_ledger_copy import execute
 from tests.compatibility import record
 from tests.endpoints.rig import KEY, Saas
 
-from redrive import DestinationSettings, Redrive
+from redrive import Conflict, DestinationSettings, Redrive
 from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Role
 
@@ -83,6 +83,12 @@ def test_running_worker_of_the_previous_release_defers_every_delivery_that_it_ca
     with released.start("worker") as worker:
         try:
             until(lambda: saas.hooks.seen)
+            with pytest.raises(Conflict):
+                saas.acme.create(saas.hooks.url("/refused"))
+            # The ledger overlooks a worker that is suspended during the first use.
+            execute(
+                saas.url, f"UPDATE {'' if saas.url.startswith('sqlite') else 'redrive.'}worker SET version = '0.6.0'"
+            )
             saas.app.signer("token")(lambda webhook: {"X-Token": "1"})
             add("function", ("token",))
             endpoint = saas.acme.create(saas.hooks.url("/endpoint"), headers={"X-Plan": "gold"})

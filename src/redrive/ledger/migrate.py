@@ -2,7 +2,8 @@
 
 redrive has its own small runner so that it does not interfere with the application's migration tool. It follows the
 expand/contract pattern. A migration marked ``-- breaking`` belongs to the second (contract) phase and locks out
-releases that predate it. All other migrations are additive, so older releases keep working.
+releases that predate it. All other migrations are additive, so older releases keep working until the ledger uses a
+feature that they lack (:mod:`redrive.ledger.features`).
 
 To deploy without downtime, run ``redrive ledger migrate``, which stops before the first pending breaking migration.
 Then replace the workers one by one and run ``redrive ledger migrate --finish``. A release can use a ledger on which
@@ -20,6 +21,7 @@ from importlib.resources import files
 from typing import Final, NamedTuple
 
 from redrive.errors import Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerVersion
+from redrive.ledger import features
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
@@ -37,6 +39,8 @@ class SchemaMigration:
     version: int
     name: str
     text: str
+    source: str = ""
+    """The file, if ``text`` differs from it because :func:`redrive.ledger.features.expand` has added SQL."""
 
     @property
     def digest(self) -> str:
@@ -46,7 +50,7 @@ class SchemaMigration:
         released file, which is used instead because older releases refuse to migrate a ledger with different digests.
         """
         match = _RELEASED.match(self.text)
-        return match[1] if match else hashlib.sha256(self.text.encode()).hexdigest()
+        return match[1] if match else hashlib.sha256((self.source or self.text).encode()).hexdigest()
 
     @property
     def breaking(self) -> bool:
@@ -81,7 +85,9 @@ def load(package: str) -> tuple[SchemaMigration, ...]:
     for entry in files(package).joinpath("migrations").iterdir():
         if entry.name.endswith(".sql"):
             number, _, name = entry.name[:-4].partition("_")
-            migrations.append(SchemaMigration(int(number), name, entry.read_text(encoding="utf-8")))
+            source = entry.read_text(encoding="utf-8")
+            text = features.expand(source, "postgres" if package.endswith("postgres") else "sqlite")
+            migrations.append(SchemaMigration(int(number), name, text, "" if text == source else source))
     migrations.sort(key=lambda migration: migration.version)
     if len({migration.version for migration in migrations}) < len(migrations):
         raise LedgerCorrupt("two of the package's migrations have the same number")

@@ -12,30 +12,16 @@ from dataclasses import replace
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.recovery import ExclusionReason
-from redrive.errors import Conflict
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.lifecycle.enrolment import accept_ordered, load_ordering
 from redrive.ledger.limits.admission import ENGINES_PATH
-from redrive.ledger.migrate import is_older
 from redrive.ledger.statements import sql
-from redrive.ledger.stats import fleet
 from redrive.ledger.tables import foreign_letters, message_copies, redrives
-from redrive.ledger.tables.message_copies import FIRST_RELEASE, Original, PreparedCopy
+from redrive.ledger.tables.message_copies import Original, PreparedCopy
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.resends import COPY_OF, RESEND
 from redrive.ledger.tx import Tx
 from redrive.recovery.obstacles import ReleaseCandidate
-
-
-def check_workers(tx: Tx, now: int) -> None:
-    """Raise :class:`Conflict` while a worker runs that cannot advance a plan of copies."""
-    for worker in fleet.list_workers(tx, now):
-        if not worker.stale and is_older(worker.version, FIRST_RELEASE):
-            raise Conflict(
-                f"cannot start while redrive {worker.version} runs on {worker.host} (pid {worker.pid})",
-                param="id",
-                hint="upgrade or stop older workers, which cannot resend or redirect imported messages",
-            )
 
 
 def enqueue_copy(tx: Tx, now: int, ledger: Ledger, copy: PreparedCopy) -> int:

@@ -33,7 +33,6 @@ from redrive.ledger.tx import Row, Tx
 from redrive.recovery import copy_plans, resend, rules
 from redrive.recovery.access import can_be_tested, check_fixed, check_person
 from redrive.recovery.copy_plans import CopyPlanPreview, FindQueues
-from redrive.recovery.copy_release import check_workers
 from redrive.recovery.preview import (
     PlanPreview,
     Selection,
@@ -217,8 +216,6 @@ class Plans:
         if isinstance(preview, CopyPlanPreview):  # without the key resend, which older releases would act on
             stored_selection = {name: value for name, value in stored_selection.items() if name != "resend"}
             stored_selection["copies"] = True
-            if start:
-                self._ledger.read_sync(lambda tx: check_workers(tx, self._ledger.estimate()))
 
         def begin(tx: Tx, now: int) -> int:
             tx.run(sql("redrive_abandon"), (now - _ABANDONED_AFTER_US,))
@@ -606,8 +603,6 @@ def begin_release(tx: Tx, now: int, view: RedriveView, actor: str) -> None:
         raise Conflict(
             "the plan's items do not match its digest", param="id", hint="reject the plan and create a new one"
         )
-    if view.copies_messages:
-        check_workers(tx, now)
     tx.run(sql("redrive_start"), (view.number, now, str(actor)))
     after = audit_facts(digest=view.digest, rate=view.pace, to=view.target_queue)
     append_audit(tx, now, actor, "redrive.start", view.id, view.reason, None, after)

@@ -31,7 +31,6 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 from redrive.recovery.access import can_be_tested, check_fixed, check_person
-from redrive.recovery.copy_release import check_workers
 from redrive.recovery.evidence import unchanged_destinations
 from redrive.recovery.obstacles import Obstacle, Scanner, describe
 from redrive.recovery.plans import audit_facts, begin_release
@@ -235,8 +234,6 @@ class Releases:
                     hint=f"end the replay, then create a new plan: redrive replay end {view.id} --reason ...",
                 )
             check_group_order(tx, view)
-            if view.copies_messages:
-                check_workers(tx, now)
             if rate is not None:
                 self._apply_rate(tx, view, rate)
             tx.run(sql("redrive_resumed"), (view.number,))

@@ -21,9 +21,7 @@ from redrive.bridge.settings import QueueSettings
 from redrive.domain.origin import Topology
 from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.migrate import is_older
 from redrive.ledger.statements import sql
-from redrive.ledger.stats import fleet
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
@@ -32,8 +30,6 @@ from redrive.worker.failures import FailureStreak
 BATCH_SIZE: Final = 100
 WATCH_S: Final = 60.0
 """Default watch period, for brokers that have no retry window of their own."""
-_FIRST_RELEASE: Final = "0.5.0.dev0"
-"""Older workers would count a replayed message as delivered without watching for it to fail again."""
 
 
 class Importer:
@@ -165,13 +161,6 @@ async def register(ledger: Ledger, source: DeadLetterSource) -> None:
     ]
 
     def operation(tx: Tx, now: int) -> None:
-        for worker in fleet.list_workers(tx, now):
-            if not worker.stale and is_older(worker.version, _FIRST_RELEASE):
-                raise Conflict(
-                    f"cannot import while redrive {worker.version} runs on {worker.host} (pid {worker.pid})",
-                    param="queue",
-                    hint="upgrade or stop older workers, which would not halt a replay whose messages fail again",
-                )
         tx.many(sql("foreign_queue_save"), [(*row, now) for row in rows])
         foreign_letters.save_topology(tx, source.key, topology)
 

@@ -211,6 +211,7 @@ def check(session: CliSession) -> int | None:
     from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage
     from redrive.ledger import opening
+    from redrive.ledger.stats import rollback
     from redrive.webhooks.secret_checks import check_expiry
     from redrive.webhooks.stored_secrets import check_keys
 
@@ -232,6 +233,11 @@ def check(session: CliSession) -> int | None:
     else:
         session.out.note("size and secrets were not checked; fix the failures and run redrive check again")
     has_schema = any(finding.check == "schema" and finding.state != "failed" for finding in findings)
+    rollback_limit = None
+    if has_schema:
+        with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
+            rollback_limit = app.ledger.read_sync(lambda tx: rollback.read_limit(tx, app.ledger.estimate()))
+            findings.append(rollback_limit.check_result())
     if has_schema and session.selected_tenant is None:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
             findings += check_handlers(app.ledger, lambda: _handler_names(session))
@@ -244,7 +250,9 @@ def check(session: CliSession) -> int | None:
         findings += health.check(app.queues.values(), handlers, ledger=app.ledger if has_schema else None)
     is_healthy = all(check_result.state != "failed" for check_result in findings)
     if not session.out.is_table:
-        session.out.document({"ok": is_healthy, "checks": [check_result._asdict() for check_result in findings]})
+        results = [check_result._asdict() for check_result in findings]
+        limit = None if rollback_limit is None else rollback_limit._asdict()
+        session.out.document({"ok": is_healthy, "checks": results, "rollback": limit})
         return 0 if is_healthy else 1
     rows = [
         (

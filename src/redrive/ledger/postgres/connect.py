@@ -14,6 +14,7 @@ from weakref import WeakSet
 
 from redrive.errors import (
     ConfigError,
+    Conflict,
     EnvironmentMismatch,
     InvalidInput,
     LedgerBusy,
@@ -26,6 +27,7 @@ from redrive.errors import (
     NotALedger,
     RedriveError,
 )
+from redrive.ledger.features import FIRST_USE_HINT
 from redrive.ledger.postgres.statements import get_statement
 from redrive.process import fork
 
@@ -379,6 +381,8 @@ _BY_STATE: Final[Sequence[tuple[str, type[RedriveError], str, str | None]]] = (
         "does not match this connection",
         "connect to the ledger's database, or enqueue without a connection",
     ),
+    ("RD004", Conflict, "refused the change", FIRST_USE_HINT),
+    ("RD005", LedgerVersion, "requires a newer release", "to list the features in use, run: redrive check"),
     ("22023", InvalidInput, "rejected an argument", None),
     ("XX", LedgerCorrupt, "reported an internal error", "check the PostgreSQL server log"),
 )

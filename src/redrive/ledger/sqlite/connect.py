@@ -15,6 +15,7 @@ from urllib.parse import quote, unquote
 from redrive.domain.event_filter import filter_matches
 from redrive.errors import (
     ConfigError,
+    Conflict,
     LedgerBusy,
     LedgerCorrupt,
     LedgerError,
@@ -24,6 +25,7 @@ from redrive.errors import (
     NotALedger,
     NotFound,
 )
+from redrive.ledger import features
 from redrive.ledger.sqlite.inherited import check_inherited
 from redrive.ledger.sqlite.statements import sql
 
@@ -74,7 +76,7 @@ def translate_errors(path: Path) -> Iterator[None]:
         raise translate(exc, path) from exc
 
 
-def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound:
+def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound | Conflict:
     """Map a SQLite error to the corresponding redrive error."""
     code = getattr(exc, "sqlite_errorcode", 0) & 0xFF
     where = f"ledger {path}"
@@ -108,6 +110,10 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound:
             hint="use the PostgreSQL URL; if redrive ledger copy did not finish, run it again; "
             "to abandon the copy, run: redrive ledger reopen --reason TEXT",
         )
+    if code == sqlite3.SQLITE_CONSTRAINT and str(exc).startswith(features.FIRST_USE_REFUSED):
+        return Conflict(f"{where} refused the change: {exc}", hint=features.FIRST_USE_HINT)
+    if code == sqlite3.SQLITE_CONSTRAINT and str(exc).startswith(features.WORKER_REFUSED):
+        return LedgerVersion(f"{where} requires a newer release: {exc}")
     if code == sqlite3.SQLITE_CONSTRAINT:
         return LedgerCorrupt(f"{where} rejected a change that violates an integrity constraint: {exc}")
     if code == sqlite3.SQLITE_IOERR:

@@ -9,6 +9,7 @@ import os
 import sqlite3
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -31,6 +32,7 @@ from redrive.domain.ports import (
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import LedgerError, LedgerReadOnly
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
+from redrive.ledger.features import may_be_refused
 from redrive.ledger.lifecycle import reap as reaper
 from redrive.ledger.lifecycle import turns, worker_report
 from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
@@ -431,7 +433,9 @@ def _write_operation(request: WriteRequest[R], rejected: Mapping[str, int]) -> A
         if isinstance(request, MergingEnqueueRequest):
             return accept_merging(tx, request, lambda part: _write_operation(part, {})(tx, now))
         if isinstance(request, EnqueueRequest):
-            return enqueue.accept_all(tx, now, request.items, path=request.path, producer=request.producer)
+            # A trigger's refusal undoes only one statement, and the application may commit the others.
+            with tx.savepoint() if any(map(may_be_refused, request.items)) else nullcontext():
+                return enqueue.accept_all(tx, now, request.items, path=request.path, producer=request.producer)
         assert isinstance(request, PublishRequest)
         return enqueue.publish_all(
             tx, now, request.events, request.fan_out, path=request.path, producer=request.producer

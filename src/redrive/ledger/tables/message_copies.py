@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import secrets
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import payload_hash
@@ -18,9 +18,6 @@ from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.foreign_letters import ImportedQueue
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx
-
-FIRST_RELEASE: Final = "0.6.0.dev1"
-"""The oldest version that can publish a copy."""
 
 
 class Original(NamedTuple):

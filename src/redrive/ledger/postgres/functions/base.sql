@@ -117,3 +117,74 @@ BEGIN
   RETURN NULL;
 END
 $$;
+
+-- Return a number that sorts versions, as features.release_rank does. An unparsable version is the oldest.
+CREATE OR REPLACE FUNCTION {schema}.release_rank(version text) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
+  SELECT coalesce(((part[1]::bigint * 1000 + part[2]::bigint) * 1000 + part[3]::bigint) * 1000
+                  + coalesce(part[4]::bigint, 999), 0)
+  FROM regexp_match(version, '^([0-9]{1,6})[.]([0-9]{1,3})[.]([0-9]{1,3})(?:[.]dev([0-9]{1,3}))?') AS part
+$$;
+
+-- Insert a feature's record. Return false if it exists, or null if another open transaction is inserting it. Unlike a
+-- query, ON CONFLICT takes no predicate lock, so it cannot make a serializable transaction fail later.
+CREATE OR REPLACE FUNCTION {schema}.insert_feature(feature_name text, first_release text) RETURNS boolean
+LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
+BEGIN
+  INSERT INTO {schema}.ledger_feature VALUES (feature_name, 0, first_release, {schema}.release_rank(first_release))
+  ON CONFLICT DO NOTHING;
+  RETURN FOUND;
+EXCEPTION
+  WHEN serialization_failure THEN RETURN false;  -- committed after this transaction's snapshot
+  WHEN lock_not_available THEN RETURN NULL;
+END
+$$;
+
+-- Record the use of a feature, and refuse its first use beside a live worker that would mishandle it. The arguments are
+-- the feature, its release, the error message or '', and the microseconds for which a heartbeat counts as live.
+-- This and require_release are SECURITY DEFINER so that no role needs a new grant.
+CREATE OR REPLACE FUNCTION {schema}.record_feature() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  is_first boolean;
+BEGIN
+  IF TG_TABLE_SCHEMA <> '{schema}' THEN  -- any role can attach this function to a table of its own
+    RETURN NULL;
+  END IF;
+  IF current_setting('transaction_isolation') <> 'serializable' THEN
+    IF EXISTS (SELECT 1 FROM {schema}.ledger_feature f WHERE f.feature = TG_ARGV[0]) THEN
+      RETURN NULL;
+    END IF;
+  END IF;
+  is_first := {schema}.insert_feature(TG_ARGV[0], TG_ARGV[1]);
+  IF is_first IS NULL THEN  -- the other transaction may roll back, so add a record instead of waiting for it
+    INSERT INTO {schema}.ledger_feature VALUES (TG_ARGV[0], txid_current(), TG_ARGV[1], {schema}.release_rank(TG_ARGV[1]))
+    ON CONFLICT DO NOTHING;
+  END IF;
+  IF is_first IS NOT FALSE AND TG_ARGV[2] <> '' THEN
+    IF EXISTS (SELECT 1 FROM {schema}.worker w
+               WHERE w.stopped_at IS NULL AND w.seen_at >= (SELECT {schema}.clock_us()) - TG_ARGV[3]::bigint
+                 AND {schema}.release_rank(w.version) < {schema}.release_rank(TG_ARGV[1])) THEN
+      RAISE EXCEPTION '%', TG_ARGV[2] USING ERRCODE = 'RD004';
+    END IF;
+  END IF;
+  RETURN NULL;
+END
+$$;
+
+-- Refuse to register a worker that is older than a recorded feature requires.
+CREATE OR REPLACE FUNCTION {schema}.require_release() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  newest record;
+BEGIN
+  SELECT f.feature, f.release INTO newest FROM {schema}.ledger_feature f
+  WHERE f.release_rank > {schema}.release_rank(NEW.version) ORDER BY f.release_rank DESC, f.feature LIMIT 1;
+  IF FOUND THEN
+    RAISE EXCEPTION 'this worker is too old: it runs redrive %, but the ledger uses the feature %; upgrade it to % or later',
+      NEW.version, newest.feature, newest.release USING ERRCODE = 'RD005';
+  END IF;
+  RETURN NULL;
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.release_rank, {schema}.insert_feature, {schema}.record_feature, {schema}.require_release
+TO PUBLIC;

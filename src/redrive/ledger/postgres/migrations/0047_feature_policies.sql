@@ -1,0 +1,3 @@
+-- Record the features that a retry policy shows. Older releases keep working. See ledger/features.py.
+
+{record count_throttled}

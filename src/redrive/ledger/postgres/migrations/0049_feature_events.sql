@@ -1,0 +1,3 @@
+-- Record the features that an event shows. Older releases keep working. See ledger/features.py.
+
+{record addressed_events}

@@ -1,0 +1,3 @@
+-- Record the features that a row of order_member shows. Older releases keep working. See ledger/features.py.
+
+{record ordering}

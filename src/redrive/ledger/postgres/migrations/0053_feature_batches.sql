@@ -1,0 +1,3 @@
+-- Record the features that a batch shows. Older releases keep working. See ledger/features.py.
+
+{record batches}

@@ -1,0 +1,43 @@
+"""How far back a ledger can be rolled, according to the features that it has recorded."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from redrive.domain.ports import LIVE_US
+from redrive.ledger.checks import CheckResult, ok, warning
+from redrive.ledger.features import OLDEST_TRACKED_RELEASE
+from redrive.ledger.migrate import RunningWorker, is_older
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+
+
+class RollbackLimit(NamedTuple):
+    """The oldest release whose workers can run on a ledger."""
+
+    oldest_release: str
+    features: dict[str, str]
+    """The release that each recorded feature requires, newest first."""
+    older_workers: int
+    """The number of live workers that started before the limit excluded their release."""
+
+    def check_result(self) -> CheckResult:
+        """Describe the limit for ``redrive check``."""
+        names = ", ".join(name for name, release in self.features.items() if release == self.oldest_release)
+        if not names:
+            return ok("rollback", f"back to {self.oldest_release}: no newer feature is in use")
+        value = f"back to {self.oldest_release}, because of: {names}"
+        if not self.older_workers:
+            return ok("rollback", value)
+        advice = f"upgrade the older workers ({self.older_workers} running); they cannot start again"
+        return warning("rollback", value, advice)
+
+
+def read_limit(tx: Tx, now: int) -> RollbackLimit:
+    """Read the recorded features, including those that only a newer release knows."""
+    features = {name: release for name, release, _ in tx.rows(sql("features_used"))}
+    if not features:
+        return RollbackLimit(OLDEST_TRACKED_RELEASE, {}, 0)
+    release = next(iter(features.values()))
+    workers = map(RunningWorker._make, tx.rows(sql("migration_workers"), (now - LIVE_US,)))
+    return RollbackLimit(release, features, sum(is_older(worker.version, release) for worker in workers))
