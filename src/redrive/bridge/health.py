@@ -22,6 +22,7 @@ from redrive.ledger.records import Record
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tx import Tx
+from redrive.process.event_loops import run_coroutine
 
 _STATUS_TIMEOUT_S: Final = 5.0
 """Seconds that a status query waits for brokers. Prometheus abandons a scrape after 10."""
@@ -116,7 +117,7 @@ def _query_hazards(queue: QueueSettings) -> list[Hazard]:
             await broker.close()
 
     with ThreadPoolExecutor(1, "redrive-queue-status") as thread:  # the caller may be running an event loop
-        return thread.submit(asyncio.run, query()).result()
+        return thread.submit(run_coroutine, query()).result()
 
 
 def _probe_all(queues: Collection[QueueSettings], timeout_s: float = math.inf) -> list[QueueStatus]:
@@ -128,7 +129,7 @@ def _probe_all(queues: Collection[QueueSettings], timeout_s: float = math.inf) -
 def _probe(queue: QueueSettings, timeout_s: float) -> QueueStatus:
     status = QueueStatus(queue.name, queue.kind, queue.consume)
     try:
-        depth = asyncio.run(_query_depth(replace(queue, timeout=timeout_s)))
+        depth = run_coroutine(_query_depth(replace(queue, timeout=timeout_s)))
     except RedriveError as error:
         state = "missing" if isinstance(error, QueueMissing | StartUndecided) else "unavailable"
         advice = error.hint or f"check the broker and the settings in [queues.{queue.name}]"

@@ -21,7 +21,7 @@ from redrive.cleanup.policy import LOCK_MS, STATEMENT_MS, RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, statement
 from redrive.errors import ConfigError, RedriveError
-from redrive.ledger.opening import is_postgres, is_same_ledger, reset_after_fork
+from redrive.ledger.opening import has_open_file, is_postgres, is_same_ledger, reset_after_fork
 from redrive.process import fork
 from redrive.process.dry_run import stop_if_dry_run
 
@@ -125,6 +125,7 @@ class SweptDatabase:
         if not is_postgres(url):
             # A child would inherit SQLite's record of an idle connection's file locks, but not the locks.
             fork.FORK_LOCK.before_forks.add(self, lambda target: target._engine.pool.dispose())
+            fork.FORK_LOCK.open_sqlite_checks.add(self, lambda target: has_open_file(target._url))
 
     def _after_fork(self) -> None:
         """Abandon the parent's connections and locks."""

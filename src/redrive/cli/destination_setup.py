@@ -108,7 +108,7 @@ def new_secret(session: CliSession, path: str | None) -> Iterator[str | None]:
         )
     file = Path(path).absolute()
     try:
-        descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+        descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:
         raise InvalidInput(
             f"{file} already exists",

@@ -42,6 +42,7 @@ from redrive.domain.toml import decode_toml, parse_toml
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.process.unix import IS_UNIX
 from redrive.queues.url import DATABASE
 from redrive.webhooks.guard import AddressPolicy
 from redrive.worker.settings import WorkerSettings
@@ -96,7 +97,7 @@ def default_actor() -> str:
     try:
         return check_label(f"{getpass.getuser()}@{socket.gethostname()}", "actor")
     except (InvalidInput, ImportError, KeyError, OSError):  # no such account, or an unprintable name
-        return f"uid-{os.getuid()}@localhost"
+        return f"uid-{os.getuid()}@localhost" if IS_UNIX else "unknown@localhost"
 
 
 def _parse_schedules(table: Mapping[str, Any]) -> Mapping[str, Schedule]:

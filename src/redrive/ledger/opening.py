@@ -264,6 +264,17 @@ def reset_after_fork(url: str) -> None:
             hold_inherited_locks(path_of(url))
 
 
+def has_open_file(url: str) -> bool:
+    """Return whether the URL names a SQLite file to which redrive or the application has a connection open."""
+    if not is_postgres(url):
+        from redrive.ledger.sqlite.connect import path_of
+        from redrive.ledger.sqlite.inherited import is_open
+
+        with suppress(ConfigError):
+            return is_open(path_of(url))
+    return False
+
+
 def is_same_ledger(one: str, other: str) -> bool:
     """Return whether two URLs refer to the same ledger, without connecting."""
     return _canonical_location(one) == _canonical_location(other)

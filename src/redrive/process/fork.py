@@ -6,26 +6,33 @@ a reset method with :func:`register_after_fork`.
 
 from __future__ import annotations
 
+import _thread
 import concurrent.futures.thread  # noqa: F401 - registers its fork hooks before the first fork
 import contextlib
 import os
 import select
-import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any, Final, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
 from redrive.errors import LedgerError
+from redrive.process.greenlets import unpatched
+from redrive.process.unix import IS_UNIX
 
 T = TypeVar("T")
 FORK_TIMEOUT_S: Final = 10.0
 """Seconds that a fork waits for other threads to leave :data:`FORK_LOCK`."""
 _POLL_S: Final = 1.0
+_LOCK_POLL_S: Final = 0.001
 _CHILD_WAIT_MS: Final = 1000
 """Milliseconds that the parent waits for the child's fork hooks to finish."""
 _inherited_objects: list[object] = []
 _current_pid = os.getpid()
+_get_ident: Final[Callable[[], int]] = unpatched("_thread", "get_ident")
+_sleep: Final[Callable[[float], None]] = unpatched("time", "sleep")
+_close: Final[Callable[[int], None]] = unpatched("os", "close")
 
 
 class _Socket(Protocol):
@@ -36,99 +43,113 @@ class _CallbackRegistry:
     """A registry of one callback per object that does not keep the objects alive."""
 
     def __init__(self) -> None:
-        self._methods: WeakKeyDictionary[object, Callable[[Any], None]] = WeakKeyDictionary()
+        self._methods: WeakKeyDictionary[object, Callable[[Any], object]] = WeakKeyDictionary()
 
-    def add(self, owner: T, method: Callable[[T], None]) -> None:
+    def add(self, owner: T, method: Callable[[T], object]) -> None:
         self._methods[owner] = method
 
-    def call(self) -> None:
-        for owner, method in list(self._methods.items()):
-            method(owner)
+    def call(self) -> list[object]:
+        owners = [reference() for reference in self._methods.keyrefs()]  # another thread may add one meanwhile
+        return [self._methods[owner](owner) for owner in owners if owner is not None]
 
 
 class ForkLock:
-    """A reentrant shared lock that delays forks. Use ``with GATE`` around code that a fork must not interrupt."""
+    """A reentrant shared lock that delays forks. Use ``with FORK_LOCK`` around code that a fork must not interrupt.
+
+    It tracks and blocks system threads, never greenlets. gevent forks for every subprocess, and loses the child's exit
+    status if another greenlet runs during the fork.
+    """
 
     def __init__(self) -> None:
-        self._condition = threading.Condition()  # reentrant, because a signal handler may fork at any point
+        self._mutex = _thread.RLock()  # reentrant, because a signal handler may fork at any point
         self._depth_by_thread: dict[int, int] = {}
         """Nesting depth by thread ID."""
         self._forking_thread: int | None = None
         """The thread that is about to fork. Other threads cannot enter until it has forked."""
         self._forked_while_held = False
         """Whether this process was forked after the wait timed out, with another thread still inside."""
-        self._child_ready_pipes: list[tuple[int, int]] = []
-        """Pipes that the child closes to signal that its fork hooks have finished."""
+        self._child_ready_pipes: list[tuple[int, int] | None] = []
+        """For each fork in progress, a pipe that the child closes after its fork hooks, if the parent waits for it."""
         self.before_forks = _CallbackRegistry()
         """Callbacks run before a fork, once all other threads have left."""
+        self.open_sqlite_checks = _CallbackRegistry()
+        """Callbacks that return whether the child will inherit an open SQLite database."""
 
     def __enter__(self) -> None:
-        thread_id = threading.get_ident()
-        with self._condition:
-            while self._forking_thread not in (None, thread_id) and thread_id not in self._depth_by_thread:
-                self._condition.wait()
-            if self._forked_while_held:
-                raise LedgerError(
-                    f"this process was forked while another thread used the ledger for over {FORK_TIMEOUT_S:.0f} s",
-                    hint="start the process with subprocess or multiprocessing's spawn or forkserver method",
-                )
-            self._depth_by_thread[thread_id] = self._depth_by_thread.get(thread_id, 0) + 1
+        thread_id = _get_ident()
+        while True:
+            with self._mutex:
+                if self._forked_while_held:
+                    raise LedgerError(
+                        f"this process was forked while another thread used the ledger for over {FORK_TIMEOUT_S:.0f} s",
+                        hint="start the process with subprocess or multiprocessing's spawn or forkserver method",
+                    )
+                if self._forking_thread in (None, thread_id) or thread_id in self._depth_by_thread:
+                    self._depth_by_thread[thread_id] = self._depth_by_thread.get(thread_id, 0) + 1
+                    return
+            _sleep(_LOCK_POLL_S)
 
     def __exit__(self, *exc: object) -> None:
-        thread_id = threading.get_ident()
-        with self._condition:
-            depth = self._depth_by_thread.pop(thread_id) - 1
-            if depth:
+        thread_id = _get_ident()
+        with self._mutex:
+            if depth := self._depth_by_thread.pop(thread_id) - 1:
                 self._depth_by_thread[thread_id] = depth
-            elif self._forking_thread is not None:
-                self._condition.notify_all()
 
     def close(self) -> None:
         """Before a fork, stop other threads from acquiring this lock and wait for its holders to release it."""
-        thread_id = threading.get_ident()
-        with self._condition:
-            self._condition.wait_for(
-                lambda: self._forking_thread in (None, thread_id)
-            )  # a signal handler may fork during a fork
-            self._forking_thread = thread_id
-            all_released = self._condition.wait_for(
-                lambda: not self._depth_by_thread.keys() - {thread_id}, FORK_TIMEOUT_S
-            )
-        if all_released:
+        thread_id = _get_ident()
+        while not self._begin_fork(thread_id):
+            _sleep(_LOCK_POLL_S)
+        deadline = time.monotonic() + FORK_TIMEOUT_S
+        while (is_held := self._is_held_by_others(thread_id)) and time.monotonic() < deadline:
+            _sleep(_LOCK_POLL_S)
+        if not is_held:
             self.before_forks.call()
-        with contextlib.suppress(OSError):  # out of file descriptors: do not wait for the child
-            self._child_ready_pipes.append(os.pipe())
+        pipe = None
+        if any(self.open_sqlite_checks.call()):
+            with contextlib.suppress(OSError):  # out of file descriptors: do not wait for the child
+                pipe = os.pipe()
+        self._child_ready_pipes.append(pipe)
+
+    def _begin_fork(self, thread_id: int) -> bool:
+        """Record that a thread is about to fork. Return False if another thread is forking."""
+        with self._mutex:
+            if self._forking_thread is None:
+                self._forking_thread = thread_id
+            return self._forking_thread == thread_id  # a signal handler may fork during a fork
+
+    def _is_held_by_others(self, thread_id: int) -> bool:
+        with self._mutex:
+            return bool(self._depth_by_thread.keys() - {thread_id})
 
     def open(self) -> None:
         """After a fork, let the parent's threads acquire this lock again."""
         try:
             self._wait_for_child()
         finally:
-            with self._condition:
-                self._forking_thread = None
-                self._condition.notify_all()
+            self._forking_thread = None
 
     def _wait_for_child(self) -> None:
-        """Wait until the child has acquired the locks for its inherited SQLite connections.
+        """Wait until the child has acquired the locks for its inherited SQLite connections, if it has any.
 
         Until then, closing the parent's last connection would delete the write-ahead log.
         """
-        if self._child_ready_pipes:
-            read_fd, write_fd = self._child_ready_pipes.pop()
-            os.close(write_fd)
+        if self._child_ready_pipes and (pipe := self._child_ready_pipes.pop()):
+            read_fd, write_fd = pipe
+            _close(write_fd)
             try:
-                poller = select.poll()
+                poller = unpatched("select", "poll")()
                 poller.register(read_fd, select.POLLIN)
                 poller.poll(_CHILD_WAIT_MS)
             finally:
-                os.close(read_fd)
+                _close(read_fd)
 
     def reset_after_fork(self) -> None:
         """Reset the lock in the child after a fork."""
-        thread_id = threading.get_ident()
-        self._condition = threading.Condition()
+        thread_id = _get_ident()
+        self._mutex = _thread.RLock()
         self._forking_thread = None
-        self._forked_while_held = self._forked_while_held or bool(self._depth_by_thread.keys() - {thread_id})
+        self._forked_while_held = self._forked_while_held or self._is_held_by_others(thread_id)
         self._depth_by_thread = (
             {thread_id: self._depth_by_thread[thread_id]} if thread_id in self._depth_by_thread else {}
         )
@@ -136,8 +157,8 @@ class ForkLock:
     def signal_child_ready(self) -> None:
         """Signal to the parent that the child's fork hooks have finished."""
         while self._child_ready_pipes:
-            for fd in self._child_ready_pipes.pop():
-                os.close(fd)
+            for fd in self._child_ready_pipes.pop() or ():
+                _close(fd)
 
 
 FORK_LOCK: Final = ForkLock()
@@ -157,7 +178,7 @@ def detach(sock: _Socket) -> None:
     if sock.fileno() >= 0:
         devnull_fd = os.open(os.devnull, os.O_RDWR)
         os.dup2(devnull_fd, sock.fileno(), inheritable=False)
-        os.close(devnull_fd)
+        _close(devnull_fd)
 
 
 def check() -> None:
@@ -201,4 +222,5 @@ def _after_fork_in_child() -> None:
 
 
 _original_pid: Final = _current_pid
-os.register_at_fork(before=FORK_LOCK.close, after_in_parent=FORK_LOCK.open, after_in_child=_after_fork_in_child)
+if IS_UNIX:
+    os.register_at_fork(before=FORK_LOCK.close, after_in_parent=FORK_LOCK.open, after_in_child=_after_fork_in_child)

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import mmap
-import resource
 import sys
 from pathlib import Path
+
+from redrive.process.unix import IS_UNIX
+
+if IS_UNIX:
+    import resource
 
 
 def resident_bytes() -> int:

@@ -14,6 +14,8 @@ from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, TypeVar
 
+from redrive.process.event_loops import isolate_event_loops, loop_factory
+
 T = TypeVar("T")
 
 _runners: Final[dict[int, asyncio.Runner]] = {}
@@ -22,6 +24,7 @@ _runners: Final[dict[int, asyncio.Runner]] = {}
 
 def run_in_shared_loop(main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in this thread on the shared loop, or on a new loop if another thread is using that one."""
+    isolate_event_loops()
     runner = _runners.pop(os.getpid(), None) or asyncio.Runner(loop_factory=_new_loop)
     is_reusable = True
     try:
@@ -37,11 +40,7 @@ def run_in_shared_loop(main: Coroutine[Any, Any, T]) -> T:
 
 
 def _new_loop() -> asyncio.AbstractEventLoop:
-    try:
-        import uvloop
-    except ImportError:
-        return asyncio.new_event_loop()
-    return uvloop.new_event_loop()
+    return (loop_factory() or asyncio.new_event_loop)()
 
 
 @atexit.register

@@ -7,7 +7,6 @@ import contextlib
 import copy
 import os
 import socket
-import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -32,6 +31,7 @@ from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
 from redrive.process.dry_run import current_dry_run
+from redrive.process.greenlets import PatchSafeLock
 from redrive.process.running_job import running_job
 from redrive.process.threads import call_within, to_daemon_thread
 from redrive.producer.hooks import Hooks
@@ -118,14 +118,15 @@ class Producer:
         self._ledger: Ledger | None = None
         self._close_within_s: float | None = None
         """Time limit for the next :meth:`close`, or None to wait until it finishes."""
-        self._open_lock = threading.Lock()
+        self._open_lock = PatchSafeLock()
         self._fan_out: Any = None
         """The callback that builds one delivery per subscribed destination. Created by the first publish."""
         fork.register_after_fork(self, type(self)._reset_after_fork)
+        fork.FORK_LOCK.open_sqlite_checks.add(self, lambda producer: opening.has_open_file(producer.place))
 
     def _reset_after_fork(self) -> None:
         """Reset state in a forked child. Rejection counts stay with the parent."""
-        self._open_lock = threading.Lock()
+        self._open_lock = PatchSafeLock()
         self.rejections = RejectionCounter()
         opening.reset_after_fork(self._locate())
         if self.producer == self._process_name:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -11,6 +10,7 @@ from redrive.ledger.lifecycle import turns
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import schedules, tenant_schedules
+from redrive.process.event_loops import run_coroutine
 from redrive.webhooks.handler import WebhookHandler
 from redrive.worker.pool_routes import PoolRoutes
 
@@ -65,7 +65,7 @@ def count_throttled(app: Application) -> tuple[Count, int | None]:
 
 def is_idle(app: Application) -> bool:
     """Return whether this application's handlers have no waiting or running deliveries."""
-    return not asyncio.run(app.ledger.outstanding(_claimed_routes(app)))
+    return not run_coroutine(app.ledger.outstanding(_claimed_routes(app)))
 
 
 def worker_routes(app: Application) -> list[fleet.Route]:
@@ -92,7 +92,7 @@ def next_due(app: Application) -> BurstResult:
     blocked_count, unblocked_at = count_throttled(app)
     # Blocked deliveries are already due, so use their unblock time or the next future due time.
     due_after = app.ledger.estimate() if blocked_count.count else -1
-    next_due_at = asyncio.run(app.ledger.next_due(_claimed_routes(app), due_after))
+    next_due_at = run_coroutine(app.ledger.next_due(_claimed_routes(app), due_after))
     return build_burst_result(
         app, min((at for at in (next_due_at, unblocked_at) if at is not None), default=None), blocked_count
     )

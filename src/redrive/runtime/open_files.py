@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-import resource
 from typing import Final
 
 from redrive.domain.handlers import WEBHOOK
+from redrive.process.unix import IS_UNIX, require_unix
 from redrive.worker.settings import WorkerSettings
+
+if IS_UNIX:
+    import resource
 
 _RESERVED_FILES: Final = 256
 """Descriptors set aside for the ledger, logs and isolated processes."""
@@ -21,6 +24,7 @@ def webhook_slots(settings: WorkerSettings, *, raised: bool = False) -> int:
     With ``raised``, return the number that it will have after :func:`raise_limit`.
     """
     wanted_slots = _wanted_slots(settings)
+    require_unix("running a worker")
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1 if raised else 0]
     if limit == resource.RLIM_INFINITY:
         return wanted_slots

@@ -25,7 +25,9 @@ from redrive.ledger.maintenance.signals import read_signals
 from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import is_postgres
 from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
+from redrive.process.event_loops import isolate_event_loops, loop_factory
 from redrive.process.threads import LoopThreads, to_daemon_thread
+from redrive.process.unix import require_unix
 from redrive.producer.job_spec import prepare_scheduled_job
 from redrive.queues.database import DatabaseMechanism
 from redrive.queues.url import DATABASE
@@ -76,17 +78,9 @@ SCHEDULE_INTERVAL_S: Final = 1.0
 """Seconds between checks for due schedules."""
 
 
-def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """Return uvloop's loop factory if it is installed, or None for the standard loop."""
-    try:
-        import uvloop
-    except ImportError:
-        return None
-    return uvloop.new_event_loop
-
-
 def run_loop(main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in a new event loop, using uvloop if available."""
+    isolate_event_loops()
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         return runner.run(main)
 
@@ -107,6 +101,7 @@ def run(
     Set ``owned`` if the process runs only this worker. After a signal or recycling, it then exits soon after draining,
     even if handlers have left threads running. ``probe_fd`` is the probe server's pipe for progress reports.
     """
+    require_unix("running a worker")
     drain_s = app.worker_settings.drain_s
 
     async def main(signals: StopSignals) -> BurstResult | None:

@@ -38,7 +38,7 @@ class _JsonLines:
     """Appends JSON lines to a file; each is on disk when the call returns. Safe in several processes at once."""
 
     def __init__(self, path: Path | str) -> None:
-        self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
+        self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
 
     def _write(self, line: Mapping[str, Any]) -> None:
         stamped = {"at_us": time.time_ns() // 1000, **line}

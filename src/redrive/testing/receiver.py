@@ -44,6 +44,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any, Final, Literal, Self, TypedDict
 
+from redrive.process.unix import IS_UNIX
 from redrive.testing.script import Answer, ResponseScript, Script
 from redrive.testing.wire import ReceiverConnection
 from redrive.webhooks.signing import SignatureInvalid, verify
@@ -315,6 +316,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--secret", action="append", default=[], metavar="env:NAME", help="signing secret; repeatable")
     parser.add_argument("--until-eof", action="store_true", help="stop when standard input ends")
     options = parser.parse_args(arguments)
+    if not IS_UNIX:
+        parser.error("this receiver is not supported on Windows; use WSL")
     secrets = []
     for ref in options.secret:
         value = os.environ.get(ref.removeprefix("env:")) if ref.startswith("env:") else None

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import secrets
 import time
@@ -20,6 +19,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
 from redrive.process.dry_run import current_dry_run, stop_if_dry_run
+from redrive.process.event_loops import run_coroutine
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.guard import AddressPolicy
@@ -130,7 +130,7 @@ def send(
     if compiled.forbidden:
         destination.settings.target(guard)  # raises with the specific reason, if the URL itself is blocked
         raise ForbiddenAddress("SSRF protection blocks this destination", param="url")
-    return asyncio.run(_exchange(catalog, lease or new_lease(destination), compiled))
+    return run_coroutine(_exchange(catalog, lease or new_lease(destination), compiled))
 
 
 async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledDestination) -> ProbeResult:

@@ -18,6 +18,7 @@ from typing import Literal, NoReturn
 
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput, RedriveError
+from redrive.process.unix import IS_UNIX
 
 MAX_SECRET_BYTES = 16_384
 """Maximum size of a secret, in bytes."""
@@ -193,8 +194,9 @@ class SecretCache:
 
 
 def _read_file(ref: SecretRef) -> bytes:
+    flags = os.O_NONBLOCK | os.O_NOCTTY if IS_UNIX else getattr(os, "O_BINARY", 0)
     try:
-        descriptor = os.open(ref.name, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOCTTY)
+        descriptor = os.open(ref.name, os.O_RDONLY | flags)
     except OSError as error:
         raise _unavailable_error(ref, f"cannot be read ({errno.errorcode.get(error.errno or 0, 'error')})") from None
     try:

@@ -11,6 +11,8 @@ import traceback
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NoReturn
 
+from redrive.process.unix import IS_UNIX
+
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 pid = os.getpid()
 """This process's ID, cached because every attempt reads it."""
@@ -85,4 +87,5 @@ def _reset_child() -> None:
     _unblock_signals()
 
 
-os.register_at_fork(before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_reset_child)
+if IS_UNIX:
+    os.register_at_fork(before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_reset_child)

@@ -18,6 +18,7 @@ from concurrent.futures import Executor, Future
 from typing import Any, Final, ParamSpec, TypeVar
 
 from redrive.process.threads import DaemonExecutor
+from redrive.process.unix import IS_UNIX
 from redrive.worker.settings import SYNC_HANDLER_SLOTS
 
 P = ParamSpec("P")
@@ -171,7 +172,8 @@ class _QueryThreads:
 
 
 _query_threads: Final = _QueryThreads()
-os.register_at_fork(after_in_child=_query_threads.reset)
+if IS_UNIX:
+    os.register_at_fork(after_in_child=_query_threads.reset)
 
 
 class _JobExecutor(Executor):

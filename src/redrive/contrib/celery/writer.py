@@ -22,6 +22,7 @@ from redrive.errors import LedgerError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger
 from redrive.process import fork
+from redrive.process.greenlets import Rebuilt
 from redrive.process.threads import start_thread
 from redrive.worker.failures import FailureStreak
 
@@ -55,7 +56,7 @@ class ReportWriter:
         """Start with an empty buffer. In a forked child, the reports and the connection remain the parent's."""
         fork.keep_inherited(self._ledger)
         self._ledger = None
-        self._condition = threading.Condition()
+        self._rebuilt_condition = Rebuilt(threading.Condition)
         self._reports: deque[TaskReport] = deque()
         """The reports that are not stored yet, including the batch in progress."""
         self._buffered_bytes = 0
@@ -65,6 +66,10 @@ class ReportWriter:
         self._is_backup_readable = True
         self._has_timed_out = False
         """Whether a flush has timed out, and the ledger has not responded since."""
+
+    @property
+    def _condition(self) -> threading.Condition:
+        return self._rebuilt_condition.get()
 
     def add(self, report: TaskReport) -> None:
         """Buffer a report, or log that the buffer is full. Never blocks or raises."""

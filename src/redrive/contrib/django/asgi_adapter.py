@@ -12,6 +12,8 @@ from asgiref.sync import async_to_sync
 from django.core.handlers.asgi import ASGIRequest
 from django.http import FileResponse, HttpRequest, HttpResponse, HttpResponseBase, HttpResponseRedirect
 
+from redrive.process.event_loops import isolate_event_loops
+
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Message, Scope
 
@@ -21,6 +23,7 @@ MAX_IN_MEMORY: Final = 1024 * 1024
 
 def call_asgi(application: ASGIApp, request: HttpRequest, root_path: str, *, user: object) -> HttpResponseBase:
     """Return the response of an application that is mounted at ``root_path``."""
+    isolate_event_loops()
     scope = {**_build_scope(request), "root_path": root_path, "user": user}
     with contextlib.ExitStack() as cleanup:
         body = cleanup.enter_context(SpooledTemporaryFile(MAX_IN_MEMORY))

@@ -22,6 +22,7 @@ from redrive.contrib.django.asgi_adapter import call_asgi
 from redrive.contrib.django.conf import check_keys, read_config
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.errors import ConfigError
+from redrive.process.event_loops import isolate_event_loops
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -35,6 +36,7 @@ def _serve(request: HttpRequest, portal_path: str = "", **_: object) -> HttpResp
     application, resolver_path, user = _portal(), read_config().portal_tenant, None
     if resolver_path is not None and request.user.is_authenticated:
         resolve = import_string(resolver_path)
+        isolate_event_loops()
         tenant = (async_to_sync(resolve) if inspect.iscoroutinefunction(resolve) else resolve)(request)
         if tenant is None:
             raise PermissionDenied("You do not have permission to manage webhooks.")

@@ -8,6 +8,8 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from itertools import product
 from typing import Final, NamedTuple
 
+from redrive.process.unix import IS_UNIX
+
 
 class DeadLetterRef(NamedTuple):
     """A reference to a new dead letter. The time distinguishes equal delivery IDs in different ledgers."""
@@ -18,7 +20,8 @@ class DeadLetterRef(NamedTuple):
 
 
 _subscribers: Final[list[tuple[Hashable, Callable[[DeadLetterRef], None]]]] = []
-os.register_at_fork(after_in_child=_subscribers.clear)
+if IS_UNIX:
+    os.register_at_fork(after_in_child=_subscribers.clear)
 
 
 @contextlib.contextmanager

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import os
 import queue
 import threading
 import time
@@ -24,6 +25,7 @@ from redrive.ledger.postgres.accept import keys_of, size
 from redrive.ledger.postgres.batch_writer import PendingWrite
 from redrive.ledger.postgres.transact import RETRY_TIMEOUT_S
 from redrive.process import fork
+from redrive.process.greenlets import PatchSafeLock, halt_if_forked
 from redrive.process.threads import DaemonExecutor, start_thread
 
 R = TypeVar("R")
@@ -60,7 +62,7 @@ class Coalescer:
         self._queue: queue.SimpleQueue[PendingWrite | None] = queue.SimpleQueue()
         """Incoming requests. None wakes the thread to check for a pending notification or shutdown."""
         self._thread: threading.Thread | None = None
-        self._lock = threading.Lock()
+        self._lock = PatchSafeLock()
         self._closed = False
         self._notified_at = float("-inf")
         self._notify_pending = False
@@ -108,6 +110,7 @@ class Coalescer:
             if self._closed:
                 raise LedgerError("the ledger is closed")
             if self._thread is None:
+                self._queue = queue.SimpleQueue()  # gevent may have patched the class since this object was created
                 self._thread = start_thread(self._run, "redrive-accept")
             self._queue.put(pending)
 
@@ -126,8 +129,10 @@ class Coalescer:
             self._wake_now()
 
     def _run(self) -> None:
+        pid = os.getpid()
         while True:
             group = self._next_group()
+            halt_if_forked(pid)
             if not group and self._closed and self._queue.empty():
                 return
             if group:

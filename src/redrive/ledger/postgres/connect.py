@@ -30,6 +30,7 @@ from redrive.errors import (
 from redrive.ledger.features import FIRST_USE_HINT
 from redrive.ledger.postgres.statements import get_statement
 from redrive.process import fork
+from redrive.process.unix import require_unix
 
 if TYPE_CHECKING:
     import psycopg
@@ -217,6 +218,7 @@ def _invalid_url(reason: str) -> ConfigError:
 
 def driver() -> Any:
     """Import psycopg, or raise :class:`ConfigError` with installation instructions."""
+    require_unix("direct access to a ledger")
     try:
         import psycopg
     except ImportError:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -26,8 +27,11 @@ from redrive.ledger.sqlite.enqueue import advance_clock
 from redrive.ledger.sqlite.inherited import check_begun_here
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import CursorTx, SqliteSqlAlchemyTx, Tx
+from redrive.process.greenlets import is_patched
 
 T = TypeVar("T")
+LOCK_POLL_S: Final = 0.005
+"""Seconds between tries for the write lock under gevent, where SQLite's own wait would block every greenlet."""
 _SYNC_ATTRIBUTES: Final = ("exec_driver_sql", "get_bind", "vendor")
 """Attributes that identify a sync SQLAlchemy connection, a SQLAlchemy session or a Django connection."""
 
@@ -42,7 +46,7 @@ def run_in(connection: Any, path: Path, environment: str, clock: LedgerClock, op
         _check_file(tx, path)
         _check_open(tx)
         # Write first to acquire the write lock, so no other writer can commit between our reads and writes.
-        now = advance_clock(tx, clock.estimate())
+        now = _poll_for_write_lock(tx, clock) if is_patched() else advance_clock(tx, clock.estimate())
         check_begun_here(path)
         _check_environment(tx, environment)
         return operation(tx, now)
@@ -53,6 +57,23 @@ def run_in(connection: Any, path: Path, environment: str, clock: LedgerClock, op
         if isinstance(original, sqlite3.Error):
             raise translate(original, path) from exc
         raise
+
+
+def _poll_for_write_lock(tx: Tx, clock: LedgerClock) -> int:
+    """Advance and return ledger time. Other greenlets run while this waits, for up to the connection's busy timeout."""
+    timeout_ms = int(tx.rows("PRAGMA busy_timeout")[0][0])
+    deadline = time.monotonic() + timeout_ms / 1000
+    while True:
+        tx.rows("PRAGMA busy_timeout = 0")
+        try:
+            return advance_clock(tx, clock.estimate())
+        except Exception as exc:
+            code = getattr(getattr(exc, "orig", exc), "sqlite_errorcode", None)  # unwrap a SQLAlchemy error
+            if code not in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_BUSY_RECOVERY) or time.monotonic() >= deadline:
+                raise
+        finally:
+            tx.rows(f"PRAGMA busy_timeout = {timeout_ms}")
+        time.sleep(LOCK_POLL_S)
 
 
 async def run_in_async(

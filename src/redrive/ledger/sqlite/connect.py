@@ -28,6 +28,7 @@ from redrive.errors import (
 from redrive.ledger import features
 from redrive.ledger.sqlite.inherited import check_inherited
 from redrive.ledger.sqlite.statements import sql
+from redrive.process.unix import require_unix
 
 APPLICATION_ID: Final = 0x72647276  # "rdrv", in the file's header
 _MIGRATION_COLUMNS: Final = frozenset({"version", "name", "digest", "breaking", "applied_at"})
@@ -191,6 +192,7 @@ def connect(path: Path, *, create: bool = False, read_only: bool = False) -> sql
     WAL with ``synchronous=FULL`` makes every commit durable. Memory mapping is off. Automatic checkpoints are off too,
     because the writer checkpoints under the write lock (see ``checkpoint.py``).
     """
+    require_unix("direct access to a ledger")
     if sqlite3.sqlite_version_info < MINIMUM_SQLITE:
         raise LedgerError(f"SQLite {sqlite3.sqlite_version} is too old", hint="redrive needs SQLite 3.38 or newer")
     mode = "ro" if read_only else "rwc" if create else "rw"

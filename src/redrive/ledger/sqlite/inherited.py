@@ -8,7 +8,6 @@ the write-ahead log while the child is still writing to it.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import struct
 from pathlib import Path
@@ -16,6 +15,10 @@ from typing import Final
 
 from redrive.errors import InvalidInput, LedgerError
 from redrive.process import fork
+from redrive.process.unix import IS_UNIX
+
+if IS_UNIX:
+    import fcntl
 
 _FILE_LOCK_RANGE: Final = (510, 0x40000002)
 _SHM_LOCK_RANGE: Final = (1, 128)
@@ -44,6 +47,11 @@ def hold_inherited_locks(path: Path) -> None:
         for handle in _descriptors(file):
             with contextlib.suppress(OSError):  # another process is about to delete the file
                 fcntl.lockf(handle, fcntl.LOCK_SH | fcntl.LOCK_NB, length, start)
+
+
+def is_open(path: Path) -> bool:
+    """Return whether this process has a connection to the database, which a forked child would inherit."""
+    return bool(_descriptors(path))
 
 
 def check_inherited(path: Path) -> None:

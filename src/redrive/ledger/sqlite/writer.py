@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import os
 import queue
 import sqlite3
 import threading
@@ -21,6 +22,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from redrive.errors import LedgerError
 from redrive.ledger.sqlite import connect as connection_setup
+from redrive.ledger.sqlite.callers import LOCK_POLL_S
 from redrive.ledger.sqlite.checkpoint import checkpoint, has_wal_reached
 from redrive.ledger.sqlite.clock import ALARM_US, LedgerClock
 from redrive.ledger.sqlite.connect import FileIdentity, connect_ledger, translate
@@ -30,6 +32,7 @@ from redrive.ledger.sqlite.tx import RawTx
 from redrive.process import fork
 from redrive.process.failpoint import hit
 from redrive.process.fork import FORK_LOCK
+from redrive.process.greenlets import PatchSafeLock, halt_if_forked, is_patched
 from redrive.process.threads import start_thread
 
 T = TypeVar("T")
@@ -83,7 +86,7 @@ class SqliteWriter:
         self._conn: sqlite3.Connection | None = None
         """The idle connection, or None while it is in use or closed."""
         self._thread: threading.Thread | None = None
-        self._lock = threading.Lock()
+        self._lock = PatchSafeLock()
         self._closed = False
         self._warned_of_skew = False
         self._commits = 0
@@ -97,11 +100,10 @@ class SqliteWriter:
             conn.close()
 
     def reset_after_fork(self) -> None:
-        """Discard the parent's queue, thread and connection in a forked child."""
+        """Discard the parent's thread and connection in a forked child. The next thread gets a new queue."""
         fork.keep_inherited(self._conn)
         self._conn = self._thread = None
-        self._lock = threading.Lock()
-        self._queue = queue.SimpleQueue()
+        self._lock = PatchSafeLock()
 
     def submit(self, operation: Operation[T], point: str) -> Future[T]:
         """Queue an operation; the future holds its result once it is durable."""
@@ -143,6 +145,7 @@ class SqliteWriter:
             if self._closed:
                 raise LedgerError("the ledger is closed")
             if self._thread is None:
+                self._queue = queue.SimpleQueue()  # gevent may have patched the class since this object was created
                 self._thread = start_thread(self._run_loop, "redrive-writer")
             self._queue.put(job)
 
@@ -159,7 +162,9 @@ class SqliteWriter:
             self.close_idle()
 
     def _run_loop(self) -> None:
+        pid = os.getpid()
         while (job := self._queue.get()) is not None:
+            halt_if_forked(pid)
             jobs = [job]
             self._add_queued(jobs)
             try:
@@ -191,11 +196,13 @@ class SqliteWriter:
 
     def _commit_group(self, jobs: list[_QueuedWrite[Any]]) -> None:
         """Commit jobs in one transaction. Wait for the write lock in short intervals, allowing forks in between."""
-        deadline = time.monotonic() + connection_setup.BUSY_TIMEOUT_S
+        deadline, pid = time.monotonic() + connection_setup.BUSY_TIMEOUT_S, os.getpid()
         callbacks: list[Callable[[], None]] = []
         try:
             while not self._commit(jobs, callbacks, is_last_try=time.monotonic() >= deadline):
-                pass
+                if is_patched():
+                    time.sleep(LOCK_POLL_S)
+                    halt_if_forked(pid)
         except BaseException as exc:
             error = translate(exc, self._path) if isinstance(exc, sqlite3.Error) else exc
             for job in jobs:
@@ -236,9 +243,8 @@ class SqliteWriter:
             conn, self._conn = self._conn, None
             if conn is None:
                 conn = connect_ledger(self._path)
-                conn.execute(
-                    f"PRAGMA busy_timeout = {round(1000 * min(_LOCK_WAIT_S, connection_setup.BUSY_TIMEOUT_S))}"
-                )
+                wait_s = 0 if is_patched() else min(_LOCK_WAIT_S, connection_setup.BUSY_TIMEOUT_S)
+                conn.execute(f"PRAGMA busy_timeout = {round(1000 * wait_s)}")
             try:
                 yield conn
             finally:
