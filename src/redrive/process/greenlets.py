@@ -8,7 +8,8 @@ from __future__ import annotations
 import os
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from importlib import import_module
 from typing import Any, Generic, TypeVar
 
@@ -67,3 +68,24 @@ class PatchSafeLock:
 
     def __exit__(self, *exc: object) -> None:
         self._held.release()
+
+
+class GreenletLimit:
+    """Limits how many greenlets use a resource at once. Without gevent, the number of threads is limit enough.
+
+    A greenlet proceeds anyway after ``timeout_s`` seconds, because the others may be waiting for it.
+    """
+
+    def __init__(self, limit: int, timeout_s: float) -> None:
+        self._semaphore = Rebuilt(lambda: threading.Semaphore(limit))
+        self._timeout_s = timeout_s
+
+    @contextmanager
+    def turn(self) -> Iterator[None]:
+        """Wait until fewer than ``limit`` greenlets are inside this block."""
+        is_acquired = is_patched() and self._semaphore.get().acquire(timeout=self._timeout_s)
+        try:
+            yield
+        finally:
+            if is_acquired:
+                self._semaphore.get().release()

@@ -122,7 +122,7 @@ class Producer:
         self._fan_out: Any = None
         """The callback that builds one delivery per subscribed destination. Created by the first publish."""
         fork.register_after_fork(self, type(self)._reset_after_fork)
-        fork.FORK_LOCK.open_sqlite_checks.add(self, lambda producer: opening.has_open_file(producer.place))
+        fork.FORK_LOCK.open_sqlite_checks.add(self, lambda producer: opening.has_open_file(producer._locate()))
 
     def _reset_after_fork(self) -> None:
         """Reset state in a forked child. Rejection counts stay with the parent."""

@@ -22,6 +22,7 @@ from redrive.ledger.postgres.connect import (
 )
 from redrive.ledger.postgres.statements import get_statement
 from redrive.process import fork
+from redrive.process.greenlets import GreenletLimit
 from redrive.process.threads import DaemonExecutor
 
 if TYPE_CHECKING:
@@ -36,6 +37,10 @@ SHARED_WAIT_S: Final = 0.02
 """Seconds that a request waits for the shared connection before it opens another."""
 REFUSED_BACKOFF_S: Final = 2.0
 """Seconds for which requests wait for an open connection after the server has refused a new one."""
+GREENLET_CONNECTIONS: Final = 10
+"""Connections in use under gevent, where a process's concurrent requests could exhaust the server's connections."""
+GREENLET_WAIT_S: Final = 10.0
+"""Seconds that a greenlet waits for one of those connections before it opens another."""
 PLAN_TTL_S: Final = 30.0
 """Seconds after which a session discards its cached query plans, which go stale as tables change size."""
 PLAN_CHECK_INTERVAL_S: Final = 1.0
@@ -110,6 +115,7 @@ class Connections:
         self._idle: list[tuple[PostgresSession, float]] = []
         """Idle connections, each with the time of its last use. The most recent is last."""
         self._in_use = 0
+        self._greenlet_limit = GreenletLimit(GREENLET_CONNECTIONS, GREENLET_WAIT_S)
         self._changed = threading.Condition(threading.Lock())
         self._requests: deque[float] = deque([float("-inf")], BUSY_REQUESTS)
         """The times of the latest requests for a connection, to detect a burst."""
@@ -128,24 +134,26 @@ class Connections:
         """
         if self._closed:
             raise LedgerError("the ledger is closed")
-        session, lender = self._acquire(fresh=fresh)
-        conn, plans = session
-        try:
-            if not self._url.pooled:  # a pooler does not keep session settings
-                plans.refresh(conn)
-            yield conn
-        except BaseException as exc:
-            if is_connection_lost(exc) or conn.broken or not isinstance(exc, Exception) or not _reset_connection(conn):
-                conn.close()
-            error = translate(exc, self._url.where) or constraint_error(exc, self._url.where)
-            if error is None:
-                raise
-            raise error from exc
-        finally:
-            if lender is None:
-                self._release(session)
-            else:
-                lender.take_back()
+        with self._greenlet_limit.turn():
+            session, lender = self._acquire(fresh=fresh)
+            conn, plans = session
+            try:
+                if not self._url.pooled:  # a pooler does not keep session settings
+                    plans.refresh(conn)
+                yield conn
+            except BaseException as exc:
+                is_broken = is_connection_lost(exc) or conn.broken
+                if is_broken or not isinstance(exc, Exception) or not _reset_connection(conn):
+                    conn.close()
+                error = translate(exc, self._url.where) or constraint_error(exc, self._url.where)
+                if error is None:
+                    raise
+                raise error from exc
+            finally:
+                if lender is None:
+                    self._release(session)
+                else:
+                    lender.take_back()
 
     def _acquire(self, *, fresh: bool) -> _Loan:
         """Reuse or open a connection. Return it with its lender, which is None if the pool owns it.
