@@ -71,6 +71,10 @@ bench-recovery: ## Benchmark replaying and retrying 100,000 deliveries
 	@$(PY) benchmarks/recovery.py
 	@$(PY) benchmarks/retry.py
 
+bench-migration: ## Benchmark the stall that an upgrade causes in an application that shares the database
+	@tools/setup --bench
+	@$(PY) benchmarks/migration.py $(ARGS)
+
 bench-api: ## Benchmark REST API throughput and 200 concurrent clients
 	@tools/setup --bench
 	@$(PY) benchmarks/api.py
