@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -60,6 +61,14 @@ app.run()
 SHARE = f"""{BEGIN}
 enqueue("more")
 app.run(burst=True)
+"""
+ON_REQUEST = f"""{BEGIN}
+print("ready", flush=True)
+for line in sys.stdin:
+    enqueue(line)
+    app.publish("order.paid", [line], event_id=("paid", line))
+    app.run(burst=True)
+    print(app.operations.status().dispositions["delivered"].count, flush=True)
 """
 DISPOSITIONS = ["waiting", "leased", "delivered", "no_op", "dead", "cancelled"]
 CATALOGUE = {
@@ -162,6 +171,32 @@ def test_upgraded_ledger_has_the_same_schema_as_a_new_one(
     assert catalogue(database) == fresh_catalogue
     new.ok("worker", "--until-idle", "-q")
     assert ledger_state(database) == ({"delivered": 4, "no_op": 1, "dead": 1, "cancelled": 1}, {"schema": "ok"})
+
+
+@pytest.mark.promise("online-migrations")
+@pytest.mark.full_except(DEFAULT_BUILD)
+def test_older_version_keeps_working_between_the_steps_of_an_upgrade(
+    old: Release, source: str, tmp_path: Path, database: str
+) -> None:
+    delivered = []
+    with subprocess.Popen(
+        [sys.executable, "-P", "-c", ON_REQUEST],
+        cwd=tmp_path,
+        env={"PYTHONPATH": source},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as application:
+
+        def run_a_job(step: str) -> None:
+            print(f"{len(delivered)} {step.partition(';')[0]}", file=application.stdin, flush=True)
+            delivered.append(int(application.stdout.readline()))
+
+        assert application.stdout.readline() == "ready\n"
+        applied = opening.create(database, "development", progress=run_a_job)
+        run_a_job("finished")
+    assert delivered == list(range(1, len(delivered) + 1))
+    assert len(delivered) > len(applied)
 
 
 @pytest.mark.promise("postgres-functions")

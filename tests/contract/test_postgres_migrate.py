@@ -1,4 +1,4 @@
-"""Migrations on PostgreSQL: one transaction, one at a time, in two phases, never in anybody's way."""
+"""Migrations on PostgreSQL: creation, checks, functions, two phases and the printed script."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any
 
 import psycopg
 import pytest
+from tests.contract.migration_support import dump, patch_migrations, psql, query
 from tests.contract.postgres_child import start, together
 from tests.services.postgres import PostgresServer
 
@@ -53,37 +54,9 @@ LATER = SchemaMigration(ADDING.version + 2, "later", "CREATE TABLE {schema}.late
 FAILING = SchemaMigration(ADDING.version, "failing", "CREATE TABLE {schema}.half (a integer);\nSELECT 1 / 0;\n")
 
 
-def patch_migrations(monkeypatch: pytest.MonkeyPatch, *steps: SchemaMigration) -> None:
-    """This release knows these steps."""
-    monkeypatch.setattr(ledger_migrate, "load", lambda package: steps)
-
-
 def assert_opens(url: str, environment: str = ENVIRONMENT) -> None:
     """The ledger can be opened."""
     opening.open_ledger(url, environment).close()
-
-
-def query(url: str, text: str, *params: object) -> list[tuple[Any, ...]]:
-    """As the superuser."""
-    with psycopg.connect(url.partition("?")[0], autocommit=True) as conn:
-        cursor = conn.execute(text, params or None)
-        return cursor.fetchall() if cursor.description else []
-
-
-def dump(server: PostgresServer, url: str) -> str:
-    """Everything in the database but times."""
-    database = url.partition("?")[0]
-    options = ["--no-comments", "--inserts", "--exclude-table-data=*.schema_migration", "--exclude-table-data=*.ledger"]
-    process = subprocess.run(
-        [server.bin / "pg_dump", *options, database], capture_output=True, text=True, check=True, timeout=60
-    )
-    lines = [line for line in process.stdout.splitlines() if not line.startswith((r"\restrict", r"\unrestrict"))]
-    schemas = query(url, "SELECT nspname FROM pg_namespace WHERE nspname NOT LIKE 'pg_%' ORDER BY 1")
-    lines += [repr(schemas)]
-    if "CREATE FUNCTION redrive.clock_us" in process.stdout:
-        lines += map(repr, query(url, "SELECT version, name, digest, breaking FROM redrive.schema_migration"))
-        lines += map(repr, query(url, "SELECT environment FROM redrive.ledger"))
-    return "\n".join(lines)
 
 
 def insert_worker(url: str, version: str, seen_ago_s: int = 1, stopped: bool = False) -> None:
@@ -235,8 +208,9 @@ def test_a_user_that_may_not_create_is_told_what_to_grant(database: str, role: s
         opening.create(role, ENVIRONMENT)
     grant, _, remaining_hint = str(caught.value.hint).partition(": ")[2].partition("; ")
     assert grant.startswith("GRANT CREATE ON DATABASE")
-    assert "redrive ledger migrate --sql" in remaining_hint
-    query(database, "CREATE SCHEMA redrive")
+    query(database, remaining_hint.partition(": ")[2])
+    assert opening.create(role, ENVIRONMENT) == list(ALL), "owning the schema is enough"
+    query(database, "DROP SCHEMA redrive CASCADE; CREATE SCHEMA redrive")
     with pytest.raises(LedgerReadOnly) as caught:
         opening.create(role, ENVIRONMENT)
     assert f'GRANT USAGE, CREATE ON SCHEMA redrive TO "{name}"' in str(caught.value.hint)
@@ -354,7 +328,6 @@ def test_blocked_migration_times_out_and_names_the_lock_holder(
             opening.create(database, ENVIRONMENT)
         assert f"process {lock_holder.info.backend_pid} " in str(caught.value)
         assert "'nightly-report'" in str(caught.value)
-        assert "nothing was changed" in str(caught.value.hint)
         # It has left the queue: what would have waited behind it is served at once.
         query(database, f"SET lock_timeout = '2s'; INSERT INTO redrive.{table} SELECT * FROM redrive.{table} LIMIT 0")
     assert dump(postgres, database) == before
@@ -593,9 +566,3 @@ def test_running_the_printed_migration_sql_twice_fails_without_changes(postgres:
     with pytest.raises(subprocess.CalledProcessError):
         psql(postgres, database, script)
     assert dump(postgres, database) == before
-
-
-def psql(server: PostgresServer, url: str, text: str) -> None:
-    """As a person would."""
-    command = [server.bin / "psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-f", "-", url]
-    subprocess.run(command, input=text, text=True, check=True, capture_output=True, timeout=60)

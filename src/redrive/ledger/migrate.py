@@ -14,11 +14,11 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cache
 from importlib.resources import files
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from redrive.errors import Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerVersion
 from redrive.ledger import features
@@ -30,6 +30,9 @@ _MAX_NAMED_WORKERS: Final = 5
 _RELEASE: Final = re.compile(r"v?(\d+(?:\.\d+)*)(?:[.\-_]?(a|b|rc|dev|post)(\d*))?(?:\+.*)?")
 _PHASES: Final = ("dev", "a", "b", "rc", None, "post")
 _RELEASED: Final = re.compile(r"^-- released with functions: sha256 ([0-9a-f]{64})$", re.MULTILINE)
+
+Progress = Callable[[str], None]
+"""Receives one line for each step of a migration, and while a step waits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,11 +146,11 @@ def check_running(tx: Tx, where: str) -> None:
     refuse_newer(breaking, breaking or latest_version, where)
 
 
-def check_record(known: Sequence[SchemaMigration], recorded: Iterable[Sequence[object]], where: str) -> None:
+def check_record(known: Sequence[SchemaMigration], recorded: Iterable[Sequence[Any]], where: str) -> None:
     """Raise :class:`LedgerCorrupt` if a recorded (version, name, digest) differs from this release's migration."""
-    by_version: dict[object, SchemaMigration] = {migration.version: migration for migration in known}
+    by_version = {migration.version: migration for migration in known}
     for version, name, digest in recorded:
-        migration = by_version.get(version)
+        migration = by_version.get(abs(version))  # a provisional record has a negated number
         if migration is not None and migration.digest != digest:
             raise LedgerCorrupt(
                 f"ledger {where}: applied migration {version} ({name}) has a different checksum in this release",

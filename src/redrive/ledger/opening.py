@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from redrive.errors import ConfigError, InvalidInput
-from redrive.ledger.migrate import PendingMigrations, SchemaMigration
+from redrive.ledger.migrate import PendingMigrations, Progress, SchemaMigration
 from redrive.process.fork import FORK_LOCK
 
 if TYPE_CHECKING:
@@ -33,32 +33,47 @@ def create(
     clock: Callable[[], int] | None = None,
     finish: bool = False,
     force: bool = False,
+    *,
+    allow_published: bool = False,
+    progress: Progress | None = None,
 ) -> list[SchemaMigration]:
     """Create the ledger or migrate it to this release's schema, and return the migrations applied.
 
     This is idempotent and safe to run concurrently. Breaking migrations are always applied to a new ledger, but to an
     existing one only with ``finish``. That raises :class:`~redrive.errors.Conflict` while workers of an older release
     are running, unless ``force`` is set. ``clock`` (microseconds UTC) is for tests.
+
+    On PostgreSQL, changing tables that a logical replication publication includes raises
+    :class:`~redrive.errors.Conflict` unless ``allow_published`` is set, and ``progress`` receives an upgrade's steps.
     """
     if is_postgres(url):
         from redrive.ledger.postgres import migrate as postgres
 
         with _postgres_connection(url) as (conn, parsed):
             now = None if clock is None else clock()
-            return postgres.apply(conn, parsed, environment, now, finish=finish, force=force)
+            return postgres.apply(
+                conn,
+                parsed,
+                environment,
+                now,
+                finish=finish,
+                force=force,
+                allow_published=allow_published,
+                progress=progress,
+            )
     from redrive.ledger.sqlite.clock import LedgerClock
     from redrive.ledger.sqlite.ledger import create as create_sqlite
 
     return create_sqlite(url, environment, LedgerClock(clock), finish=finish, force=force)
 
 
-def check_creation(url: str, environment: str) -> bool:
+def check_creation(url: str, environment: str, *, allow_published: bool = False) -> bool:
     """Make the checks of :func:`create` without changing anything, and return whether the ledger already exists."""
     if is_postgres(url):
         from redrive.ledger.postgres import migrate as postgres
 
         with _postgres_connection(url) as (conn, parsed):
-            postgres.script(conn, parsed, environment)
+            postgres.script(conn, parsed, environment, allow_published=allow_published)
             return postgres.read_schema_version(conn, parsed) > 0
     from redrive.ledger.sqlite.connect import connect, path_of, read_schema_version
     from redrive.ledger.sqlite.ledger import check_directory
@@ -91,13 +106,34 @@ def pending_migrations(url: str) -> PendingMigrations:
         return sqlite.pending(connection, file)
 
 
-def migration_script(url: str, environment: str, finish: bool = False, force: bool = False) -> str:
-    """Return the SQL that :func:`create` would run, for review or manual use. Empty if nothing is pending."""
+def migration_script(
+    url: str,
+    environment: str,
+    finish: bool = False,
+    force: bool = False,
+    *,
+    allow_published: bool = False,
+    for_subscriber: bool = False,
+) -> str:
+    """Return the SQL that :func:`create` would run, for review or manual use. Empty if nothing is pending.
+
+    With ``for_subscriber``, return only the schema changes, for a logical replica of a PostgreSQL ledger.
+    """
     if is_postgres(url):
         from redrive.ledger.postgres import migrate as postgres
 
         with _postgres_connection(url) as (conn, parsed):
-            return postgres.script(conn, parsed, environment, finish=finish, force=force)
+            return postgres.script(
+                conn,
+                parsed,
+                environment,
+                finish=finish,
+                force=force,
+                allow_published=allow_published,
+                for_subscriber=for_subscriber,
+            )
+    if for_subscriber:
+        raise InvalidInput("--for-subscriber requires a PostgreSQL ledger", param="for_subscriber")
     from redrive.ledger.sqlite import migrate as sqlite
     from redrive.ledger.sqlite.clock import wall_us
     from redrive.ledger.sqlite.connect import connect, path_of

@@ -180,14 +180,18 @@ class Producer:
         """Compute :attr:`place` from the URL as it is now. Unlike a subclass's ``place``, this takes no lock."""
         return self._place if self._in_use else opening.locate_ledger(self._url, self._place)
 
-    def init(self) -> list[str]:
+    def init(self, *, progress: Callable[[str], None] | None = None) -> list[str]:
         """Create or migrate the ledger, and return the names of the migrations applied.
 
         A relative SQLite path is resolved against the working directory.
+
+        Args:
+            progress: Called with a line of text for each step of a PostgreSQL upgrade, and while a step waits for a
+                lock. By default, these lines are logged at the INFO level.
         """
         self.close()
         resolved_url = opening.with_absolute_path(self._url)
-        migrations = opening.create(resolved_url, self.environment, self._clock)
+        migrations = opening.create(resolved_url, self.environment, self._clock, progress=progress)
         self._place, self._in_use = resolved_url, True
         return [migration.label for migration in migrations]
 

@@ -33,6 +33,17 @@ Finish = Annotated[
 Force = Annotated[
     bool, typer.Option("--force", help="With --finish, migrate even while workers of an older version are running")
 ]
+AllowPublished = Annotated[
+    bool,
+    typer.Option(
+        "--allow-published",
+        help="Proceed although a logical replication publication includes the ledger. Prepare its subscribers first",
+    ),
+]
+ForSubscriber = Annotated[
+    bool,
+    typer.Option("--for-subscriber", help="With --sql, print only the schema changes, for a logical replica"),
+]
 
 
 def register(app: typer.Typer) -> None:
@@ -44,7 +55,7 @@ def register(app: typer.Typer) -> None:
     command(app, "version")(version)
 
 
-def init(session: CliSession) -> int | None:
+def init(session: CliSession, allow_published: AllowPublished = False) -> int | None:
     """Create the ledger, the database that stores deliveries.
 
     The ledger is one SQLite file or one PostgreSQL schema. It records its environment name, and commands configured for
@@ -60,8 +71,8 @@ def init(session: CliSession) -> int | None:
 
     app = session.app()
     if current_dry_run() is not None:
-        _describe_init(session)
-    migrations = opening.create(app.url, app.environment)
+        _describe_init(session, allow_published=allow_published)
+    migrations = opening.create(app.url, app.environment, allow_published=allow_published, progress=session.out.note)
     pending_migrations = opening.pending_migrations(app.url).held
     path = opening.path(app.url)
     created = any(migration.version == 1 for migration in migrations)
@@ -115,11 +126,19 @@ def init(session: CliSession) -> int | None:
     return 0
 
 
-def migrate(session: CliSession, sql: ShowSql = False, finish: Finish = False, force: Force = False) -> int | None:
+def migrate(
+    session: CliSession,
+    sql: ShowSql = False,
+    finish: Finish = False,
+    force: Force = False,
+    allow_published: AllowPublished = False,
+    for_subscriber: ForSubscriber = False,
+) -> int | None:
     """Upgrade the ledger's schema to this version of redrive.
 
-    Idempotent, and safe while workers run. Migrations that are incompatible with older versions are postponed: once
-    every worker is upgraded, run the command again with --finish.
+    Idempotent, and safe while workers and the application run. If it is interrupted, run it again. Migrations that are
+    incompatible with older versions are postponed: once every worker is upgraded, run the command again with
+    --finish.
 
     Example: redrive ledger migrate --sql
     """
@@ -127,9 +146,13 @@ def migrate(session: CliSession, sql: ShowSql = False, finish: Finish = False, f
 
     if force and not finish:
         raise InvalidInput("--force requires --finish", param="force")
+    if for_subscriber and not sql:
+        raise InvalidInput("--for-subscriber requires --sql", param="for_subscriber")
     app = session.app()
     if sql:
-        text = opening.migration_script(app.url, app.environment, finish, force)
+        text = opening.migration_script(
+            app.url, app.environment, finish, force, allow_published=allow_published, for_subscriber=for_subscriber
+        )
         if session.out.is_table:
             session.out.raw(text)
             session.out.note("-- nothing is pending" if not text else "-- nothing was changed")
@@ -138,10 +161,11 @@ def migrate(session: CliSession, sql: ShowSql = False, finish: Finish = False, f
         return 0
     opening.pending_migrations(app.url)  # Fail if the ledger is missing, instead of creating it.
     if current_dry_run() is not None:
-        _describe_migrations(app.url, app.environment, finish=finish, force=force)
-    applied_labels = [
-        migration.label for migration in opening.create(app.url, app.environment, finish=finish, force=force)
-    ]
+        _describe_migrations(app.url, app.environment, finish=finish, force=force, allow_published=allow_published)
+    applied = opening.create(
+        app.url, app.environment, finish=finish, force=force, allow_published=allow_published, progress=session.out.note
+    )
+    applied_labels = [migration.label for migration in applied]
     pending_migrations = opening.pending_migrations(app.url).held
     if not session.out.is_table:
         session.out.document(
@@ -172,25 +196,28 @@ def _is_new_project(session: CliSession) -> bool:
     return not (has_retention or has_config_file(session.settings) or Path(FILE).exists())
 
 
-def _describe_init(session: CliSession) -> None:
+def _describe_init(session: CliSession, *, allow_published: bool) -> None:
     """End a dry run of ``init``, which must not create the file or the schema."""
     from redrive.config.settings import FILE
     from redrive.ledger import opening
 
     app = session.app()
-    if opening.check_creation(app.url, app.environment):
-        _describe_migrations(app.url, app.environment)
+    if opening.check_creation(app.url, app.environment, allow_published=allow_published):
+        _describe_migrations(app.url, app.environment, allow_published=allow_published)
     changes = [f"create ledger {opening.path(app.url) or opening.redact_url(app.url)} for {app.environment!r}"]
     if _is_new_project(session):
         changes.append(f"write {FILE}")
     stop_if_dry_run(*changes, created=True)
 
 
-def _describe_migrations(url: str, environment: str, *, finish: bool = False, force: bool = False) -> None:
+def _describe_migrations(
+    url: str, environment: str, *, finish: bool = False, force: bool = False, allow_published: bool
+) -> None:
     """End a dry run with the migrations that would be applied to an existing ledger."""
     from redrive.ledger import opening
 
-    opening.migration_script(url, environment, finish, force)  # checks the environment and the running workers
+    # Check the environment, the running workers and the publications.
+    opening.migration_script(url, environment, finish, force, allow_published=allow_published)
     pending = opening.pending_migrations(url)
     labels = [migration.label for migration in (*pending.todo, *(pending.held if finish else ()))]
     stop_if_dry_run(*(f"apply migration {label}" for label in labels), steps=labels)

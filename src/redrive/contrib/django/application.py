@@ -121,10 +121,10 @@ class DjangoRedrive(Redrive):
         self.was_used |= not self.is_sandboxed
         return super().ledger
 
-    def init(self) -> list[str]:
+    def init(self, *, progress: Callable[[str], None] | None = None) -> list[str]:
         """Create or migrate the ledger, and return the names of the migrations applied."""
         self._follow_database()
-        return super().init()
+        return super().init(progress=progress)
 
     def locate(self) -> None:
         """Find a SQLite ledger before any fork. Errors are left for first use, as some commands need no database."""

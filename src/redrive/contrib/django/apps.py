@@ -33,8 +33,15 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
 def _migrate_ledger(using: str, verbosity: int, stdout: Any = None, **_: object) -> None:
     if using != app.config.database:
         return
-    if (migrations := app.init()) and verbosity:
-        (stdout or sys.stdout).write(f"Migrated redrive's ledger to {migrations[-1]}.\n")
+    output = stdout or sys.stdout
+
+    def report(line: str) -> None:
+        if verbosity:
+            output.write(f"{line}\n")
+            output.flush()
+
+    if migrations := app.init(progress=lambda line: report(f"redrive: {line}")):
+        report(f"Migrated redrive's ledger to {migrations[-1]}.")
     test_database.disconnect_when_needed()
 
 

@@ -8,6 +8,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from redrive.errors import RedriveError
+from redrive.ledger.migrate import Progress
 from redrive.ledger.postgres.connect import CONNECT_TIMEOUT_S, PostgresUrl, connect, translate_errors
 from redrive.ledger.postgres.statements import get_statement
 
@@ -15,10 +16,11 @@ from redrive.ledger.postgres.statements import get_statement
 class BlockerMonitor:
     """A context manager that records which sessions block ``pid``. It connects only after ``every_s`` seconds."""
 
-    def __init__(self, url: PostgresUrl, pid: int, every_s: float) -> None:
+    def __init__(self, url: PostgresUrl, pid: int, every_s: float, progress: Progress | None = None) -> None:
         self._url = url
         self._pid = pid
         self._every_s = every_s
+        self._progress = progress
         self._done = threading.Event()
         self._blockers: list[tuple[Any, ...]] = []
         self._thread = threading.Thread(target=self._poll, name="redrive-migrate-watch", daemon=True)
@@ -40,10 +42,17 @@ class BlockerMonitor:
         try:
             with closing(connect(self._url)) as conn, translate_errors(self._url.where):
                 while not self._done.is_set():
-                    self._blockers = conn.execute(query, (self._pid,)).fetchall() or self._blockers
+                    if blockers := conn.execute(query, (self._pid,)).fetchall():
+                        self._blockers = blockers
+                        if self._progress is not None:
+                            self._progress(self.wait_reason())
                     self._done.wait(self._every_s)
         except RedriveError:
             return  # The lock timeout is still reported, without the blocker.
+
+    def wait_reason(self) -> str:
+        """Describe the wait, for a progress line or an error."""
+        return f"waiting for a lock; {self.describe()}"
 
     def describe(self) -> str:
         """Describe the most recently seen blockers."""

@@ -75,6 +75,12 @@ def is_shared_with_earlier_release(there: InstalledFunctions | None) -> bool:
     return there is not None and is_older(there.release, __version__) and there.digest == digest()
 
 
+def created_function(statement: str) -> str | None:
+    """Return the name of the function that a statement creates, if any."""
+    match = _CREATED.match(statement)
+    return match[1] if match else None
+
+
 def find_missing(names: Iterable[str]) -> list[str]:
     """Return the functions that this release requires and that are not in ``names``.
 

@@ -1,24 +1,22 @@
-"""PostgreSQL schema migrations, applied in one transaction under a per-ledger advisory lock.
+"""PostgreSQL schema migrations: the checks that precede them, and the state of a ledger's schema.
 
-The SQL functions are installed after the last migration (:mod:`redrive.ledger.postgres.install`).
-
-A migration that waits for a table lock blocks every query behind it. It therefore waits only :data:`LOCK_WAIT_S`, then
-rolls back and reports the blocking sessions.
+:mod:`~redrive.ledger.postgres.migration_plan` describes how an upgrade avoids blocking the application.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import logging
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from redrive.domain.ports import LIVE_US
-from redrive.errors import LedgerBusy, LedgerError, LedgerReadOnly, LedgerVersion, NotALedger, NotFound
+from redrive.errors import Conflict, LedgerError, LedgerReadOnly, LedgerVersion, NotALedger, NotFound
 from redrive.ledger import migrate as migration_rules
-from redrive.ledger.migrate import PendingMigrations, RunningWorker, SchemaMigration
-from redrive.ledger.postgres import install
-from redrive.ledger.postgres.blockers import BlockerMonitor
+from redrive.ledger.migrate import PendingMigrations, Progress, RunningWorker, SchemaMigration
+from redrive.ledger.postgres import install, migration_runner
 from redrive.ledger.postgres.connect import PostgresUrl, get_sqlstate, translate_errors
+from redrive.ledger.postgres.migration_plan import MigrationPlan
 from redrive.ledger.postgres.statements import get_statement
 
 if TYPE_CHECKING:
@@ -26,20 +24,13 @@ if TYPE_CHECKING:
 
 PACKAGE: Final = "redrive.ledger.postgres"
 MIN_SERVER_VERSION: Final = 13
-LOCK_WAIT_S: float = 3.0
-"""Seconds that a migration waits for each lock."""
-MIGRATION_LOCK_WAIT_S: float = 60.0
+LOCK_WAIT_S: float = 300.0
+"""Seconds for which a migration step keeps trying to get its locks."""
+MIGRATION_LOCK_WAIT_S: float = 900.0
 """Seconds to wait for a concurrent migration of the same ledger."""
-_BEGIN: Final = "BEGIN ISOLATION LEVEL READ COMMITTED"
-_LOCK_NOT_AVAILABLE: Final = "55P03"
 _NO_PRIVILEGE: Final = "42501"
-
-
-class _BoundStatement(NamedTuple):
-    """A named statement and its parameters."""
-
-    name: str
-    params: tuple[object, ...] = ()
+_SCHEMA_PUBLICATIONS_VERSION: Final = 150_000
+_log = logging.getLogger("redrive.ledger")
 
 
 class ServerInfo(NamedTuple):
@@ -76,114 +67,45 @@ def apply(
     *,
     finish: bool = False,
     force: bool = False,
+    allow_published: bool = False,
+    progress: Progress | None = None,
 ) -> list[SchemaMigration]:
-    """Apply pending migrations in one transaction and return them. Idempotent and safe to run concurrently.
+    """Apply pending migrations and return them. Idempotent, resumable and safe to run concurrently.
 
     The SQL functions are installed too, and are returned as a pseudo-migration if nothing else is pending. A new ledger
     is assigned to ``environment``. Breaking migrations require ``finish``. ``now`` overrides the server's time.
 
     Raises:
-        Conflict: A breaking migration would affect running workers of an older release, and ``force`` is not set.
+        Conflict: A breaking migration would affect running workers of an older release, and ``force`` is not set; or a
+            publication includes the ledger, and ``allow_published`` is not set.
         LedgerReadOnly: A privilege is missing.
         LedgerBusy: A lock was not acquired in time.
     """
+
+    def make_plan() -> MigrationPlan:
+        return replace(_plan(conn, url, environment, finish=finish, force=force), now=now)
+
     with translate_errors(url.where):
-        conn.execute(_BEGIN)
+        server = check_server(conn, url)
+        plan = make_plan()
+        if not plan.migrations:
+            _claim_functions(conn, url, now)
+            return []
+        _check_privileges(_read_state(conn, url), url, server)
+        if not allow_published:
+            _refuse_published(conn, plan, server)
+        pid = 0 if url.pooled else server.pid  # a pooler may use another process for each step
         try:
-            server = check_server(conn, url)
-            _lock(conn, url)
-            with BlockerMonitor(url, server.pid, LOCK_WAIT_S / 6) as watch:
-                applied = _apply(conn, url, server, environment, now, finish, force, watch)
-            conn.execute("COMMIT")
-        except BaseException:
-            with suppress(Exception):  # the server rolls back if the connection is lost
-                conn.execute("ROLLBACK")
-            raise
-    return list(applied)
-
-
-def _apply(
-    conn: psycopg.Connection[Any],
-    url: PostgresUrl,
-    server: ServerInfo,
-    environment: str,
-    now: int | None,
-    finish: bool,
-    force: bool,
-    watch: BlockerMonitor,
-) -> tuple[SchemaMigration, ...]:
-    from redrive import __version__
-
-    version, installed_functions = 0, None
-    if _is_ledger(state := _read_state(conn, url), url):
-        check_environment(conn, url, environment)
-        version = _read_version(conn, url)
-        _refuse_newer_schema(conn, url, version)
-        recorded = _rows(conn, url, "migration_digests")
-        migration_rules.check_record(migrations(), recorded, url.where)
-        installed_functions = install.find_installed(recorded)
-    migrations_due, _ = _pending_migrations(version, installed_functions, finish=finish)
-    if not migrations_due:
-        if install.is_shared_with_earlier_release(installed_functions):
-            # Record this release as the installer, so that an intermediate release does not replace the functions.
-            with suppress(Exception), conn.transaction():  # best effort: the user may lack write access
-                _run(conn, url, "migration_functions", __version__, install.digest(), now)
-        return migrations_due
-    if version and not force:
-        _refuse_older_workers(conn, url, migrations_due)
-    _check_privileges(state, url, server)
-    try:
-        for change in _changes(state, version, migrations_due, installed_functions, environment, now):
-            if isinstance(change, _BoundStatement):
-                _run(conn, url, change.name, *change.params)
-            else:  # Send the whole script as one simple query, because function bodies contain semicolons.
-                conn.execute(change.replace("{schema}", url.schema))
-    except Exception as exc:
-        if get_sqlstate(exc) == _LOCK_NOT_AVAILABLE:
-            raise LedgerBusy(
-                f"ledger {url.where}: timed out after {LOCK_WAIT_S:g} s waiting for a lock; {watch.describe()}",
-                hint="nothing was changed; end that transaction or wait for it, then run this again",
-            ) from exc
-        if get_sqlstate(exc) == _NO_PRIVILEGE:
+            return list(migration_runner.run(conn, pid, plan, make_plan, progress or _log.info))
+        except Exception as exc:
+            if get_sqlstate(exc) != _NO_PRIVILEGE:
+                raise
             raise LedgerReadOnly(
                 f"ledger {url.where}: user {server.user!r} cannot migrate the schema without being its owner",
                 param="ledger",
                 hint=f"run this as the owner of schema {url.schema}, or have an administrator run the output of: "
                 "redrive ledger migrate --sql",
             ) from exc
-        raise
-    return migrations_due
-
-
-def _changes(
-    state: _SchemaState,
-    version: int,
-    todo: tuple[SchemaMigration, ...],
-    installed_functions: install.InstalledFunctions | None,
-    environment: str,
-    now: int | None,
-) -> Iterator[str | _BoundStatement]:
-    """Yield the SQL scripts and named statements that apply ``todo``, in order."""
-    from redrive import __version__
-
-    if not state.exists:
-        yield _BoundStatement("migration_schema")
-    if version == 0:
-        yield _BoundStatement("migration_table")
-    base_script, function_script = install.functions()
-    if install.may_install(installed_functions):
-        yield base_script
-    for migration in todo:
-        if migration.version != install.ROW:
-            yield migration.text
-            yield _BoundStatement(
-                "migration_insert", (migration.version, migration.name, migration.digest, migration.breaking, now)
-            )
-    if install.may_install(installed_functions):
-        yield function_script
-        yield _BoundStatement("migration_functions", (__version__, install.digest(), now))
-    if version == 0:
-        yield _BoundStatement("ledger_insert", (environment, now))
 
 
 def script(
@@ -193,37 +115,89 @@ def script(
     *,
     finish: bool = False,
     force: bool = False,
+    allow_published: bool = False,
+    for_subscriber: bool = False,
 ) -> str:
-    """Return the SQL that :func:`apply` would run as a psql script, or an empty string if nothing is pending."""
+    """Return the SQL that :func:`apply` would run as a psql script, or an empty string if nothing is pending.
+
+    With ``for_subscriber``, return only the schema changes, for a logical replica of this ledger.
+    """
     with translate_errors(url.where):
         server = check_server(conn, url)
-        state = _read_state(conn, url)
-        version = _read_version(conn, url) if _is_ledger(state, url) else 0
-        if version:
-            check_environment(conn, url, environment)
-            _refuse_newer_schema(conn, url, version)
-        installed_functions = installed(conn, url) if version else None
-        migrations_due, _ = _pending_migrations(version, installed_functions, finish=finish)
-        if not migrations_due:
+        plan = _plan(conn, url, environment, finish=finish, force=force)
+        if not plan.migrations:
             return ""
-        if version and not force:
-            _refuse_older_workers(conn, url, migrations_due)
-    parts = [
+        if not (allow_published or for_subscriber):
+            _refuse_published(conn, plan, server)
+    steps = [plan.subscriber_step()] if for_subscriber else plan.steps()
+    return (
         f"-- Schema {url.schema} of database {server.database!r}: "
-        f"from {version} to {migrations_due[-1].version or version}.\n",
-        "-- Run it with: psql -v ON_ERROR_STOP=1 -f FILE\n",
-        f"{_BEGIN};\n",
-        _literal_statement(url, "migration_settings", f"{int(MIGRATION_LOCK_WAIT_S * 1000)}ms"),
-        _literal_statement(url, "migration_lock", url.schema),
-        _literal_statement(url, "migration_settings", f"{int(LOCK_WAIT_S * 1000)}ms"),
-    ]
-    for change in _changes(state, version, migrations_due, installed_functions, environment, None):
-        if isinstance(change, _BoundStatement):
-            parts.append(_literal_statement(url, change.name, *change.params))
-        else:
-            parts.append(f"\n{change.replace('{schema}', url.schema).strip()}\n\n")
-    parts.append("COMMIT;\n")
-    return "".join(parts)
+        f"from {plan.version} to {plan.migrations[-1].version or plan.version}.\n"
+        "-- Run it outside a transaction, with: psql -v ON_ERROR_STOP=1 -f FILE\n"
+    ) + "".join(
+        f"\n-- Step {number} of {len(steps)}: {step.title}\n{''.join(step.queries)}"
+        for number, step in enumerate(steps, 1)
+    )
+
+
+def _plan(
+    conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, *, finish: bool, force: bool
+) -> MigrationPlan:
+    """Check that this release may migrate the ledger, and return what remains to be done."""
+    state = _read_state(conn, url)
+    plan = MigrationPlan(url, environment, migrations(), LOCK_WAIT_S, MIGRATION_LOCK_WAIT_S, has_schema=state.exists)
+    if not _is_ledger(state, url):
+        return plan
+    check_environment(conn, url, environment)
+    recorded = _rows(conn, url, "migration_digests")
+    version = max((row[0] for row in recorded), default=0)
+    _refuse_newer_schema(conn, url, version)
+    migration_rules.check_record(migrations(), recorded, url.where)
+    installed_functions = install.find_installed(recorded)
+    migrations_due, _ = _pending_migrations(version, installed_functions, finish=finish)
+    if not migrations_due:
+        return replace(plan, migrations=(), version=version)
+    if not force:
+        _refuse_older_workers(conn, url, migrations_due)
+    return replace(
+        plan,
+        migrations=migrations_due,
+        version=version,
+        reached=max((abs(row[0]) for row in recorded), default=0),
+        installs_functions=install.may_install(installed_functions),
+        functions=[name for (name,) in _rows(conn, url, "functions_there")],
+        indexes=dict(_rows(conn, url, "migration_indexes")),
+    )
+
+
+def _claim_functions(conn: psycopg.Connection[Any], url: PostgresUrl, now: int | None) -> None:
+    """Record this release as the installer of unchanged functions, so that an intermediate release keeps them."""
+    from redrive import __version__
+
+    # Best effort: the user may lack write access, and a newer release may be migrating.
+    with suppress(Exception):
+        installed_functions = installed(conn, url)
+        if installed_functions is not None and install.is_shared_with_earlier_release(installed_functions):
+            params = (__version__, installed_functions.release, now)
+            conn.execute(get_statement("migration_functions_claim", url.schema).dollar, params)
+
+
+def _refuse_published(conn: psycopg.Connection[Any], plan: MigrationPlan, server: ServerInfo) -> None:
+    """Refuse to change published tables: a subscriber stops at the first row for a table or column that it lacks."""
+    if plan.migrations[-1].version == install.ROW:
+        return
+    rows = _rows(conn, plan.url, "migration_publications")
+    if server.version_number >= _SCHEMA_PUBLICATIONS_VERSION:
+        rows += _rows(conn, plan.url, "migration_schema_publications")
+    if rows:
+        raise Conflict(
+            f"ledger {plan.url.where}: publication {', '.join(sorted({name for (name,) in rows}))} includes the "
+            "ledger's tables, and a subscriber that lacks the new tables and columns would stop replicating",
+            param="allow_published",
+            hint="nothing was changed; run the output of `redrive ledger migrate --sql --for-subscriber` on every "
+            f"subscriber, then run `redrive {'ledger migrate' if plan.version else 'init'} --allow-published`; "
+            "or publish only your own tables",
+        )
 
 
 def pending(conn: psycopg.Connection[Any], url: PostgresUrl) -> PendingMigrations:
@@ -305,20 +279,6 @@ def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> ServerInfo:
     return server
 
 
-def _lock(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
-    _run(conn, url, "migration_settings", f"{int(MIGRATION_LOCK_WAIT_S * 1000)}ms")
-    try:
-        _run(conn, url, "migration_lock", url.schema)
-    except Exception as exc:
-        if get_sqlstate(exc) == _LOCK_NOT_AVAILABLE:
-            raise LedgerBusy(
-                f"ledger {url.where}: another migration has been running for over {MIGRATION_LOCK_WAIT_S:g} s",
-                hint="wait for it to finish, then run this command again; applied migrations are skipped",
-            ) from exc
-        raise
-    _run(conn, url, "migration_settings", f"{int(LOCK_WAIT_S * 1000)}ms")
-
-
 def _read_state(conn: psycopg.Connection[Any], url: PostgresUrl) -> _SchemaState:
     return _SchemaState(*_rows(conn, url, "migration_state", url.schema)[0])
 
@@ -350,17 +310,23 @@ def _existing_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
 
 
 def _check_privileges(state: _SchemaState, url: PostgresUrl, server: ServerInfo) -> None:
-    grant = None
     if not state.exists and not state.may_create_schema:
-        grant = f'GRANT CREATE ON DATABASE "{server.database}" TO "{server.user}"'
-    elif state.exists and not (state.usage and state.may_create):
-        grant = f'GRANT USAGE, CREATE ON SCHEMA {url.schema} TO "{server.user}"'
-    if grant is not None:
-        raise LedgerReadOnly(
-            f"ledger {url.where}: user {server.user!r} lacks the privilege to create the ledger's schema or tables",
-            param="ledger",
-            hint=f"have an administrator run: {grant}; or the output of: redrive ledger migrate --sql",
+        remedy = (
+            f'GRANT CREATE ON DATABASE "{server.database}" TO "{server.user}"; '
+            f'or: CREATE SCHEMA {url.schema} AUTHORIZATION "{server.user}"'
         )
+    elif state.exists and not (state.usage and state.may_create):
+        remedy = (
+            f'GRANT USAGE, CREATE ON SCHEMA {url.schema} TO "{server.user}"; '
+            "or the output of: redrive ledger migrate --sql"
+        )
+    else:
+        return
+    raise LedgerReadOnly(
+        f"ledger {url.where}: user {server.user!r} lacks the privilege to create the ledger's schema or tables",
+        param="ledger",
+        hint=f"have an administrator run: {remedy}",
+    )
 
 
 def _read_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
@@ -398,14 +364,3 @@ def _refuse_older_workers(conn: psycopg.Connection[Any], url: PostgresUrl, todo:
 
 def _rows(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: object) -> list[tuple[Any, ...]]:
     return conn.execute(get_statement(name, url.schema).dollar, params or None).fetchall()
-
-
-def _run(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: object) -> None:
-    conn.execute(get_statement(name, url.schema).dollar, params or None)
-
-
-def _literal_statement(url: PostgresUrl, name: str, *params: object) -> str:
-    statement = get_statement(name, url.schema).dollar
-    for number in range(len(params), 0, -1):
-        statement = statement.replace(f"${number}", migration_rules.sql_literal(params[number - 1]))
-    return statement.strip() + ";\n"

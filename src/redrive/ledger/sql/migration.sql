@@ -21,14 +21,20 @@ FROM (SELECT $1::text AS name) wanted LEFT JOIN pg_namespace n ON n.nspname = wa
 SELECT current_setting('server_version_num')::int, current_setting('server_version'), pg_backend_pid(),
        current_setting('server_encoding'), pg_is_in_recovery(), current_database()::text, current_user::text
 
--- name: migration_settings (postgres)
--- Settings for a migration transaction. $1 lock timeout, such as 3000ms
-SELECT set_config('lock_timeout', $1, true), set_config('statement_timeout', '0', true),
-       set_config('search_path', 'pg_catalog', true), set_config('client_min_messages', 'warning', true)
+-- name: migration_indexes (postgres)
+-- The ledger's indexes. An index is invalid while it is built concurrently, and after that build was interrupted.
+SELECT c.relname::text, i.indisvalid FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
+WHERE c.relnamespace = to_regnamespace('{schema}')
 
--- name: migration_lock (postgres)
--- Serialize migrations of one ledger. $1 the schema
-SELECT pg_advisory_xact_lock(hashtextextended('redrive.migrate.' || $1::text, 0))
+-- name: migration_publications (postgres)
+-- The publications that include a ledger table, or every table of the database.
+SELECT pubname::text FROM pg_publication WHERE puballtables
+UNION SELECT pubname::text FROM pg_publication_tables WHERE schemaname = '{schema}'
+
+-- name: migration_schema_publications (postgres)
+-- The publications that include every table of the schema. Requires PostgreSQL 15.
+SELECT pubname::text FROM pg_publication p JOIN pg_publication_namespace n ON n.pnpubid = p.oid
+WHERE n.pnnspid = to_regnamespace('{schema}')
 
 -- name: migration_blockers (postgres)
 -- The sessions that block a session. A null PID is a prepared transaction. $1 PID of the blocked session
@@ -88,6 +94,11 @@ INSERT INTO {schema}.schema_migration (version, name, digest, breaking, applied_
 VALUES (0, $1, $2, false, coalesce($3, (SELECT {schema}.clock_us())))
 ON CONFLICT (version) DO UPDATE
 SET name = excluded.name, digest = excluded.digest, applied_at = excluded.applied_at
+
+-- name: migration_functions_claim (postgres)
+-- Change the release in row 0 from $2 to $1. $3 applied_at, or null for now
+UPDATE {schema}.schema_migration SET name = $1, applied_at = coalesce($3, (SELECT {schema}.clock_us()))
+WHERE version = 0 AND name = $2
 
 -- name: ledger_insert (postgres)
 -- $1 environment $2 created_at, or null for now

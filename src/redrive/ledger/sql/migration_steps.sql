@@ -1,0 +1,145 @@
+-- The parts of a PostgreSQL migration step. Parameters are replaced with literals, so that `redrive ledger migrate` and
+-- its printed script run the same text.
+
+-- name: migration_settings (postgres)
+-- Settings for a migration transaction. $1 lock timeout, in milliseconds unless it has a unit
+SELECT set_config('lock_timeout', $1::text, true), set_config('statement_timeout', '0', true),
+       set_config('search_path', 'pg_catalog', true), set_config('client_min_messages', 'warning', true)
+
+-- name: migration_guard (postgres)
+-- Wait for a concurrent migration, then require the state for which this step was planned. Every release uses this
+-- lock key. $1 the last migration that has run, or 0 for a new ledger $2 the indexes built for it, as an array literal
+DO $$
+DECLARE
+  reached integer := 0;
+BEGIN
+  PERFORM pg_advisory_xact_lock(hashtextextended('redrive.migrate.{schema}', 0));
+  IF EXISTS (SELECT FROM pg_tables WHERE schemaname = '{schema}' AND tablename = 'schema_migration') THEN
+    SELECT max(abs(version)) INTO reached FROM {schema}.schema_migration;
+  END IF;
+  IF reached <> $1 OR EXISTS (
+    SELECT FROM unnest($2::text[]) AS name
+    WHERE NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = to_regclass('{schema}.' || name) AND indisvalid)
+  ) THEN
+    RAISE serialization_failure USING MESSAGE = 'the ledger is not in the state for which this step was planned',
+      HINT = 'Print the script again. It will contain only the remaining steps.';
+  END IF;
+EXCEPTION WHEN lock_not_available THEN
+  RAISE object_in_use USING MESSAGE = 'another migration of this ledger is running';
+END
+$$
+
+-- name: migration_assume_owner (postgres)
+-- Create objects as the ledger's owner, so that they belong to that role and get its default privileges when an
+-- administrator migrates. Keep the current role if the owner could not migrate, or if the application's roles depend on
+-- the current role's default privileges.
+DO $$
+DECLARE
+  space constant oid := '{schema}'::regnamespace;
+  owners constant oid[] := ARRAY(SELECT relowner FROM pg_class WHERE relnamespace = space
+                                 UNION SELECT proowner FROM pg_proc WHERE pronamespace = space);
+  ledger_owner constant oid := coalesce(owners[1], (SELECT nspowner FROM pg_namespace WHERE oid = space));
+  grantors constant name[] := ARRAY(SELECT pg_get_userbyid(defaclrole) FROM pg_default_acl
+                                    WHERE defaclnamespace IN (0, space) AND defaclobjtype = 'r');
+  owner_name constant name := pg_get_userbyid(ledger_owner);
+BEGIN
+  IF cardinality(owners) <= 1 AND NOT starts_with(owner_name, 'pg_') AND pg_has_role(ledger_owner, 'USAGE')
+     AND has_schema_privilege(ledger_owner, space, 'CREATE')
+     AND (owner_name = ANY (grantors) OR current_user <> ALL (grantors)) THEN
+    PERFORM set_config('role', owner_name, true);
+  END IF;
+EXCEPTION WHEN insufficient_privilege THEN
+  NULL;  -- Since PostgreSQL 16, a member of a role can be denied SET ROLE.
+END
+$$
+
+-- name: migration_lock_tables (postgres)
+-- Lock tables without ever being the cause of a deadlock: queue briefly for one table, and never queue while holding
+-- a lock that the application needs. After a failure, release everything and try again.
+-- $1 the tables, as an array literal $2 seconds after which to give up
+DO $$
+DECLARE
+  tables regclass[] := $1;
+  deadline constant timestamptz := clock_timestamp() + $2::interval;
+  deadlock_ms constant integer := (SELECT setting FROM pg_settings WHERE name = 'deadlock_timeout');
+  this_database constant oid := (SELECT oid FROM pg_database WHERE datname = current_database());
+  report_at timestamptz := clock_timestamp();
+  failures integer := 0;
+  wait_ms integer;
+  poll_until timestamptz;
+  target regclass;
+  holders text[];
+  blockers text;
+  reason text;
+BEGIN
+  LOOP
+    -- Queries wait behind a queued request, so start at 100 ms and double only if transactions keep outlasting it.
+    wait_ms := least(100 << least(failures / 3, 3), ceil(0.8 * deadlock_ms));
+    BEGIN
+      -- This mode does not conflict with reads or writes. Autovacuum gives way to it after deadlock_timeout.
+      PERFORM set_config('lock_timeout', (deadlock_ms + 1000)::text, true);
+      FOREACH target IN ARRAY tables LOOP
+        EXECUTE format('LOCK TABLE %s IN SHARE UPDATE EXCLUSIVE MODE', target);
+      END LOOP;
+      PERFORM set_config('lock_timeout', wait_ms::text, true);
+      target := tables[1];
+      EXECUTE format('LOCK TABLE %s', target);
+      poll_until := clock_timestamp() + interval '50 ms';
+      FOREACH target IN ARRAY tables[2:] LOOP
+        LOOP
+          BEGIN
+            EXECUTE format('LOCK TABLE %s NOWAIT', target);
+            EXIT;
+          EXCEPTION WHEN lock_not_available THEN
+            IF clock_timestamp() > poll_until THEN
+              RAISE;
+            END IF;
+            PERFORM pg_sleep(0.002);
+          END;
+        END LOOP;
+      END LOOP;
+      RETURN;
+    EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+      failures := failures + 1;
+      tables := target || array_remove(tables, target);
+    END;
+    -- Let the application catch up, and do not queue again behind a transaction that is known to be long.
+    holders := ARRAY(SELECT virtualtransaction FROM pg_locks
+                     WHERE database = this_database AND relation = target AND granted);
+    LOOP
+      PERFORM pg_sleep(0.005 * wait_ms), pg_stat_clear_snapshot();
+      SELECT string_agg(DISTINCT CASE WHEN l.pid IS NULL THEN 'a prepared transaction'
+                        ELSE format('process %s (user %L, application %L)', l.pid, a.usename, a.application_name) END, ', ')
+      INTO blockers FROM pg_locks l LEFT JOIN pg_stat_activity a ON a.pid = l.pid
+      WHERE l.database = this_database AND l.relation = target AND l.virtualtransaction = ANY (holders);
+      reason := format('waiting for a lock on %s; it is held by %s', target, coalesce(blockers, 'overlapping transactions'));
+      IF clock_timestamp() > deadline THEN
+        RAISE SQLSTATE 'RD020' USING MESSAGE = reason;
+      ELSIF clock_timestamp() > report_at THEN
+        RAISE INFO '%', reason;
+        report_at := clock_timestamp() + interval '5 s';
+      END IF;
+      EXIT WHEN blockers IS NULL;
+    END LOOP;
+  END LOOP;
+END
+$$
+
+-- name: migration_confirm (postgres)
+-- Turn the provisional records of migrations up to $1 into final ones.
+UPDATE {schema}.schema_migration SET version = -version WHERE version BETWEEN -$1::integer AND -1
+
+-- name: migration_index_settings (postgres)
+-- A concurrent build cannot run in a transaction, so these apply to the session. $1 lock timeout in milliseconds
+SET statement_timeout = 0; SET lock_timeout = $1
+
+-- name: migration_index_settings_reset (postgres)
+RESET statement_timeout; RESET lock_timeout
+
+-- name: migration_index_drop (postgres)
+DROP INDEX CONCURRENTLY IF EXISTS {schema}.{index}
+
+-- name: migration_exclusive (postgres)
+-- Try to become the only process that runs the steps of an upgrade, until this transaction ends.
+SELECT pg_try_advisory_xact_lock(hashtextextended('redrive.upgrade.{schema}', 0)),
+       set_config('idle_in_transaction_session_timeout', '0', true)
