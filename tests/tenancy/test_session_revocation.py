@@ -2,11 +2,15 @@
 
 import contextlib
 import json
+import os
+import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import psycopg
 import pytest
+from tests.compatibility.record import commits, extract
 from tests.endpoints.portal_rig import MOUNT, Visitor, shop_rig
 
 from redrive import Redrive
@@ -30,6 +34,15 @@ SELECTIONS = [
     ({"user": "bob"}, ["acme", "zenith"], {("acme", "bob"), ("zenith", "bob")}),
 ]
 """The arguments, the caller's tenants, and the visitors who are signed out."""
+RELEASED_SIGN_IN = """
+import sys
+from redrive import Redrive
+
+with Redrive(sys.argv[1]) as app:
+    app.init()
+    links = [app.endpoints("äcme").portal_link("/", user="bob").partition("token=")[2] for _ in range(2)]
+    print(links[0], app.tokens.sign_in(links[1], source="portal"))
+"""
 
 
 @pytest.fixture
@@ -123,3 +136,18 @@ def test_sign_in_that_is_under_way_does_not_survive_revocation(shop, database, m
         may_commit.set()
         assert revocation.result().sessions == 1
         assert is_refused(shop.app.tokens.authenticate, session.result(), "acme")
+
+
+@pytest.mark.full
+def test_links_and_sessions_of_the_previous_release_are_revoked(tmp_path):
+    extract(commits()["0.6.0"], tmp_path)
+    url, environment = f"sqlite:///{tmp_path}/shop.db", {**os.environ, "PYTHONPATH": str(tmp_path / "src")}
+    link, session = subprocess.check_output(
+        [sys.executable, "-c", RELEASED_SIGN_IN, url], env=environment, text=True
+    ).split()
+    with Redrive(url) as app:
+        app.init()
+        assert app.tokens.authenticate(session, source="portal") == "bob"
+        app.tokens.revoke_sessions(tenant="äcme", user="bob")
+        assert is_refused(app.tokens.sign_in, link, "äcme")
+        assert is_refused(app.tokens.authenticate, session, "äcme")
