@@ -4,24 +4,26 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import fields, replace
 from functools import cache
 from typing import Annotated, Any, Final, get_type_hints
 
 from redrive._compat import lazy_names
 from redrive.api.authorization import Caller
+from redrive.api.durations import MILLISECOND, read_duration
 from redrive.api.requests import FieldFormat, FieldParser, RequestSchemas, field_doc
-from redrive.domain.policy import Policy
+from redrive.domain.policy import DURATION_FIELDS, Policy
+from redrive.domain.units import SECOND, Microseconds, looks_like_unix_seconds
 from redrive.errors import ConfigError, Forbidden, InvalidInput
-from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
 _POLICY: Final = FieldParser(
-    lambda value, param, caller: value,
+    RequestSchemas().of(dict[str, Any]).read,
     {
         "type": "object",
-        "description": "Retry policy with the fields of RetryPolicy. Durations are in microseconds. "
-        "Requests may also use strings such as `5m`.",
+        "description": "Retry policy with the fields of RetryPolicy. Responses give durations in microseconds. "
+        "In requests, use strings such as `5m`. A number that looks like seconds is refused.",
     },
 )
 
@@ -64,8 +66,16 @@ def _read_settings(value: Any, param: str, caller: Caller) -> dict[str, Any]:
             raise InvalidInput(
                 f"unknown setting {name[:100]!a}", param=param, hint=f"valid settings: {', '.join(setting_parsers())}"
             )
-        settings[name] = None if item is None else setting_parsers()[name].read(item, f"{param}.{name}", caller)
+        setting = [_mark_expiry(secret) for secret in item] if name == "secrets" and isinstance(item, list) else item
+        settings[name] = None if item is None else setting_parsers()[name].read(setting, f"{param}.{name}", caller)
     return settings
+
+
+def _mark_expiry(secret: Any) -> Any:
+    """Keep a secret's ``until`` from logging a warning about its unit. :func:`apply_update` refuses it instead."""
+    if isinstance(secret, dict) and type(secret.get("until")) is int:
+        return {**secret, "until": Microseconds(secret["until"])}
+    return secret
 
 
 def _settings_schema() -> dict[str, Any]:
@@ -91,6 +101,7 @@ def apply_update(base: DestinationSettings, given: Mapping[str, Any]) -> Destina
     changes = {name: getattr(defaults, name) if value is None else value for name, value in given.items()}
     if given.get("policy") is not None:
         changes["policy"] = _merge_policy(base.policy, given["policy"])
+    _check_expiries(base.secrets, given.get("secrets") or ())
     return replace(base, **changes)
 
 
@@ -105,9 +116,28 @@ def locate_setting_errors() -> Iterator[None]:
         raise
 
 
+def _check_expiries(stored_secrets: Sequence[SigningSecret], secrets: Sequence[SigningSecret]) -> None:
+    """Refuse a new ``until`` in Unix seconds or milliseconds, which would expire the secret at once."""
+    for index, secret in enumerate(secrets):
+        if secret not in stored_secrets and looks_like_unix_seconds(secret.until or 0):
+            param = f"settings.secrets[{index}].until"
+            raise InvalidInput(
+                f"{param} is in Unix microseconds, so {secret.until} is a time in 1970",
+                param=param,
+                hint="multiply seconds by 1,000,000, or milliseconds by 1,000",
+            )
+
+
 def _merge_policy(base: Policy, overrides: Mapping[str, Any]) -> Policy:
+    stored_fields = json.loads(base.spec())
+    # Clients up to 0.6.0 send every field, with durations that they converted to microseconds themselves.
+    is_complete = overrides.keys() >= stored_fields.keys()
+    for name in DURATION_FIELDS:
+        if overrides.get(name) != stored_fields[name]:  # a response can always be sent back
+            resolution_us = SECOND if name == "max_age" and not is_complete else MILLISECOND
+            read_duration(overrides.get(name), f"settings.policy.{name}", resolution_us=resolution_us)
     try:
-        return Policy.from_spec(json.dumps({**json.loads(base.spec()), **overrides}))
+        return Policy.from_spec(json.dumps({**stored_fields, **overrides}))
     except ConfigError as exc:
         param = "settings.policy" + (f".{exc.param}" if exc.param else "")
         raise InvalidInput(exc.message, param=param, hint=exc.hint) from None

@@ -9,9 +9,10 @@ import time
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from redrive.client.http import Http
+from redrive.client.policies import encode_policy
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
 from redrive.domain.key_json import write_key
@@ -39,8 +40,6 @@ if TYPE_CHECKING:
     from redrive.client.tokens import RemoteTokens
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.webhooks.publish import Event
-
-_POLICY_DURATIONS: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
 
 
 class Client:
@@ -424,10 +423,7 @@ def _encode_event(event: Event) -> dict[str, Any]:
 
 
 def _encode_job(spec: JobSpec) -> dict[str, Any]:
-    policy = None
-    if spec.policy is not None:
-        policy = json.loads(spec.policy.spec())
-        policy |= {name: f"{policy[name]}us" for name in _POLICY_DURATIONS}
+    policy = None if spec.policy is None else encode_policy(spec.policy)
     timing = {"at": _encode_time(spec.at), "if_pending": spec.if_pending}
     for name in ("delay", "debounce", "max_wait", "timeout"):
         if (duration := getattr(spec, name)) is not None:

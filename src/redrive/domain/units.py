@@ -37,11 +37,16 @@ def looks_like_seconds(duration: float) -> bool:
     return duration < SECOND or duration % (60 if duration % 1000 else 86_400) == 0
 
 
+def looks_like_unix_seconds(time: float) -> bool:
+    """Return whether a time that is read as Unix microseconds was probably meant as seconds or milliseconds."""
+    return _UNIX_SECONDS_IN_2001 <= time < _UNIX_MILLISECONDS_IN_2286
+
+
 def warn_of_unix_seconds(record: object, *fields: str) -> None:
     """Warn if a dataclass's time fields look like Unix seconds or milliseconds. Call this from ``__post_init__``."""
     for name in fields:
         value = getattr(record, name)
-        if type(value) in (int, float) and _UNIX_SECONDS_IN_2001 <= value < _UNIX_MILLISECONDS_IN_2286:
+        if type(value) in (int, float) and looks_like_unix_seconds(value):
             warn(
                 f"{type(record).__name__} {name}={value} is read as Unix microseconds, which is a time in 1970: "
                 "multiply seconds by 1_000_000, or milliseconds by 1_000",

@@ -12,6 +12,7 @@ from starlette.concurrency import run_in_threadpool
 
 from redrive.access import lookup
 from redrive.api.authorization import Caller, EventType, Owner, Towards
+from redrive.api.durations import read_duration
 from redrive.api.errors import non_idempotent_write
 from redrive.api.requests import FieldFormat, field_doc
 from redrive.api.responses import PageResponse
@@ -57,7 +58,7 @@ JsonKey = Annotated[
 ]
 Time = Annotated[
     str | None,
-    FieldFormat({"type": "string"}, lambda value, param, caller: _parse_duration(value, param)),
+    FieldFormat({"type": "string"}, lambda value, param, caller: read_duration(value, param)),
     field_doc("Duration, such as `15m`, `1h30m` or `2d`."),
 ]
 
@@ -69,12 +70,6 @@ OnDeadOption = Annotated[
         "or discarded."
     ),
 ]
-
-
-def _parse_duration(value: Any, param: str) -> str | None:
-    if value is not None and (not isinstance(value, str) or len(value) > 100):
-        raise InvalidInput(f"{param} must be a duration string", param=param, hint="for example: 15m")
-    return value
 
 
 def decode_payload(payload_base64: str, param: str = "payload_base64") -> bytes:
