@@ -7,6 +7,7 @@ import inspect
 import threading
 from collections.abc import Callable, Iterable
 from dataclasses import replace
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from asgiref.sync import sync_to_async
@@ -131,6 +132,8 @@ class DjangoRedrive(Redrive):
         with contextlib.suppress(ConfigError, ImproperlyConfigured):
             if self.connection.vendor == "sqlite" and not self.connection.is_in_memory_db():
                 self._follow_database()
+            elif self.connection.vendor == "postgresql":  # or a fork could interrupt this import in another thread
+                import_module("redrive.ledger.postgres.connect")
 
     def _follow_database(self) -> None:
         """Point the ledger at Django's current database, which test runners rename without sending a signal.
