@@ -213,11 +213,11 @@ def test_password_with_url_delimiters_gets_a_percent_encoding_hint(password: str
     assert "ter2" not in result.out + result.err
 
 
-@pytest.mark.parametrize("url", ["mysql://u@h/d", "postgresql+psycopg://u@h/d"])
+@pytest.mark.parametrize("url", ["mysql://u@h/d", "sqlite+aiosqlite:///a.db"])
 def test_unsupported_scheme_hint_lists_the_supported_ones(url: str) -> None:
     result = run("check", "--ledger", url, "-o", "json")
     assert (result.code, "sqlite:///" in result.error["hint"]) == (2, True)
-    assert "postgresql://user@host/database (no +driver)" in result.error["hint"]
+    assert "postgresql://user@host/database" in result.error["hint"]
 
 
 @pytest.mark.full

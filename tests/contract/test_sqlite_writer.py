@@ -225,12 +225,13 @@ def test_closed_event_loop_does_not_stop_the_writer(subject: SqliteSubject) -> N
 @pytest.mark.promise("ledger-durable")
 def test_writer_uses_wal_mode_with_full_synchronous_commits(subject: SqliteSubject) -> None:
     def settings(tx: RawTx, now: int) -> dict[str, object]:
-        names = ("journal_mode", "synchronous", "mmap_size", "wal_autocheckpoint", "recursive_triggers")
+        names = ("journal_mode", "synchronous", "fullfsync", "mmap_size", "wal_autocheckpoint", "recursive_triggers")
         return {name: tx.rows(f"PRAGMA {name}")[0][0] if tx.rows(f"PRAGMA {name}") else 0 for name in names}
 
     assert subject.transact_sync(settings) == {
         "journal_mode": "wal",
         "synchronous": 2,
+        "fullfsync": 1,
         "mmap_size": 0,
         "wal_autocheckpoint": 0,
         "recursive_triggers": 1,

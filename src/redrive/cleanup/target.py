@@ -21,7 +21,7 @@ from redrive.cleanup.policy import LOCK_MS, STATEMENT_MS, RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, statement
 from redrive.errors import ConfigError, RedriveError
-from redrive.ledger.opening import has_open_file, is_postgres, is_same_ledger, reset_after_fork
+from redrive.ledger.opening import check_url, has_open_file, is_postgres, is_same_ledger, reset_after_fork
 from redrive.process import fork
 from redrive.process.dry_run import stop_if_dry_run
 
@@ -240,6 +240,11 @@ class SweptDatabases:
         url = self._url(policy)
         with fork.FORK_LOCK, self._open_lock:
             if url not in self._targets_by_url:
+                try:
+                    check_url(url)
+                except ConfigError as exc:
+                    message = f"cleanup.{policy.name}: database: {exc.message}"
+                    raise ConfigError(message, param="database", hint=exc.hint) from None
                 self._targets_by_url[url] = SweptDatabase(url, self._ledger())
             return self._targets_by_url[url]
 
@@ -297,6 +302,7 @@ def _sqlite_engine(url: str, *, is_ledger_file: bool) -> Engine:
     def connect() -> sqlite3.Connection:
         uri = f"file:{quote(str(path))}?mode=rw"
         conn = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False)
+        conn.execute("PRAGMA fullfsync = ON")  # makes commits durable on macOS
         conn.execute("PRAGMA foreign_keys = ON")
         identifiers.register(conn)
         if is_ledger_file:

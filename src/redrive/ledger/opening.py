@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from redrive.ledger.checks import CheckResult
     from redrive.ledger.postgres.connect import PostgresUrl
 
-_SCHEME: Final = re.compile(r"postgres(?:ql)?://")
+_SCHEME: Final = re.compile(r"postgres(?:ql)?(?:\+\w+)?://")
 
 
 def create(
@@ -325,19 +325,10 @@ def _canonical_location(url: str) -> object:
 
 
 def _parse_url(url: str) -> PostgresUrl:
-    from redrive.ledger.postgres.connect import PostgresUrl, driver
+    from redrive.ledger.postgres.connect import PostgresUrl
 
     parsed = PostgresUrl.parse(url)
-    psycopg = driver()
-    try:
-        psycopg.conninfo.conninfo_to_dict(parsed.conninfo)
-    except psycopg.Error:
-        # libpq's message would quote the invalid part, which may be the password.
-        raise ConfigError(
-            "the ledger URL cannot be used: libpq cannot parse it",
-            param="ledger",
-            hint="percent-encode special characters, and use only parameters that libpq supports",
-        ) from None
+    parsed.check()
     return parsed
 
 

@@ -78,6 +78,8 @@ def _check_settings(settings: Mapping[str, str]) -> Iterator[CheckResult]:
         value = settings.get(name, "unknown")
         if value in accepted_values:
             yield checks.ok(name, value)
+        elif name == "fsync" and settings.get("neon.timeline_id"):
+            yield checks.warning(name, value, "no action is needed on Neon, whose storage keeps commits durable")
         else:
             yield (checks.failed if is_required else checks.warning)(name, value, advice)
 

@@ -29,6 +29,7 @@ from redrive.errors import (
 )
 from redrive.ledger.features import FIRST_USE_HINT
 from redrive.ledger.postgres.statements import get_statement
+from redrive.ledger.postgres.url_parameters import read_parameters
 from redrive.process import fork
 from redrive.process.unix import require_unix
 
@@ -47,9 +48,11 @@ _CONNECTION_ERROR_NAMES: Final = frozenset({"OperationalError", "InternalError",
 psycopg raises InternalError when one query gets two results: a pooler's final error and the disconnect.
 """
 SCHEMES: Final = ("postgresql://", "postgres://")
+_DRIVER_SUFFIX: Final = re.compile(r"^(\w+)\+\w+(?=://)")
 _AUTHORITY: Final = re.compile(r"postgres(?:ql)?://([^/?#]*)(.*)", re.DOTALL)
 _HOST: Final = re.compile(r"(\[[^]@]*\]|[^]\[:@]*)(:\d{0,5})?")
-_DISPLAYED_PARAMETERS: Final = ("schema", "host", "port", "dbname", "service", "notify", "pooled")
+_DISPLAYED_PARAMETERS: Final = ("schema", "host", "port", "dbname", "service", "notify", "pooled", "pgbouncer")
+_PARAMETER_NAME: Final = re.compile(r"[\w.-]{1,64}")
 _OPTIONS: Final = " ".join(
     f"-c {setting}"
     for setting in (
@@ -116,22 +119,25 @@ class PostgresUrl:
     def parse(cls, text: str) -> PostgresUrl:
         """Parse ``postgresql://user@host:port/database?schema=redrive&notify=off&pooled=on``.
 
-        Other parameters are passed to libpq. An invalid URL raises :class:`ConfigError`, whose message omits the URL
-        because it may contain a password.
+        A ``+driver`` suffix is ignored, and other parameters are translated for libpq. An invalid URL raises
+        :class:`ConfigError`, whose message omits the URL because it may contain a password.
         """
+        text = _DRIVER_SUFFIX.sub(r"\1", text)
         if not text.startswith(SCHEMES):
             raise _invalid_url("it does not begin with postgresql://")
         authority, tail = _AUTHORITY.findall(text)[0]
+        login, at_sign, hosts = authority.rpartition("@")
+        user, colon, password = login.partition(":")
         # An unescaped @, /, ? or # in a password would cause part of it to be displayed as the host.
-        if text.count("@") > 1 or "#" in text or "@" in tail:
+        if "@" in password or "#" in text or "@" in tail:
             raise ConfigError(
-                "invalid ledger URL: the user name or password appears to contain an unescaped character",
+                "invalid PostgreSQL URL: the user name or password appears to contain an unescaped character",
                 param="ledger",
                 hint="percent-encode @ as %40, / as %2F, ? as %3F, # as %23 and % as %25, or put the "
                 "password in PGPASSWORD or a password file",
             )
-        user, _, hosts = authority.rpartition("@")
-        user = user.partition(":")[0]
+        user = user.replace("@", "%40")  # as in the user names of Azure and Cloud SQL
+        authority = f"{user}{colon}{password}{at_sign}{hosts}"
         # libpq accepts several hosts and tries them in order.
         if not all(_HOST.fullmatch(host) for host in hosts.split(",")):
             raise _invalid_url("the host or port is malformed")
@@ -141,8 +147,8 @@ class PostgresUrl:
             raise _invalid_url("the database name is missing")
         redrive_params: dict[str, str] = {}
         libpq_params = []
-        for name, value in parse_qsl(parts.query, keep_blank_values=True):
-            if name in ("schema", "notify", "pooled"):
+        for name, value in read_parameters(parts.query):
+            if name in ("schema", "notify", "pooled", "pgbouncer"):
                 redrive_params[name] = value
             else:
                 libpq_params.append((name, value))
@@ -153,7 +159,7 @@ class PostgresUrl:
                 "and must not start with a digit or pg_ or be a reserved SQL word",
                 param="ledger",
             )
-        pooled = _parse_switch(redrive_params, "pooled", False)
+        pooled = _parse_switch(redrive_params, "pooled", _parse_switch(redrive_params, "pgbouncer", False))
         notify = _parse_switch(redrive_params, "notify", not pooled)
         explicit_names = {name for name, _ in libpq_params}
         defaults = {
@@ -181,6 +187,28 @@ class PostgresUrl:
             conninfo, display_url, identity, schema, notify, pooled, detect_pooler="pooled" not in redrive_params
         )
 
+    def check(self) -> None:
+        """Raise :class:`ConfigError` if the driver is not installed or libpq cannot parse the URL. Does not connect."""
+        if _libpq_accepts(self.conninfo):
+            return
+        # libpq's own message would quote the invalid part, which may be the password.
+        problem, previous_name = "libpq cannot parse it", ""
+        follows_password = False
+        for name, value in parse_qsl(self.conninfo.partition("?")[2], keep_blank_values=True):
+            if not _libpq_accepts(f"postgresql://?{urlencode({name: value}, quote_via=quote)}"):
+                if follows_password:  # the name may be the rest of a password that contains &
+                    problem = f"libpq does not support the parameter after {previous_name!r}"
+                elif _PARAMETER_NAME.fullmatch(name):
+                    problem = f"libpq does not support the parameter {name!r}"
+                break
+            previous_name = name
+            follows_password = follows_password or name.endswith(("password", "secret"))
+        raise ConfigError(
+            f"invalid PostgreSQL URL: {problem}",
+            param="ledger",
+            hint="percent-encode special characters, and use only parameters that libpq supports",
+        )
+
     def current_conninfo(self) -> str:
         """Return the connection string for a new connection, from this URL's entry in :data:`url_sources` if any."""
         if (source := url_sources.get(self.conninfo)) is None:
@@ -199,18 +227,27 @@ class PostgresUrl:
         return self.where
 
 
+def _libpq_accepts(conninfo: str) -> bool:
+    psycopg_module = driver()
+    try:
+        psycopg_module.conninfo.conninfo_to_dict(conninfo)
+    except (psycopg_module.Error, UnicodeError):
+        return False
+    return True
+
+
 def _parse_switch(params: dict[str, str], name: str, default: bool) -> bool:
     value = params.get(name)
     if value is None:
         return default
     if value.lower() not in _BOOLEAN_WORDS:
-        raise ConfigError(f"{name} in the ledger URL must be on or off", param="ledger")
+        raise ConfigError(f"{name} in the PostgreSQL URL must be on or off", param="ledger")
     return _BOOLEAN_WORDS[value.lower()]
 
 
 def _invalid_url(reason: str) -> ConfigError:
     return ConfigError(
-        f"invalid ledger URL: {reason}",
+        f"invalid PostgreSQL URL: {reason}",
         param="ledger",
         hint="use postgresql://user@host:5432/database; add ?schema=... to override the default schema, redrive",
     )

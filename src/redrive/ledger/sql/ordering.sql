@@ -61,7 +61,7 @@ SELECT (SELECT min(wakeup) FROM {schema}.order_wakeup) IS NOT NULL
 -- name: order_begin (postgres)
 -- Try to become the only transaction that changes turns. The timeout limits the delay if its worker freezes.
 SELECT pg_try_advisory_xact_lock('{schema}.order_turn'::regclass::oid::int, 0),
-       set_config('idle_in_transaction_session_timeout', '10s', true)
+       {schema}.set_local_1('idle_in_transaction_session_timeout', '10s')
 
 -- name: order_begin (sqlite)
 SELECT 1

@@ -30,15 +30,14 @@ FROM (SELECT set_config('synchronous_commit', CASE current_setting('synchronous_
 
 -- name: transaction_settings (postgres)
 -- Apply the session settings to one transaction, for use behind a pooler. $1 clock override for tests, or ''
-SELECT set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
-                                        ELSE current_setting('synchronous_commit') END, true),
-       set_config('statement_timeout', '60s', true), set_config('lock_timeout', '10s', true),
-       set_config('idle_in_transaction_session_timeout', '60s', true), set_config('jit', 'off', true),
-       set_config('plan_cache_mode', 'force_custom_plan', true),
-       set_config('redrive.now', $1::text, true)
+SELECT {schema}.set_local_1('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
+                                                  ELSE current_setting('synchronous_commit') END),
+       {schema}.set_local_1('statement_timeout', '60s'), {schema}.set_local_1('lock_timeout', '10s'),
+       {schema}.set_local_1('idle_in_transaction_session_timeout', '60s'), {schema}.set_local_1('jit', 'off'),
+       {schema}.set_local_1('plan_cache_mode', 'force_custom_plan'), {schema}.set_local_1('redrive.now', $1::text)
 
 -- name: default_lock_timeout (postgres)
-SELECT set_config('lock_timeout', '10s', true)
+SELECT {schema}.set_local_1('lock_timeout', '10s')
 
 -- name: transaction_id (postgres)
 -- The transaction's ID, if it has written, with the server's start time and the current time in Unix seconds.
@@ -60,10 +59,10 @@ FROM pg_xact_status($1::text::xid8) AS status
 -- Prefer index scans for the rest of the transaction, regardless of statistics. A table without a suitable index is
 -- still scanned sequentially.
 -- $1 enable_sort, on or off
-SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true),
-       set_config('enable_hashagg', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', $1::text, true)
+SELECT {schema}.set_local_1('enable_seqscan', 'off'), {schema}.set_local_1('enable_bitmapscan', 'off'),
+       {schema}.set_local_1('enable_hashjoin', 'off'), {schema}.set_local_1('enable_mergejoin', 'off'),
+       {schema}.set_local_1('enable_hashagg', 'off'), {schema}.set_local_1('jit', 'off'),
+       {schema}.set_local_1('enable_sort', $1::text)
 
 -- name: plan_mode (postgres)
 -- Cache generic plans only once the tables have 16 pages. On a smaller table, all indexes and a full scan cost about
@@ -92,10 +91,13 @@ SELECT pg_backend_pid()
 SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint
 
 -- name: check_settings (postgres)
--- The settings that a new session of this user gets, ignoring changes made in this session.
+-- The settings that a new session of this user gets, ignoring changes made in this session, and a setting that only
+-- Neon has.
 SELECT name, reset_val FROM pg_settings
 WHERE name IN ('fsync', 'full_page_writes', 'synchronous_commit', 'autovacuum', 'track_counts',
                'default_transaction_isolation', 'default_transaction_read_only')
+UNION ALL
+SELECT 'neon.timeline_id', current_setting('neon.timeline_id', true)
 
 -- name: check_connections (postgres)
 -- Connection limits and current counts for the server, this database and this user. -1 means unlimited.

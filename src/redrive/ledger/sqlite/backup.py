@@ -11,7 +11,7 @@ from pathlib import Path
 from redrive.domain.event_filter import filter_matches
 from redrive.errors import Conflict, InvalidInput, LedgerCorrupt
 from redrive.ledger.sqlite import migrate
-from redrive.ledger.sqlite.connect import connect, match_file_permissions, path_of, translate_errors
+from redrive.ledger.sqlite.connect import connect, flush_commits, match_file_permissions, path_of, translate_errors
 from redrive.ledger.sqlite.structure import find_corruption
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.process.dry_run import stop_if_dry_run
@@ -48,7 +48,7 @@ def _write_copy(conn: sqlite3.Connection, path: Path, copy: Path) -> None:
         stop_if_dry_run(f"copy the ledger to {copy}", file=str(copy))
         match_file_permissions(path, temp_path)
         with translate_errors(copy), closing(sqlite3.connect(temp_path)) as target:
-            target.execute("PRAGMA synchronous = FULL")
+            flush_commits(target)
             conn.backup(target)
         _check_copy(temp_path, path)
         temp_path.rename(copy)

@@ -51,8 +51,7 @@ def path_of(url: str) -> Path:
         raise ConfigError(
             "unsupported ledger URL",
             param="ledger",
-            hint="use sqlite:///file.db (relative), sqlite:////full/path/file.db, or postgresql://user@host/database "
-            "(no +driver)",
+            hint="use sqlite:///file.db (relative), sqlite:////full/path/file.db, or postgresql://user@host/database",
         )
     text = unquote(url[len(prefix) :])
     if _CONTROL.search(text):
@@ -207,7 +206,7 @@ def connect(path: Path, *, create: bool = False, read_only: bool = False) -> sql
             cached_statements=256,
         )
         try:
-            conn.execute("PRAGMA synchronous = FULL")
+            flush_commits(conn)
             conn.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
             conn.execute("PRAGMA temp_store = MEMORY")
             conn.execute("PRAGMA mmap_size = 0")
@@ -220,6 +219,12 @@ def connect(path: Path, *, create: bool = False, read_only: bool = False) -> sql
             conn.close()
             raise
     return conn
+
+
+def flush_commits(conn: sqlite3.Connection) -> None:
+    """Make a connection's commits and checkpoints survive a power cut."""
+    conn.execute("PRAGMA synchronous = FULL")
+    conn.execute("PRAGMA fullfsync = ON")  # on macOS, plain fsync leaves the data in the drive's cache
 
 
 def use_wal(conn: sqlite3.Connection) -> None:

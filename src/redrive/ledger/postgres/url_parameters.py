@@ -1,0 +1,42 @@
+"""Translate the parameters that hosting providers put in PostgreSQL URLs for other drivers."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+from urllib.parse import parse_qsl
+
+_IGNORED: Final = frozenset(
+    {
+        # Supabase's labels for its integrations.
+        "supa",
+        "workaround",
+        # Settings for the pools and statement caches of Prisma and asyncpg.
+        "connection_limit",
+        "max_connection_lifetime",
+        "max_idle_connection_lifetime",
+        "pool_timeout",
+        "prepared_statement_cache_size",
+        "socket_timeout",
+        "statement_cache_size",
+    }
+)
+"""Parameters that libpq rejects. Never add one that affects security or selects the database."""
+_SSL_MODES: Final = {"true": "require", "false": "disable", "no-verify": "require"}
+"""libpq's names for the TLS modes of asyncpg and node-postgres."""
+_SOCKET_FILE: Final = re.compile(r"(.+)/\.s\.PGSQL\.(\d+)")
+
+
+def read_parameters(query: str) -> Iterator[tuple[str, str]]:
+    """Yield the names and values in a URL's query, as libpq spells them. Unknown parameters are unchanged."""
+    parameters = parse_qsl(query, keep_blank_values=True)
+    tls_name = "sslmode" if "sslmode" in dict(parameters) else "ssl"  # ssl=false must not override sslmode
+    for name, value in parameters:
+        if name == tls_name:
+            yield "sslmode", _SSL_MODES.get(value.lower(), value)
+        elif name == "unix_sock" and (socket_file := _SOCKET_FILE.fullmatch(value)):  # Cloud SQL's form for pg8000
+            yield "host", socket_file[1]
+            yield "port", socket_file[2]
+        elif name not in _IGNORED:
+            yield name, value
