@@ -29,7 +29,6 @@ SCHEDULE = '[schedules.yearly]\ncron = "0 2 1 1 *"\nhandler = "sweep"\npayload =
 def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     """Ten notes, of which 1 to 6 have expired, 6 and 7 are held, and 1 and 8 have lines."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("redrive.cleanup.impact.TABLE_MINIMUM", 1)
     seeded_shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     seeded_shop.add("acme", 200, 6)
     seeded_shop.add("acme", -36_500, 4)

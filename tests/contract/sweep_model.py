@@ -46,7 +46,7 @@ class Table:
     rows: list[Row] = field(default_factory=list)
     holds: list[Predicate] = field(default_factory=list)
     retentions: list[Retention] = field(default_factory=list)
-    """The deleting policies of this table."""
+    """The policies of this table."""
     links: list[Link] = field(default_factory=list)
     """References to this table."""
     outgoing: list[Link] = field(default_factory=list)
@@ -129,9 +129,10 @@ class Model:
 
     def _is_retained(self, table: Table, row: Row) -> bool:
         """Return whether the table's own policies forbid deleting the row as a child."""
-        if table.name in self.delete_unexpired or not is_time(row["at"]):
+        if table.name in self.delete_unexpired or not table.retentions:
             return False
-        return any(retention.where(row) and not retention.has_expired(row) for retention in table.retentions)
+        selecting = [retention for retention in table.retentions if retention.where(row)]
+        return not selecting or not all(retention.has_expired(row) for retention in selecting)
 
     def _family(self, table: Table, row: Row, deleted: set[int]) -> Iterator[tuple[Table, Row]]:
         """Yield the row, then every row that would be deleted with it."""

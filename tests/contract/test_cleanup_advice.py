@@ -26,9 +26,8 @@ def suggested(swept: Swept, table: str, *, children: bool = False) -> dict[str, 
 @pytest.mark.parametrize(("children", "left"), [(False, [2, 3, 4, 5]), (True, [2, 3, 5])])
 @pytest.mark.full_except("postgres-False-left0")
 def test_suggested_cleanup_policy_respects_legal_holds_and_child_tables(
-    swept: Swept, children: bool, left: list[int], monkeypatch: pytest.MonkeyPatch
+    swept: Swept, children: bool, left: list[int]
 ) -> None:
-    monkeypatch.setattr("redrive.cleanup.impact.TABLE_MINIMUM", 1)
     swept.do(
         'CREATE TABLE "Project" (id INTEGER PRIMARY KEY, "orgId" INTEGER NOT NULL)',
         'CREATE TABLE note (id INTEGER PRIMARY KEY, "projectId" INTEGER NOT NULL REFERENCES "Project" (id), '

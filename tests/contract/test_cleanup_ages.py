@@ -41,7 +41,7 @@ def test_child_table_policy_can_compute_row_age_with_a_sql_expression(swept: Swe
     columns = f"{ID}, note INTEGER REFERENCES note {CASCADE}, at TIMESTAMP, started TIMESTAMP"
     table(swept, "line", columns, *rows, indexes=("note",))
     sweep(swept, NOTES, lines={**UNTENANTED, "table": "line", "age": "coalesce(line.started, at)"})
-    assert swept.notes() == [1]
+    assert swept.notes() == [1, 3]
 
 
 @pytest.mark.full_except("postgres")

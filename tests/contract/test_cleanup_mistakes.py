@@ -115,11 +115,11 @@ def test_max_percentage_of_rows_to_delete_also_counts_rows_that_become_deletable
 
 @pytest.mark.parametrize(
     ("expired", "days_ago", "live", "waits"),
-    [(1, 400, 2, False), (10, 400, 2, True), (100, 400, 900, True), (99, 400, 900, False), (100, 181, 900, False)],
+    [(1, 400, 2, True), (10, 400, 2, True), (100, 400, 900, True), (99, 400, 900, False), (100, 181, 900, False)],
     ids=["few-rows", "table", "whole-tenant", "small-tenant", "dormant-tenant"],
 )
 @pytest.mark.full_except("sqlite-few-rows", "postgres-whole-tenant", "sqlite-dormant-tenant")
-def test_max_percentage_of_rows_to_delete_exempts_small_deletions_unless_they_empty_a_tenant(
+def test_max_percentage_of_rows_to_delete_applies_to_each_table_and_to_a_tenant_with_a_backlog(
     swept: Swept, expired: int, days_ago: int, live: int, waits: bool
 ) -> None:
     swept.make()

@@ -14,13 +14,13 @@ from sqlalchemy.types import NullType
 from redrive._compat import lazy_names
 from redrive.cleanup import privileges, replication
 from redrive.cleanup.columns import expression, julian_day, quote_table, read_column_types, split_name, table_clause
-from redrive.cleanup.graph import Graph, Reference
+from redrive.cleanup.graph import Graph, Node, Reference
 from redrive.cleanup.hold_advice import past_hold_times, undeclared_holds
 from redrive.cleanup.hold_check import Problem, try_hold
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
 from redrive.cleanup.obstacles import find_obstacles
-from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
+from redrive.cleanup.policy import UNITS, Holds, RetentionPolicy, last_name
 from redrive.cleanup.polymorphic import polymorphic_problems
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.row_security import check_row_security
@@ -151,10 +151,16 @@ def _key_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
 
 
 def _reference_notes(graph: Graph) -> Iterator[Problem]:
-    """Describe the effects of foreign keys."""
+    """Describe the effects of foreign keys, and of the policies of child tables."""
     for node in graph.nodes:
         if not node.declared:
             yield False, f"rows of {node.table} are deleted with {node.path[-1].parent} by ON DELETE CASCADE", None
+        if reasons := _child_keep_reasons(node):
+            yield (
+                False,
+                f"a row of {graph.root.table} stays while one of its rows in {node.table} {', or '.join(reasons)}",
+                f'to delete those rows too, add "{node.table}" to the delete_unexpired of {graph.policy.name}',
+            )
         for reference in node.references:
             name = f"{reference.link.table}.{', '.join(reference.link.columns)}"
             yield False, f"a row of {node.table} stays while {name} refers to it", _unblock_hint(reference)
@@ -162,6 +168,20 @@ def _reference_notes(graph: Graph) -> Iterator[Problem]:
         yield False, str(inherited), None
     for link in graph.nullified:
         yield False, f"{link.table}.{', '.join(link.columns)} is reset when its row of {link.parent} is deleted", None
+
+
+def _child_keep_reasons(node: Node) -> list[str]:
+    """Describe the children that keep their parent unless ``delete_unexpired`` lists their table."""
+    policies = [retention.policy for retention in node.retentions]
+    reasons = [f"has a missing or unexpired {policy.age} under policy {policy.name}" for policy in policies]
+    if policies and all(policy.where for policy in policies) and not node.is_in_parent_table:
+        reasons.append("matches no policy's where")
+    if any(
+        protection.same_tenant and isinstance(protection.holds, Holds) and protection.holds.tenant is None
+        for protection in node.protections
+    ):
+        reasons.append("belongs to another tenant")
+    return reasons
 
 
 def _unblock_hint(reference: Reference) -> str | None:

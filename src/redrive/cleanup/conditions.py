@@ -28,7 +28,7 @@ from redrive.cleanup.graph import Graph, Node, Owner, Protection, Reference, Tab
 from redrive.cleanup.identifiers import normalized_id_sql
 from redrive.cleanup.joins import Test, among, any_owner, column_pairs, join_condition, with_planner_fence
 from redrive.cleanup.policy import MIN_RETENTION, PERIOD_UNITS, RowHold, Tenants, last_name
-from redrive.cleanup.times import is_before, is_missing, is_not_true
+from redrive.cleanup.times import EARLIEST, is_at_or_after, is_before, is_not_true
 
 __all__ = ["AS_OF", "Conditions", "Test", "among"]
 
@@ -105,14 +105,16 @@ class Conditions:
     def _is_retained(self, node: Node, row: FromClause) -> Test:
         """Build the SQL condition that a child row must be kept under its own table's retention policies.
 
-        It is true if such a policy selects the row, and the row's timestamp is neither missing nor before the cutoff.
+        It is true if no such policy selects the row, or if the row has not expired under one that does. A row without a
+        valid age never expires. A child in its parent's own table needs no other policy to select it.
         """
-        tests = []
+        is_selected = or_(*(evaluate_on_row(retention.policy.where, row) for retention in node.retentions))
+        tests = [] if node.is_in_parent_table else [is_not_true(is_selected)]
         for retention in node.retentions:
             policy, age = retention.policy, self._graph.age(retention.policy, node.table, row)
             cutoff = self.cutoff(policy.periods, self.tenant_of(row, retention.tenant), AS_OF - _bigint(policy.keep_us))
-            removable = or_(is_missing(age, policy.unit), is_before(age, policy.unit, cutoff))
-            tests.append(and_(func.coalesce(evaluate_on_row(policy.where, row), sa.false()), is_not_true(removable)))
+            expired = and_(is_at_or_after(age, policy.unit, EARLIEST), is_before(age, policy.unit, cutoff))
+            tests.append(and_(func.coalesce(evaluate_on_row(policy.where, row), sa.false()), is_not_true(expired)))
         return or_(*tests)
 
     def _is_referenced(self, reference: Reference, row: FromClause) -> Test:

@@ -110,7 +110,7 @@ class InheritedHold(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """A deleting policy of a child's own table. A child that it selects blocks its parent until the child expires."""
+    """A policy of a child's own table. The child blocks its parent until it expires under its table's policies."""
 
     policy: RetentionPolicy
     tenant: TenantPath | None
@@ -153,6 +153,11 @@ class Node:
     def can_be_held(self) -> bool:
         """Whether any hold source protects these rows, directly or through an owner."""
         return bool(self.protections or self.owners)
+
+    @property
+    def is_in_parent_table(self) -> bool:
+        """Whether these rows are children of rows in the same table, as reposts are."""
+        return bool(self.path) and self.path[-1].table == self.path[-1].parent
 
     def walk(self) -> Iterator[Node]:
         """Yield this node and its descendants, parents first."""

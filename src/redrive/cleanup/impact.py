@@ -22,8 +22,6 @@ from redrive.domain.units import DAY
 from redrive.ledger.records import Record
 from redrive.ledger.times import format_span
 
-TABLE_MINIMUM: Final = 10
-"""The fewest rows of a table whose removal can exceed ``max_share``."""
 TENANT_SHARE: Final = 0.9
 """The largest share of one tenant's rows that needs no confirmation, unless ``max_share`` is larger."""
 TENANT_MINIMUM: Final = 100
@@ -106,12 +104,12 @@ def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
 
 def _describe_excess(tables: Sequence[TableImpact], blocked_by: Mapping[str, int], limit: float) -> str | None:
     """Describe the tables that would lose more than the share ``limit`` of their rows."""
-    if over_limit := [table for table in tables if table.share > limit and table.affected >= TABLE_MINIMUM]:
+    if over_limit := [table for table in tables if table.share > limit]:
         return " and ".join(map(str, over_limit))
     # Deleting the leaves of a tree unblocks their parents within the same sweep.
     root = tables[0]
     max_affected = root.affected + blocked_by.get(root.table, 0)
-    if root.affected and max_affected >= TABLE_MINIMUM and (share := max_affected / root.total) > limit:
+    if root.affected and (share := max_affected / root.total) > limit:
         return f"up to {TableImpact(root.table, max_affected, root.total, share)}"
     return None
 

@@ -151,8 +151,8 @@ class _Builder:
             raise ConfigError(message, param="children", hint="sweep the dependent tables instead, or use soft_delete")
         node = self._protected_node(table, path, declared=lineage is not None)
         # A child table's own retention policies keep its unexpired rows, unless delete_unexpired lists the table.
-        if path and not any(table in self._catalog.parts(name) for name in self._policy.delete_unexpired):
-            peers = (peer for peer in self._peers if peer.deletes and self._shares_rows(peer, peer.table, table))
+        if path and not self._deletes_unexpired(table):
+            peers = (peer for peer in self._peers if self._shares_rows(peer, peer.table, table))
             node.retentions = [self._build_retention(node, peer) for peer in peers]
         if lineage is not None:
             for child in (lineage[-1] if lineage else self._policy).children:
@@ -166,6 +166,10 @@ class _Builder:
                 if written_columns.intersection(key.referred):
                     self._add_altered(node, key)
         return node
+
+    def _deletes_unexpired(self, table: str) -> bool:
+        """Return whether the policy lists ``table`` in ``delete_unexpired``."""
+        return any(table in self._catalog.parts(name) for name in self._policy.delete_unexpired)
 
     def _add_child(self, node: Node, lineage: tuple[Child, ...]) -> None:
         """Add the policy's ``children`` entry ``lineage[-1]`` below ``node``, so that its rows are deleted too.
@@ -230,7 +234,7 @@ class _Builder:
     def _add_altered(self, node: Node, key: ForeignKey) -> None:
         """Track the rows whose foreign key the database would reset or update, if legal holds can protect them."""
         link = TableLink(key.table, key.columns, node.table, key.referred)
-        altered = self._protected_node(key.table, (*node.path, link), declared=False)
+        altered = self._protected_node(key.table, (*node.path, link), declared=False, is_reset=True)
         if altered.can_be_held:
             node.altered.append(altered)
 
@@ -270,16 +274,21 @@ class _Builder:
 
     # The rules that protect a node
 
-    def _protected_node(self, table: str, path: tuple[TableLink, ...], *, declared: bool) -> Node:
+    def _protected_node(
+        self, table: str, path: tuple[TableLink, ...], *, declared: bool, is_reset: bool = False
+    ) -> Node:
         """Build the node for the rows of ``table`` that the links in ``path`` reach from the swept table.
 
         Attach the legal holds on the table itself, and those inherited from the parent rows that own its rows.
         ``declared`` is false if the table was found through a foreign key rather than listed in the policy.
+        ``is_reset`` is true if the rows stay, and only their reference is reset or updated.
         """
         # Reading a table's columns checks that it exists, and caches their types for the graph.
         self._catalog.columns(table)
         node = Node(table, path, declared)
-        node.protections = list(dict.fromkeys(self._node_protection(node, source) for source in self._holds_on(table)))
+        keeps_other_tenants = bool(path) and not (is_reset or node.is_in_parent_table or self._deletes_unexpired(table))
+        protections = (self._node_protection(node, source, keeps_other_tenants) for source in self._holds_on(table))
+        node.protections = list(dict.fromkeys(protections))
         for steps in self._ownership.paths(node) if self._holds else ():
             for step in steps:
                 self._catalog.columns(step.parent)
@@ -317,18 +326,28 @@ class _Builder:
             key = catalog.primary_key(declaration.table) if lineage else policy.key_columns
             names = as_tuple(holds.names) or _default_hold_columns(holds, key, policy)
             validation.check_hold_table(catalog, table, holds, names, policy.unit)
-            tenant = tenant_path(catalog, policy, declared_path(catalog, policy, lineage))
+            tenant = self._declared_tenant(declaration)
             protection = Protection(holds, names, policy.unit, tenant if holds.tenant else None)
         return self._resolved.setdefault((table, id(declaration)), protection)
 
-    def _node_protection(self, node: Node, declaration: _Declaration) -> Protection:
+    def _declared_tenant(self, declaration: _Declaration) -> TenantPath | None:
+        """Return the path by which the policy that declares a legal hold finds the tenant of the protected rows."""
+        policy = declaration.policy
+        return tenant_path(self._catalog, policy, declared_path(self._catalog, policy, declaration.lineage))
+
+    def _node_protection(self, node: Node, declaration: _Declaration, keeps_other_tenants: bool) -> Protection:
         """Resolve a legal hold that is declared on a node's own table, and decide how it finds a row's tenant.
 
         Each batch deletes the rows of one tenant. ``tenant=None`` means that the hold is matched against that tenant,
-        and ``same_tenant`` names a column that must contain it.
+        and ``same_tenant`` names a column that must contain it. With ``keeps_other_tenants``, another tenant's row
+        counts as held even if the hold table has no tenant column.
         """
         protection = self._resolve_hold(node.table, declaration)
         tenant = protection.tenant
+        if keeps_other_tenants and isinstance(protection.holds, Holds) and tenant is None:
+            child_tenant = self._declared_tenant(declaration)
+            if child_tenant and not child_tenant.links and self._tenant:
+                return replace(protection, same_tenant=child_tenant.column)
         if tenant == self._tenant_of(node):
             return replace(protection, tenant=None)
         # The hold uses a different tenant column, on the row itself. Only a child table may have one.

@@ -50,12 +50,6 @@ def is_at_or_after(column: ColumnElement[Any], unit: str | None, instant: Column
     )
 
 
-def is_missing(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
-    """Test whether a timestamp is NULL or a placeholder. An unreadable value is neither."""
-    placeholder = sa.false() if is_typed(column) else column.in_((0, "", "-infinity"))
-    return or_(column.is_(None), placeholder, is_before(column, unit, EARLIEST))
-
-
 def _to_stored_form(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[Any]:
     """Convert Unix microseconds to the column's format: a number in ``unit``, or else its date or timestamp type."""
     if unit is not None:
