@@ -11,6 +11,7 @@ import sqlalchemy as sa
 from sqlalchemy import JSON, BigInteger, Column, Connection, Identity, Index, Integer, MetaData, Table, Text
 
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.process.shared_objects import create_dicts
 
 OPTIONAL: Final = MetaData()
 _SERIAL: Final = BigInteger().with_variant(Integer(), "sqlite")
@@ -74,3 +75,6 @@ def tables_for(policy: RetentionPolicy) -> list[Table]:
 def are_installed(db: Connection) -> bool:
     """Return whether the optional tables exist."""
     return sa.inspect(db).has_table(ARCHIVE.name)
+
+
+create_dicts(globals())

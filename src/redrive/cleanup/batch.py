@@ -25,6 +25,7 @@ from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, own_time
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
 from redrive.errors import ConfigError
+from redrive.process.shared_objects import create_dicts
 from redrive.worker.context import LeaseLost
 
 LEFT_US: Final = 4 * HOUR
@@ -339,3 +340,6 @@ def chain_digest(before: str, receipt: dict[str, Any]) -> str:
 
 
 __getattr__ = lazy_names(__name__, "redrive.cleanup.removal", "NotDone", "first_statement", "hmac_keys", "keyed_digest")
+
+
+create_dicts(globals())

@@ -15,6 +15,7 @@ from sqlalchemy.sql.elements import quoted_name
 from sqlalchemy.types import NullType, TypeEngine
 
 from redrive.errors import ConfigError
+from redrive.process.shared_objects import create_dicts
 
 Types = dict[str, TypeEngine[Any]]
 TEXT: Final = sa.Text()
@@ -152,3 +153,6 @@ def any_row(table: sa.FromClause, *conditions: ColumnElement[bool]) -> ColumnEle
 def filtered_alias(table: sa.TableClause, where: ColumnElement[bool]) -> sa.FromClause:
     """Return the matching rows of a table under a fresh alias."""
     return table.alias() if where is sa.true() else sa.select(table).where(where).correlate(None).subquery()
+
+
+create_dicts(globals())

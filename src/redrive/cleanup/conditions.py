@@ -29,6 +29,7 @@ from redrive.cleanup.identifiers import normalized_id_sql
 from redrive.cleanup.joins import Test, among, any_owner, column_pairs, join_condition, with_planner_fence
 from redrive.cleanup.policy import MIN_RETENTION, PERIOD_UNITS, RowHold, Tenants, last_name
 from redrive.cleanup.times import EARLIEST, is_at_or_after, is_before, is_not_true
+from redrive.process.shared_objects import create_dicts
 
 __all__ = ["AS_OF", "Conditions", "Test", "among"]
 
@@ -252,3 +253,6 @@ class Conditions:
 
 def _bigint(number: int) -> ColumnElement[int]:
     return sa.literal(number, sa.BigInteger())
+
+
+create_dicts(globals())

@@ -16,6 +16,7 @@ from redrive.cleanup.batch import RESUMABLE, without_positions
 from redrive.cleanup.report import latest_complete
 from redrive.cleanup.tables import PARTITION, SWEEP, admit_alone
 from redrive.cleanup.target import SweptDatabase, error_summary
+from redrive.process.shared_objects import create_dicts
 
 PAGE_SIZE: Final = 1000
 """Partitions updated per transaction."""
@@ -105,3 +106,6 @@ def _mark_if_erased(db: Connection, sweep_id: str, *, is_obsolete: bool) -> None
 
 def _update_partition(db: Connection, partition: Any, **values: Mapping[str, Any] | None) -> None:
     db.execute(sa.update(PARTITION).where(PARTITION.c.delivery == partition.delivery).values(**values))
+
+
+create_dicts(globals())

@@ -18,6 +18,7 @@ from redrive._compat import lazy_names
 from redrive.cleanup.columns import TEXT, Types, expression, quote_table, read_column_types, split_name, table_clause
 from redrive.cleanup.policy import last_name
 from redrive.cleanup.tables import dialect_of, statement
+from redrive.process.shared_objects import create_dicts
 
 _EXPRESSION_TYPES: Final[dict[str, TypeEngine[Any]]] = {
     "timestamp with time zone": sa.TIMESTAMP(timezone=True),
@@ -239,3 +240,6 @@ def _unquoted(name: str) -> str:
 __getattr__ = lazy_names(
     __name__, "redrive.cleanup.legacy", "ForeignKeys", "check_children", "keeping_cases", "known_as"
 )
+
+
+create_dicts(globals())

@@ -35,6 +35,7 @@ from redrive.cleanup.joins import Test, join_condition, owners
 from redrive.cleanup.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.schema import read_schema
 from redrive.cleanup.scope import ALL_ROWS, ExpiredRowCounts, Key, Place, Scope, Value
+from redrive.process.shared_objects import create_dicts
 
 __all__ = ["Asked", "ExpiredRowCounts", "Place", "Rows", "Scope", "Value"]
 
@@ -501,3 +502,6 @@ def _constant(column: ColumnElement[Any], value: Value | None) -> ColumnElement[
     if value is None:
         return sa.null()
     return sa.cast(sa.literal(str(value), TEXT), column.type) if is_typed(column) else sa.literal(value)
+
+
+create_dicts(globals())

@@ -25,6 +25,7 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.errors import ConfigError
 from redrive.ledger.statements import read
 from redrive.ledger.tx import Dialect
+from redrive.process.shared_objects import create_dicts
 
 _metadata: Final = MetaData()
 _FRAGMENTS: Final = ("required_triggers", "own_schema", "search_path")
@@ -229,3 +230,6 @@ def __getattr__(name: str) -> Any:
     if name not in _MOVED:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(f"redrive.cleanup.{_MOVED[name]}"), name)
+
+
+create_dicts(globals())

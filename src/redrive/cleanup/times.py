@@ -17,6 +17,7 @@ from sqlalchemy.types import TypeEngine
 from redrive.cleanup.columns import NUMBERS, TEXT, is_typed, julian_day
 from redrive.cleanup.policy import UNITS
 from redrive.domain.units import DAY, SECOND
+from redrive.process.shared_objects import create_dicts
 
 EARLIEST: Final = sa.literal(365 * DAY, sa.BigInteger())
 """The start of 1971. Earlier values, such as 0, the epoch or the year 1, are placeholders for a missing time."""
@@ -141,3 +142,6 @@ def is_flag(name: str, kind: TypeEngine[Any]) -> bool:
 def is_not_true(test: ColumnElement[bool]) -> ColumnElement[bool]:
     """Negate a test, so that NULL becomes true."""
     return ~func.coalesce(test, sa.false(), type_=sa.Boolean())
+
+
+create_dicts(globals())
