@@ -196,6 +196,7 @@ def test_row_that_comes_under_a_legal_hold_by_a_concurrent_update_is_not_deleted
     shop.do(f"UPDATE note SET customer = id + {7 - held}")
     shop.place("acme", 7)
     shop.settings(POLICY.replace("object =", 'names = "customer", object ='))
+    ok("sweep", "install", "--forget", "notes")
     ok("sweep", "run", "notes", "--at", AT)
     with uncommitted_change(shop, sa.text(f"UPDATE note SET customer = 7 WHERE id = {moved}")):
         pass

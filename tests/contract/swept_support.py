@@ -29,6 +29,8 @@ class Swept:
     url: str
     ledger: str
     engine: sa.Engine
+    retires_holds: bool = False
+    """Whether each installation retires the hold sources that earlier versions of its policies had."""
 
     @classmethod
     def at(cls, url: str, folder: Path) -> Self:
@@ -67,7 +69,7 @@ class Swept:
         cleanup = {name: {"database": self.url, **policy} for name, policy in policies.items()}
         with Redrive(self.ledger, cleanup=cleanup, clock=clock) as app:
             app.init()
-            app.sweeps.install()
+            app.sweeps.install(forget=list(policies) if self.retires_holds else ())
             yield app
 
     def sweep(self, **policies: dict[str, Any]) -> dict[str, str]:

@@ -250,7 +250,7 @@ def test_after_delete_jobs_run_for_child_rows_deleted_with_their_parent(swept: S
     swept.make()
     add_notes(swept, 1, 2)
     add_lines(swept, 1, 2, columns=", at TIMESTAMP")
-    swept.do("INSERT INTO hold (id, tenant, note) VALUES (1, 'acme', 2)")
+    swept.do("UPDATE line SET at = '2020-01-01'", "INSERT INTO hold (id, tenant, note) VALUES (1, 'acme', 2)")
     notes, line_job = {**POLICY, "holds": HOLDS, **archive}, {"handler": "remove-files", "columns": ["id"]}
     lines = {"table": "line", "tenant": False, "age": "at", "keep": "1y", "holds": False, "after_delete": line_job}
 

@@ -15,7 +15,14 @@ from redrive.errors import ConfigError
 
 HOLDS = {"table": "hold", "object": "note_id", "tenant": "tenant"}
 POLICY = {"table": "note", "tenant": "tenant", "age": "at", "keep": "1y", "holds": HOLDS}
-TABLES = ("redrive_guard", "redrive_hold_change", "redrive_partition", "redrive_receipt", "redrive_sweep")
+TABLES = (
+    "redrive_guard",
+    "redrive_hold_change",
+    "redrive_hold_source",
+    "redrive_partition",
+    "redrive_receipt",
+    "redrive_sweep",
+)
 ROLE = "pg_read_all_settings"  # predefined, with no privileges on tables or schemas
 APPLICATION = (
     "CREATE TABLE note (id int PRIMARY KEY, tenant text NOT NULL, at timestamptz NOT NULL)",

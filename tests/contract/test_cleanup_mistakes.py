@@ -46,6 +46,7 @@ def test_a_misspelled_quoted_column_is_refused(swept: Swept) -> None:
 
 @pytest.mark.full_except("postgres")
 def test_legal_hold_start_date_column_is_not_mistaken_for_its_end_date(swept: Swept) -> None:
+    swept.retires_holds = True
     starts, ends = ("legal_hold_set_at", "hold_date", "heldOn", "hold_start"), ("hold_expires_at", "holdEndDate")
     make_notes(swept, "hold_is_on BOOLEAN", *(f'"{name}" {swept.time}' for name in (*starts, *ends)))
     policies = {name: {**NOTES, "holds": {"column": name}} for name in starts}

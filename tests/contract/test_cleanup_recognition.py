@@ -58,6 +58,7 @@ def test_empty_polymorphic_child_table_is_detected_from_its_column_names(swept: 
 def test_timestamp_column_with_only_past_values_is_rejected_as_a_legal_hold_column_without_a_condition(
     swept: Swept,
 ) -> None:
+    swept.retires_holds = True
     make_notes(swept, f"ALTER TABLE note ADD legal_hold {swept.time}")
     swept.do("UPDATE note SET legal_hold = '2021-01-01 00:00:00' WHERE id = 2")
     (error,) = swept.findings(notes=NOTES | {"holds": {"column": "legal_hold"}})

@@ -17,6 +17,7 @@ from redrive.cleanup.columns import expression, julian_day, quote_table, read_co
 from redrive.cleanup.graph import Graph, Node, Reference
 from redrive.cleanup.hold_advice import past_hold_times, undeclared_holds
 from redrive.cleanup.hold_check import Problem, try_hold
+from redrive.cleanup.hold_sources import check_hold_sources
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
 from redrive.cleanup.obstacles import find_obstacles
@@ -72,6 +73,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]
         yield from missing_privileges
         return
     yield from replication.problems(db)
+    check_hold_sources(db, policy)
     _check_visibility(db, privileges.count_privileges(rows.graph))
     yield from _run_if_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:

@@ -18,6 +18,7 @@ from redrive.cleanup.policy import Holds
 from redrive.cleanup.tables import (
     GUARD,
     HOLD_CHANGE,
+    HOLD_SOURCE,
     check_schema_access,
     compose,
     dialect_of,
@@ -104,7 +105,7 @@ class Ddl:
             if self.exists(table):
                 for column in missing_columns(self._db, [table]):
                     yield compose("add_column", table=self.name(table), column=self.render(CreateColumn(column)))
-            elif table in (HOLD_CHANGE, GUARD):
+            elif table in (HOLD_CHANGE, GUARD, HOLD_SOURCE):
                 yield from self._render_script(f"create_{table.name.removeprefix('redrive_')}")
             else:
                 yield self.render(CreateTable(self.qualified(table)))

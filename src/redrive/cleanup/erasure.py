@@ -45,7 +45,7 @@ def erase_next(target: SweptDatabase, policy: RetentionPolicy, index: ArchiveInd
         claimed = claim(db, ARCHIVE, [policy.name])
     if claimed is None:
         return False
-    rows = target.rows(policy)
+    rows = target.checked_rows(policy)
     with target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
         archive = db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == claimed.id).with_for_update()).one()
         _erase(db, rows, archive, index)

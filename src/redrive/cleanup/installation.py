@@ -15,9 +15,20 @@ from sqlalchemy import Connection, Table
 from redrive.cleanup import archive_tables, replication
 from redrive.cleanup.archive_tables import ARCHIVE_PART, OUTBOX
 from redrive.cleanup.ddl import FUNCTIONS, LEGACY_FUNCTION, Ddl
+from redrive.cleanup.hold_sources import record_hold_sources
 from redrive.cleanup.policy import Holds, RetentionPolicy
 from redrive.cleanup.schema import guarded_tables, read_schema
-from redrive.cleanup.tables import GUARD, HOLD_CHANGE, PARTITION, RECEIPT, SWEEP, compose, dialect_of, statement
+from redrive.cleanup.tables import (
+    GUARD,
+    HOLD_CHANGE,
+    HOLD_SOURCE,
+    PARTITION,
+    RECEIPT,
+    SWEEP,
+    compose,
+    dialect_of,
+    statement,
+)
 from redrive.cleanup.triggers import TriggerChanges
 from redrive.errors import ConfigError, Conflict
 
@@ -73,17 +84,19 @@ def install(db: Connection, holds: Iterable[Holds]) -> None:
 def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Collection[str] = ()) -> SchemaChange:
     """Plan the tables and legal hold triggers (guards) that ``policies`` need, and the removal of unused ones.
 
-    ``forget`` names deleted policies. Any other policy that is not in ``policies`` keeps its guards, because it may
-    belong to another application. No guard is removed while a policy does not fit the schema.
+    ``forget`` names deleted or edited policies, whose former hold sources are retired. Any other policy that is not in
+    ``policies`` keeps its guards, because it may belong to another application. No guard is removed while a policy
+    does not fit the schema.
     """
     ddl = Ddl(db)
     triggers = TriggerChanges(db, ddl)
-    guards, unresolved = {}, False
+    guards, unresolved = {}, set()
     for policy in policies:
         try:
             guards[policy.name] = read_schema(db, policy).guards
         except ConfigError:
-            guards[policy.name], unresolved = guarded_tables(db, policy), True
+            guards[policy.name] = guarded_tables(db, policy)
+            unresolved.add(policy.name)
     trigger_users = triggers.other_users(known=() if unresolved else [*guards, *forget])
     required_triggers = {holds: triggers.require(holds) for policy_guards in guards.values() for holds in policy_guards}
     for name, policy_guards in guards.items():
@@ -94,7 +107,7 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
 
     optional_tables = dict.fromkeys(table for policy in policies for table in archive_tables.tables_for(policy))
     statements, publications = _plan_statements(
-        db, ddl, [*_REQUIRED_TABLES, *optional_tables], required_triggers, triggers
+        db, ddl, [*_REQUIRED_TABLES, HOLD_SOURCE, *optional_tables], required_triggers, triggers
     )
     foreign_triggers = {trigger: names for trigger, names in trigger_users.items() if names.isdisjoint(guards)}
     kept_guards = {
@@ -102,6 +115,7 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
         for name in sorted(set().union(*foreign_triggers.values()))
     }
     unguarded = sorted({trigger.table for trigger in unused_triggers})
+    statements += record_hold_sources(db, ddl, policies, guards.keys() - unresolved, forget)
     return SchemaChange([*statements, *triggers.record(trigger_users)], publications, unguarded, kept_guards)
 
 
@@ -127,7 +141,7 @@ def plan_uninstall(db: Connection) -> SchemaChange:
     ddl = Ddl(db)
     triggers = TriggerChanges(db, ddl)
     triggers.remove(triggers.installed)
-    tables = [*reversed(archive_tables.OPTIONAL.sorted_tables), *_REQUIRED_TABLES]
+    tables = [*reversed(archive_tables.OPTIONAL.sorted_tables), *_REQUIRED_TABLES, HOLD_SOURCE]
     functions = map(ddl.installed_function, FUNCTIONS)
     statements = [
         *triggers.statements(),

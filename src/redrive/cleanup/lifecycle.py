@@ -47,7 +47,7 @@ class Lifecycle:
             for policy, tables in change.kept.items():
                 _log.warning(
                     "kept the guard on %s for policy %s, which this application does not define;"
-                    " if the policy was deleted, run: redrive sweep install --forget %s",
+                    " if the policy was deleted and its legal holds should end, run: redrive sweep install --forget %s",
                     *(", ".join(tables), policy, policy),
                 )
 

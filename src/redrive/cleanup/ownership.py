@@ -62,6 +62,13 @@ class Ownership:
             if step.recursive or not (node.path and self._is_same_link(step.links[0], node.path[-1])):
                 yield from self._extend_path((step,))
 
+    def with_owners(self, tables: Sequence[str]) -> list[str]:
+        """Return the tables, followed by those that own their rows directly or indirectly."""
+        reached = list(tables)
+        for name in reached:
+            reached += {link.parent for link in self._links_from(name)}.difference(reached)
+        return reached
+
     def _is_same_link(self, link: TableLink, other_link: TableLink) -> bool:
         """Return whether ``link`` joins the same columns as ``other_link``, to the same parent or its partition."""
         return set(link.pairs) == set(other_link.pairs) and link.parent in self._catalog.parts(other_link.parent)
@@ -111,10 +118,7 @@ class Ownership:
     def _leads_to_holds(self, table: str) -> bool:
         """Return whether a table, or any table that owns it directly or indirectly, has legal holds."""
         if table not in self._inherits_holds:
-            reached = [table]
-            for name in reached:
-                reached += {link.parent for link in self._links_from(name)}.difference(reached)
-            self._inherits_holds[table] = any(map(self._has_holds, reached))
+            self._inherits_holds[table] = any(map(self._has_holds, self.with_owners([table])))
         return self._inherits_holds[table]
 
     def _links_from(self, table: str) -> dict[TableLink, bool]:

@@ -209,6 +209,7 @@ class SchemaCatalog:
         for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):
             _, _, columns, parents, referred, action, deferred = zip(*pairs, strict=True)
             parent = _unquoted(parents[0]) if self.is_postgres else self.canonical_name(parents[0])
+            self._names.setdefault(parent, parent)  # looking the name up would need USAGE on its schema
             if self.is_postgres or (all(referred) and self._inspector.has_table(parent)):
                 keys.append(ForeignKey(_unquoted(table), columns, parent, referred, action[0], bool(deferred[0])))
         return keys

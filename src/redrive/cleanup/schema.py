@@ -38,7 +38,12 @@ def guarded_tables(db: Connection, policy: RetentionPolicy) -> list[Holds]:
     try:
         return read_schema(db, policy).guards
     except ConfigError:
-        return [declaration.holds for declaration in _declarations(policy) if isinstance(declaration.holds, Holds)]
+        return [declaration.holds for declaration in hold_declarations(policy) if isinstance(declaration.holds, Holds)]
+
+
+def protecting_tables(catalog: SchemaCatalog, policy: RetentionPolicy) -> list[str]:
+    """Return the tables whose legal holds, if they had any, would protect rows that a policy removes or changes."""
+    return _Builder(catalog, policy).protecting_tables()
 
 
 class _Declaration(NamedTuple):
@@ -50,13 +55,13 @@ class _Declaration(NamedTuple):
     holds: Holds | RowHold
 
 
-def _declarations(policy: RetentionPolicy, lineage: tuple[Child, ...] = ()) -> Iterator[_Declaration]:
+def hold_declarations(policy: RetentionPolicy, lineage: tuple[Child, ...] = ()) -> Iterator[_Declaration]:
     """Yield each legal hold source that a policy declares, on its own table and on nested child tables."""
     owner = lineage[-1] if lineage else policy
     for holds in lineage[-1].holds if lineage else policy.all_holds:
         yield _Declaration(policy, lineage, owner.table, holds)
     for child in owner.children:
-        yield from _declarations(policy, (*lineage, child))
+        yield from hold_declarations(policy, (*lineage, child))
 
 
 class _Builder:
@@ -71,11 +76,13 @@ class _Builder:
         self._holds = [
             declaration
             for source_policy in (policy, *self._peers)
-            for declaration in _declarations(source_policy)
+            for declaration in hold_declarations(source_policy)
             if self._hold_applies(declaration)
         ]
         self._nullified: list[TableLink] = []
         """Foreign keys that the database resets when a row is deleted (SET NULL or SET DEFAULT)."""
+        self._altered_tables: list[str] = []
+        """Tables whose references the database resets or updates."""
         self._node_count = 0
         self._resolved: dict[tuple[str, int], Protection] = {}
         """The results of :meth:`_resolve_hold`, by table and ``id()`` of the hold's declaration."""
@@ -115,6 +122,11 @@ class _Builder:
         return Graph(
             policy, root, key, unique, self._tenant, order[:-1], self._nullified, *catalog_info, deleted_tables
         )
+
+    def protecting_tables(self) -> list[str]:
+        """Return the tables that the policy changes, and those that own their rows."""
+        tables = [node.table for node in self.build().nodes]
+        return self._ownership.with_owners([*tables, *self._altered_tables])
 
     # A different ``database`` setting may still mean this database. Assume so if the tables and columns exist here.
 
@@ -234,6 +246,7 @@ class _Builder:
     def _add_altered(self, node: Node, key: ForeignKey) -> None:
         """Track the rows whose foreign key the database would reset or update, if legal holds can protect them."""
         link = TableLink(key.table, key.columns, node.table, key.referred)
+        self._altered_tables.append(key.table)
         altered = self._protected_node(key.table, (*node.path, link), declared=False, is_reset=True)
         if altered.can_be_held:
             node.altered.append(altered)
@@ -324,7 +337,7 @@ class _Builder:
             protection = Protection(holds, (), policy.unit, None)
         else:
             key = catalog.primary_key(declaration.table) if lineage else policy.key_columns
-            names = as_tuple(holds.names) or _default_hold_columns(holds, key, policy)
+            names = as_tuple(holds.names) or default_hold_columns(holds, key, policy)
             validation.check_hold_table(catalog, table, holds, names, policy.unit)
             tenant = self._declared_tenant(declaration)
             protection = Protection(holds, names, policy.unit, tenant if holds.tenant else None)
@@ -386,7 +399,7 @@ class _Builder:
         return self._tenant and TenantPath((*reversed(node.path), *self._tenant.links), self._tenant.column)
 
 
-def _default_hold_columns(holds: Holds, key: tuple[str, ...], policy: RetentionPolicy) -> tuple[str, ...]:
+def default_hold_columns(holds: Holds, key: tuple[str, ...], policy: RetentionPolicy) -> tuple[str, ...]:
     """Return the columns by which legal holds identify a row when ``holds.names`` is not set.
 
     These are the key columns. While they outnumber ``holds.object``, the age and then the tenant column is dropped.

@@ -132,6 +132,14 @@ GUARD: Final = Table(
 The primary key depends on the dialect: see ``sql/installation.sql``.
 """
 
+HOLD_SOURCE: Final = Table(
+    "redrive_hold_source",
+    MetaData(),  # installations of earlier releases lack this table
+    *(_required_column(name, Text) for name in ("policy", "kind", "table_name", "definition", "detail", "parent")),
+    Column("retired_through", BigInteger),  # set once retired: the start of the last sweep that observed the source
+)
+"""The legal hold sources that policies have declared. See :class:`redrive.cleanup.hold_history.SourceRecord`."""
+
 
 @cache
 def sql_text(name: str, dialect: Dialect = "postgres") -> str:

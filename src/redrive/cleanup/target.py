@@ -17,6 +17,7 @@ from sqlalchemy import Connection, Engine, event
 from sqlalchemy.pool import QueuePool
 
 from redrive.cleanup import identifiers
+from redrive.cleanup.hold_sources import check_hold_sources
 from redrive.cleanup.policy import LOCK_MS, STATEMENT_MS, RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, statement
@@ -24,6 +25,7 @@ from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.opening import check_url, has_open_file, is_postgres, is_same_ledger, reset_after_fork
 from redrive.process import fork
 from redrive.process.dry_run import stop_if_dry_run
+from redrive.process.shared_objects import create_dicts
 
 LONG_LOCK_TIMEOUT_MS: Final = 30_000
 """Lock timeout for transactions that wait for running batches while holding no row locks."""
@@ -83,17 +85,16 @@ class SqliteWriteLock:
 class _StatementCache:
     """A policy's statements for one reading of the schema.
 
-    Each thread builds its own. Compiling a statement creates the ``__dict__`` of hundreds of its objects, and CPython
-    3.11 corrupts memory if two threads create the same one during a garbage collection.
+    Each thread builds its own, because of the CPython 3.11 bug in :mod:`redrive.process.shared_objects`.
     """
 
     def __init__(self, rows: Rows) -> None:
         self._policy, self._graph = rows.policy, rows.graph
         self._expires_at = time.monotonic() + SCHEMA_CACHE_TTL_S
         self._rows_by_thread = {threading.get_ident(): rows}
-        column_types = [column_type for types in rows.graph.types.values() for column_type in types.values()]
-        for column_type in (*column_types, *rows.graph.expression_types.values()):
-            vars(column_type)  # the threads share the types, so create each __dict__ now
+        self.has_all_hold_sources = False
+        """Whether :func:`check_hold_sources` has passed."""
+        create_dicts(rows.graph.types, rows.graph.expression_types)  # the threads share the types
 
     def is_stale(self) -> bool:
         """Return whether the schema must be read again, because of its age or because any thread saw a change."""
@@ -195,6 +196,15 @@ class SweptDatabase:
                 check_installed(db, policy)
                 cache = self._statements[policy] = _StatementCache(Rows.reflect(db, policy))
         return cache.for_this_thread()
+
+    def checked_rows(self, policy: RetentionPolicy) -> Rows:
+        """Return :meth:`rows`. Raises :class:`ConfigError` if a hold source of those rows is no longer declared."""
+        rows, cache = self.rows(policy), self._statements[policy]
+        if not cache.has_all_hold_sources:
+            with self.read_transaction() as db:
+                check_hold_sources(db, policy)
+            cache.has_all_hold_sources = True
+        return rows
 
     def close(self, *, inherited: bool = False) -> None:
         """Close all connections. With ``inherited``, discard them instead, because the parent process uses them."""

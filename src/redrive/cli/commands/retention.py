@@ -92,7 +92,12 @@ def install(
     database: _Database = None,
     forget: Annotated[
         list[str] | None,
-        typer.Option("--forget", help="Remove the triggers of this deleted policy (repeatable)", metavar="POLICY"),
+        typer.Option(
+            "--forget",
+            help="End the legal holds that this deleted or edited policy no longer declares, and remove their triggers"
+            " (repeatable)",
+            metavar="POLICY",
+        ),
     ] = None,
     allow_published: Annotated[
         bool,

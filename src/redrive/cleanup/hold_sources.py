@@ -1,0 +1,207 @@
+"""Keep legal holds in force when the policy that declared them is removed or edited.
+
+Only declared hold sources are evaluated. So a policy is refused while a source that was once declared for its rows is
+missing, until ``sweep install --forget`` retires that source.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterator, Sequence
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.columns import has_columns
+from redrive.cleanup.ddl import Ddl
+from redrive.cleanup.hold_history import ANY_SCHEMA, CHILD, GUARDED, HOLDS, HoldHistory, SourceRecord
+from redrive.cleanup.links import lineages
+from redrive.cleanup.policy import Holds, RetentionPolicy, as_tuple, format_terms, last_name
+from redrive.cleanup.references import SchemaCatalog
+from redrive.cleanup.schema import default_hold_columns, hold_declarations, protecting_tables
+from redrive.cleanup.tables import HOLD_SOURCE
+from redrive.errors import ConfigError
+
+
+def check_hold_sources(db: Connection, policy: RetentionPolicy) -> None:
+    """Raise :class:`ConfigError` if a hold source of the policy's rows is neither declared any more nor retired."""
+    sources = _Sources(db, (policy, *policy.peers))
+    if not (missing := sources.missing_for(policy)):
+        return
+    # Retiring a record also retires the others for the same source, so name only the first.
+    missing = [
+        record
+        for position, record in enumerate(missing)
+        if not any(_is_same_source(record, earlier) for earlier in missing[:position])
+    ]
+    flags = " ".join(dict.fromkeys(f"--forget {shlex.quote(record.policy)}" for record in missing))
+    hint = (
+        "to keep the holds, restore the declaration in one of this application's policies, which may have"
+        f" enabled = false; to end or replace them, run: redrive sweep install {flags}"
+    )
+    if any(record.kind == GUARDED for record in missing):
+        hint = f"if another application declares them, upgrade it and install its policies; {hint}"
+    raise ConfigError(
+        f"{policy.name} could remove rows under legal holds that no policy of this application declares:"
+        f" {'; '.join(map(_describe, missing))}",
+        param="holds",
+        hint=hint,
+    )
+
+
+def record_hold_sources(
+    db: Connection, ddl: Ddl, policies: Sequence[RetentionPolicy], valid: Collection[str], forget: Collection[str]
+) -> Iterator[str]:
+    """Yield the statements that record the hold sources of the ``valid`` policies.
+
+    The sources that a policy in ``forget`` once had, and that no policy declares now, are retired.
+    """
+    sources = _Sources(db, [*policies, *(peer for policy in policies[:1] for peer in policy.peers)])
+    history, undeclared = sources.history, sources.undeclared
+    forgotten = [record for record in undeclared if record.policy in forget]
+    required = {
+        record: retired_through
+        for record, retired_through in history.stored.items()
+        if not sources.is_declared(record) or (retired_through is None and record.policy not in forget)
+    }
+    for record in undeclared:
+        is_retired = any(_is_same_source(record, other) for other in forgotten)
+        required[record] = history.last_swept_at.get(record, 0) if is_retired else None
+    required |= dict.fromkeys(record for policy in policies if policy.name in valid for record in _records(policy))
+
+    table = ddl.qualified(HOLD_SOURCE)
+    for record, retired_through in history.stored.items():
+        if (record, retired_through) not in required.items():
+            yield ddl.render(sa.delete(table).filter_by(**record._asdict()))
+    if new_rows := [
+        (*record, state) for record, state in required.items() if (record, state) not in history.stored.items()
+    ]:
+        yield ddl.render(sa.insert(table).values(new_rows))
+
+
+def _records(policy: RetentionPolicy) -> Iterator[SourceRecord]:
+    """Yield a record for each hold source and each child that a policy declares."""
+    for _, lineage, table, holds in hold_declarations(policy):
+        matched_by = ""
+        if isinstance(holds, Holds):
+            names = as_tuple(holds.names) or default_hold_columns(holds, () if lineage else policy.key_columns, policy)
+            tenant = (policy.tenant,) if holds.tenant and policy.tenant else ()
+            matched_by = ", ".join(map(str, (*names, *tenant)))
+        yield SourceRecord(policy.name, HOLDS, table, format_terms(holds), matched_by)
+    for *upper, child in lineages(policy.children):
+        columns, parent = ",".join(as_tuple(child.column)).lower(), upper[-1] if upper else policy
+        yield SourceRecord(policy.name, CHILD, child.table, columns, child.where or "true", parent.table)
+
+
+class _Sources:
+    """Compares a database's records with an application's policies."""
+
+    def __init__(self, db: Connection, policies: Sequence[RetentionPolicy]) -> None:
+        self._catalog = SchemaCatalog(db)
+        self._declared = [record for policy in policies for record in _records(policy)]
+        self.history = HoldHistory(self._catalog, {record.definition for record in self._declared})
+        sources = [declaration.holds for policy in policies for declaration in hold_declarations(policy)]
+        tables = [holds.table for holds in sources if isinstance(holds, Holds)]
+        tables += [policy.periods.table for policy in policies if policy.periods]
+        self._explained_guards = set(map(last_name, [*tables, *self.history.described_tables]))
+        self.undeclared = [record for record in self.history.active() if not self.is_declared(record)]
+
+    def is_declared(self, record: SourceRecord) -> bool:
+        """Return whether the policies, or a foreign key, still provide the protection in a record."""
+        if record.kind == GUARDED:
+            return last_name(record.table_name) in self._explained_guards
+        is_reflected_link = record.kind == CHILD and record.table_name.startswith(ANY_SCHEMA)
+        if is_reflected_link and self._has_foreign_key(record, record.table_name.removeprefix(ANY_SCHEMA)):
+            return True
+        return any(
+            (current.kind, current.definition) == (record.kind, record.definition)
+            and self._names(record.table_name, current.table_name)
+            and self._matches_same_rows(record, current)
+            for current in self._declared
+        )
+
+    def _matches_same_rows(self, record: SourceRecord, current: SourceRecord) -> bool:
+        """Return whether a current declaration with the same definition covers the rows that a record did."""
+        if record.detail in ("", current.detail):
+            return True
+        if record.kind == CHILD:
+            return current.detail == "true"
+        # If a key or tenant column is gone, the policy has followed its renaming.
+        columns = {name.partition(".")[0] for name in record.detail.split(", ")}
+        return not has_columns(self._catalog.db, current.table_name, columns)
+
+    def missing_for(self, policy: RetentionPolicy) -> list[SourceRecord]:
+        """Return the undeclared records that protected rows which the policy removes or changes."""
+        if not self.undeclared:
+            return []
+        tables = protecting_tables(self._catalog, policy)
+        missing = [record for record in self.undeclared if self._protects(record, policy, tables)]
+        return sorted(missing, key=lambda record: (record.policy == policy.name, record.kind != HOLDS))
+
+    def _protects(self, record: SourceRecord, policy: RetentionPolicy, tables: Collection[str]) -> bool:
+        if record.kind == GUARDED:
+            if record.policy == policy.name or (record.policy == record.table_name and not record.detail):
+                return True
+            return not set(record.detail.split(",")).isdisjoint(map(last_name, tables))
+        matching = [table for table in tables if self._names(record.table_name, table)]
+        if record.kind == CHILD:
+            return any(self._is_lost_link(record, policy, table) for table in matching)
+        return bool(matching)
+
+    def _is_lost_link(self, record: SourceRecord, policy: RetentionPolicy, table: str) -> bool:
+        """Return whether rows of ``table`` would inherit holds if a former child were still declared."""
+        catalog, columns = self._catalog, set(record.definition.split(","))
+        excluded = (name.rpartition(".") for name in policy.not_owned_by)
+        if (
+            any(name.lower() in columns and self._names(owner or policy.table, table) for owner, _, name in excluded)
+            or self._has_foreign_key(record, table)
+            or not has_columns(catalog.db, table, columns)
+        ):
+            return False
+        records = [*self._declared, *self.undeclared]
+        owners = [record.parent]
+        for owner in owners:
+            parents = [other.parent for other in records if other.kind == CHILD and _is_namesake(other, owner)]
+            parents += [key.to for key in catalog.of(owner.removeprefix(ANY_SCHEMA)) if not catalog.resets(key)]
+            owners += set(parents).difference(owners)
+        return any(other.kind == HOLDS and _is_namesake(other, owner) for other in records for owner in owners)
+
+    def _has_foreign_key(self, record: SourceRecord, table: str) -> bool:
+        """Return whether a foreign key passes holds on to ``table`` through the columns of a child record."""
+        catalog, columns = self._catalog, set(record.definition.split(","))
+        return any(columns <= set(map(str.lower, key.columns)) and not catalog.resets(key) for key in catalog.of(table))
+
+    def _names(self, recorded: str, table: str) -> bool:
+        """Return whether a recorded name refers to ``table``, or to a table that shares rows with it."""
+        if recorded == table:
+            return True
+        related = (*self._catalog.parts(table), *self._catalog.partition_of(table))
+        if last_name(recorded) not in map(last_name, related):
+            return False
+        return recorded.startswith(ANY_SCHEMA) or self._catalog.overlap(recorded, table)
+
+
+def _is_namesake(record: SourceRecord, table: str) -> bool:
+    return last_name(record.table_name) == last_name(table)
+
+
+def _is_same_source(record: SourceRecord, other: SourceRecord) -> bool:
+    """Return whether two records, which may be of different policies, describe one declaration."""
+    tables = {record.table_name, other.table_name}
+    is_same_table = len(tables) == 1 or (
+        _is_namesake(record, other.table_name) and any(table.startswith(ANY_SCHEMA) for table in tables)
+    )
+    return is_same_table and (record.kind, record.definition) == (other.kind, other.definition)
+
+
+def _describe(record: SourceRecord) -> str:
+    table = record.table_name.removeprefix(ANY_SCHEMA)
+    if record.kind == GUARDED:
+        return f"an earlier release guarded {table} as a hold table"
+    if record.kind == CHILD:
+        parent = record.parent.removeprefix(ANY_SCHEMA)
+        return (
+            f"under policy {record.policy}, {table}.{record.definition} was a child of {parent} and inherited its holds"
+        )
+    matched_by = f", matched by {record.detail}" if record.detail else ""
+    return f"under policy {record.policy}, {table} had holds ({record.definition}){matched_by}"
