@@ -226,7 +226,7 @@ def test_each_final_failure_is_captured_once_and_nothing_else_is(shop: Shop) -> 
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("pool", ["prefork", "threads", "solo"])
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
 def test_replay_keeps_the_id_arguments_queue_priority_headers_and_chain(shop: Shop, pool: str) -> None:
     shop.configure(capture={"store_error_message": True, "idempotent": True})
     queue, request_id = f"{shop.queue}-emails", UUID(int=7)
@@ -340,6 +340,22 @@ def test_hanging_ledger_delays_neither_tasks_nor_forks_and_the_next_worker_store
         letters = shop.dead_letters(10)
     assert sorted(letter.key for letter in letters) == sorted(task_ids)
     assert {letter.last_error for letter in letters} == {"KeyError", "ZeroDivisionError"}
+
+
+@pytest.mark.full
+@pytest.mark.promise("gevent")
+def test_gevent_pool_keeps_running_tasks_while_the_sqlite_ledger_is_locked(shop: Shop) -> None:
+    with shop.celery_worker("--pool", "gevent"):
+        task_ids = [shop.send("charge", 0)]
+        shop.dead_letters(1)
+        with closing(sqlite3.connect("redrive.db", isolation_level=None)) as connection:
+            connection.execute("BEGIN IMMEDIATE")
+            for order in range(1, 6):
+                task_ids.append(shop.send("charge", order))
+                shop.send("note", order)
+                until(lambda count=order: len(shop.completed()) == count, TIMEOUT_S)
+            assert "locked" not in Path("celery.log").read_text()  # the tasks ran before the write timed out
+        assert sorted(letter.key for letter in shop.dead_letters(6)) == sorted(task_ids)
 
 
 DJANGO_PROJECT = {
