@@ -30,10 +30,19 @@ with Client(os.environ["REDRIVE_LEDGER"], os.environ["REDRIVE_TOKEN"]) as client
 LIBRARY = f"""
 import pytest
 from redrive import ConfigError, Redrive
+from redrive.receiver import sign, verify
 from redrive.testing import Sandbox
+
+secret = "whsec_" + "A" * 32
+verify(secret, sign(secret, "1"), "1")
+
+
+def welcome(name: str) -> None: ...
+
 
 for url in ("sqlite:///redrive.db", {POSTGRES!r}):
     app = Redrive(url)
+    app.task(name="welcome")(welcome)
     app.handler("mail")(lambda context, payload: None)
     for call in (app.init, app.run, lambda: app.enqueue("mail", key="a"), lambda: Sandbox(app).__enter__()):
         with pytest.raises(ConfigError, match="Windows"):
