@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from tests.contract.sqlite_files import new_ledger
 
+from redrive import __version__
 from redrive.domain import identity
 from redrive.domain.delivery import (
     AttemptCompletion,
@@ -105,7 +106,7 @@ class LedgerHarness:
         app_version: str | None = None,
     ) -> int:
         def operation(tx: Tx, now: int) -> int:
-            row = (name, "host-a", pid, "0.1.0", routes, now, slots, app_version)
+            row = (name, "host-a", pid, __version__, routes, now, slots, app_version)
             number: int = tx.rows(sql("worker_insert"), row)[0][0]
             return number
 

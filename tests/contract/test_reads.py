@@ -32,6 +32,7 @@ from tests.contract.reads_support import (
 )
 from tests.wording import mentions
 
+from redrive import __version__
 from redrive.domain.delivery import MAX_RECORDED_DUPLICATES, DeadLetterState, Disposition, HoldReason
 from redrive.domain.identity import delivery_id, from_text, to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
@@ -944,7 +945,7 @@ def test_status_of_a_new_ledger_is_all_zero(harness: LedgerHarness) -> None:
         "0",
     )
     (worker,) = status_view.workers
-    assert (worker.name, worker.host, worker.pid, worker.version) == ("w1", "host-a", 1, "0.1.0")
+    assert (worker.name, worker.host, worker.pid, worker.version) == ("w1", "host-a", 1, __version__)
     assert worker.routes == (("job", 1), ("webhook", 1))
     assert status_view.as_dict()["workers"][0]["routes"] == [["job", 1], ["webhook", 1]]
 
