@@ -45,7 +45,7 @@ def address(rig):
         yield server.address
 
 
-def test_seconds_are_refused_in_every_policy_duration(rig):
+def test_seconds_and_milliseconds_are_refused_in_every_policy_duration(rig):
     ada = rig.person()
     created = ada.post("/destinations", name="books", settings={"url": URL})
     path = f"/destinations/{created['destination_id']}"
@@ -60,6 +60,10 @@ def test_seconds_are_refused_in_every_policy_duration(rig):
             assert [error["param"] for error in errors] == [f"jobs[0].policy.{name}", *[f"settings.policy.{name}"] * 2]
     for policy in ({"max_age": 18_000}, {"max_age": 300_000}, {"max_age": 1.5}, {"base": True}, 86_400, []):
         ada.post("/destinations", 422, name="new", settings={"url": URL, "policy": policy})
+    for name in ("max_age", "cap", "retry_after_cap"):
+        for milliseconds in (300_000, 3_600_000, 5 * 86_400_000):
+            error = ada.post("/destinations", 422, name="new", settings={"url": URL, "policy": {name: milliseconds}})
+            assert error["param"] == f"settings.policy.{name}"
     assert ada.get("/destinations")["items"] == [created]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from redrive.domain.units import DAY, SECOND, looks_like_seconds
+from redrive.domain.units import DAY, MINUTE, SECOND, looks_like_seconds
 from redrive.errors import InvalidInput
 
 MILLISECOND: Final = 1_000
@@ -15,7 +15,7 @@ def read_duration(value: Any, param: str, *, resolution_us: int | None = None) -
     """Return a duration string or None, and raise :class:`InvalidInput` for other values.
 
     A field that responses show in microseconds also accepts plausible microseconds, and sets ``resolution_us``.
-    A number that could be seconds is plausible only as a multiple of that resolution.
+    A number that could be seconds or milliseconds is plausible only as a multiple of that resolution.
     """
     if value is None or (isinstance(value, str) and len(value) <= _MAX_LENGTH):
         return value
@@ -28,6 +28,8 @@ def read_duration(value: Any, param: str, *, resolution_us: int | None = None) -
 
 
 def _is_plausible(duration_us: int, resolution_us: int) -> bool:
+    if resolution_us == SECOND:  # days in milliseconds, such as 432,000,000 for five, can be whole seconds
+        return duration_us % MINUTE == 0 or (duration_us % SECOND == 0 and duration_us % (DAY // MILLISECOND) != 0)
     if duration_us % SECOND == 0 or not looks_like_seconds(duration_us):
         return True
     is_days_in_seconds = duration_us % (DAY // SECOND) == 0

@@ -18,6 +18,8 @@ from redrive.domain.units import SECOND, Microseconds, looks_like_unix_seconds
 from redrive.errors import ConfigError, Forbidden, InvalidInput
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
+_LONG_DURATIONS: Final = ("max_age", "cap", "retry_after_cap")
+"""The policy fields for which a number that is not whole seconds is implausible."""
 _POLICY: Final = FieldParser(
     RequestSchemas().of(dict[str, Any]).read,
     {
@@ -134,7 +136,7 @@ def _merge_policy(base: Policy, overrides: Mapping[str, Any]) -> Policy:
     is_complete = overrides.keys() >= stored_fields.keys()
     for name in DURATION_FIELDS:
         if overrides.get(name) != stored_fields[name]:  # a response can always be sent back
-            resolution_us = SECOND if name == "max_age" and not is_complete else MILLISECOND
+            resolution_us = SECOND if name in _LONG_DURATIONS and not is_complete else MILLISECOND
             read_duration(overrides.get(name), f"settings.policy.{name}", resolution_us=resolution_us)
     try:
         return Policy.from_spec(json.dumps({**stored_fields, **overrides}))
