@@ -120,6 +120,19 @@ def test_sweep_is_refused_until_a_removed_hold_source_is_retired(swept: Swept, c
         assert_refused_until_retired(swept, after)
 
 
+@pytest.mark.parametrize("change", ["same_policy", "other_policy", "child", "view"])
+@pytest.mark.full_except("sqlite-same_policy")
+def test_a_source_outlives_the_name_of_its_table(swept: Swept, change: str) -> None:
+    create_tables(swept)
+    table = "line" if change == "child" else "note"
+    with swept.app(**{"swept" if change == "same_policy" else "notes": WITH_LINES}):
+        swept.do(f"ALTER TABLE {table} RENAME TO memo")
+        if change == "view":
+            swept.do("CREATE VIEW note AS SELECT * FROM memo")
+        kept = {"notes": NOTES} if change == "child" else {}
+        assert_refused_until_retired(swept, {**kept, "swept": {**UNHELD, "table": "memo"}})
+
+
 @pytest.mark.full
 def test_a_sweep_records_a_source_that_was_never_installed_or_already_retired(swept: Swept) -> None:
     create_tables(swept)

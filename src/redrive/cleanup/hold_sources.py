@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Sequence
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.columns import has_columns
+from redrive.cleanup.columns import has_columns, split_name
 from redrive.cleanup.ddl import Ddl
 from redrive.cleanup.hold_history import ANY_SCHEMA, CHILD, GUARDED, HOLDS, HoldHistory, SourceRecord
 from redrive.cleanup.links import lineages
@@ -41,6 +41,12 @@ def check_hold_sources(db: Connection, policy: RetentionPolicy) -> None:
     )
     if any(record.kind == GUARDED for record in missing):
         hint = f"if another application declares them, upgrade it and install its policies; {hint}"
+    if absent := sorted({record.table_name for record in missing if sources.is_absent(record.table_name)}):
+        names = ", ".join(dict.fromkeys(table.removeprefix(ANY_SCHEMA) for table in absent))
+        hint = (
+            f"the database no longer has a table {names}; after a rename, declare the same holds and children for the"
+            f" new name; then, or if the table was dropped, run: redrive sweep install {flags}"
+        )
     raise ConfigError(
         f"{policy.name} could remove rows under legal holds that no policy of this application declares:"
         f" {'; '.join(map(_describe, missing))}",
@@ -98,6 +104,7 @@ class _Sources:
 
     def __init__(self, db: Connection, policies: Sequence[RetentionPolicy]) -> None:
         self._catalog = SchemaCatalog(db)
+        self._inspector = sa.inspect(db)
         self._declared = [record for policy in policies for record in _records(policy)]
         self.history = HoldHistory(self._catalog, {record.definition for record in self._declared})
         sources = [declaration.holds for policy in policies for declaration in hold_declarations(policy)]
@@ -140,10 +147,13 @@ class _Sources:
 
     def _protects(self, record: SourceRecord, policy: RetentionPolicy, tables: Collection[str]) -> bool:
         if record.kind == GUARDED:
-            if record.policy == policy.name or (record.policy == record.table_name and not record.detail):
+            referred = set(record.detail.split(","))
+            if record.policy == policy.name or any(self.is_absent(ANY_SCHEMA + name) for name in referred):
                 return True
-            return not set(record.detail.split(",")).isdisjoint(map(last_name, tables))
-        matching = [table for table in tables if self._names(record.table_name, table)]
+            return not referred.isdisjoint(map(last_name, tables))
+        # A table that no longer exists may have been renamed to any of these.
+        is_absent = self.is_absent(record.table_name)
+        matching = [table for table in tables if is_absent or self._names(record.table_name, table)]
         if record.kind == CHILD:
             return any(self._is_lost_link(record, policy, table) for table in matching)
         return bool(matching)
@@ -164,7 +174,17 @@ class _Sources:
             parents = [other.parent for other in records if other.kind == CHILD and _is_namesake(other, owner)]
             parents += [key.to for key in catalog.of(owner.removeprefix(ANY_SCHEMA)) if not catalog.resets(key)]
             owners += set(parents).difference(owners)
-        return any(other.kind == HOLDS and _is_namesake(other, owner) for other in records for owner in owners)
+        holds = [other for other in records if other.kind == HOLDS]
+        return any(_is_namesake(other, owner) or self.is_absent(owner) for other in holds for owner in owners)
+
+    def is_absent(self, recorded: str) -> bool:
+        """Return whether no table has a recorded name. A view does not count, as one may replace a renamed table."""
+        schemas = {split_name(recorded)[0] if self._catalog.is_postgres else None}
+        if self._catalog.is_postgres and recorded.startswith(ANY_SCHEMA):
+            records = [*self._declared, *self.history.active()]
+            schemas = {None, *(split_name(record.table_name.removeprefix(ANY_SCHEMA))[0] for record in records)}
+        tables = (table for schema in schemas for table in self._inspector.get_table_names(schema))
+        return last_name(recorded) not in map(last_name, tables)
 
     def _has_foreign_key(self, record: SourceRecord, table: str) -> bool:
         """Return whether a foreign key passes holds on to ``table`` through the columns of a child record."""
