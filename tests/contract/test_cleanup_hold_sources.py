@@ -209,3 +209,28 @@ def test_hold_sources_of_an_earlier_release_are_found(
         with application(swept, unaffected) as app:
             assert not any(finding.stops for finding in app.sweeps.check())
     assert_refused_until_retired(swept, after)
+
+
+@pytest.mark.parametrize("change", ["parent", "child"])
+@pytest.mark.parametrize("column", ["note", "record_id"])
+@pytest.mark.full_except("sqlite-record_id-child")
+def test_a_child_that_no_installation_recorded_is_assumed(swept: Swept, change: str, column: str) -> None:
+    create_tables(swept)
+    if column == "record_id":
+        swept.do("ALTER TABLE line RENAME note TO record_id", "ALTER TABLE line ADD record_type TEXT DEFAULT 'Note'")
+    notes = {**NOTES, "children": [{"table": "line", "column": column, "where": "true"}]}
+    with swept.app(notes=notes, swept=LINES) as app:
+        swept.do("DROP TABLE redrive_hold_source")  # as earlier releases installed it
+        assert not any(finding.stops for finding in app.sweeps.check())
+    assert_refused_until_retired(swept, CHANGES[change][1])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("policy", ["notes", "swept"])
+def test_a_sweep_shows_that_a_table_was_no_child(swept: Swept, policy: str) -> None:
+    create_tables(swept)
+    with swept.app(notes=NOTES, swept=LINES) as app:
+        sweep(app, policy)
+        swept.do("DROP TABLE redrive_hold_source")
+        app.sweeps.install()
+        assert not any(finding.stops for finding in app.sweeps.check())

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.cleanup.naming import singular_stem, to_snake_case
 from redrive.cleanup.policy import REFLECTED, last_name
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.tables import GUARD, HOLD_SOURCE, SWEEP, dialect_of, statement
@@ -22,6 +23,8 @@ CHILD: Final = "child"
 GUARDED: Final = "guard"
 ANY_SCHEMA: Final = "*."
 """Prefix of a table of which only the lower-case name is known."""
+UNCONFIRMED: Final = "?"
+"""The ``detail`` of a child that an earlier release may have had. Those releases did not record children."""
 _OPTIONS: Final = "(?:table|column|where)="
 _NEXT_SOURCE: Final = re.compile(rf" (?:holds|also \S+) (?={_OPTIONS})")
 _END_OF_SOURCES: Final = re.compile(
@@ -67,12 +70,17 @@ class HoldHistory:
         sweeps = _latest_sweeps(db) if inspector.has_table(SWEEP.name) else []
         self.last_swept_at = {
             record: began_at
-            for policy, subject, began_at in sweeps
+            for policy, subject, began_at, _ in sweeps
             for record in _parse_subject(policy, subject, definitions)
         }
         """The start of the latest sweep that observed each record."""
+        self.is_unrecorded = not is_installed and inspector.has_table(SWEEP.name)
+        """Whether only an earlier release has been installed."""
+        self.swept_versions = {policy: version for policy, _, _, version in sweeps}
+        """The version of each policy in its latest sweep."""
+        self.swept_tables = {last_name(subject.partition(" ")[0]) for _, subject, *_ in sweeps}
         self.guards = [] if is_installed else list(_guard_records(catalog))
-        descriptions = [*(subject for _, subject, _ in sweeps), *(record.definition for record in self.stored)]
+        descriptions = [*(subject for _, subject, *_ in sweeps), *(record.definition for record in self.stored)]
         self.described_tables = {name for text in descriptions for name in re.findall(r"\btable=([^ ;]+)", text)}
         """The hold tables and retention period tables whose purpose is recorded."""
 
@@ -86,15 +94,15 @@ class HoldHistory:
         ]
 
 
-def _latest_sweeps(db: Connection) -> list[tuple[str, str, int]]:
-    """Return the policy, description and start of the latest sweep of each policy and table."""
-    began_at = sa.func.max(SWEEP.c.began_at)
-    query = sa.select(SWEEP.c.policy, SWEEP.c.subject, began_at).group_by(SWEEP.c.policy, SWEEP.c.subject)
+def _latest_sweeps(db: Connection) -> list[tuple[str, str, int, str]]:
+    """Return the policy, description, start and policy version of the latest sweep of each policy and table."""
+    began_at, columns = sa.func.max(SWEEP.c.began_at), (SWEEP.c.policy, SWEEP.c.subject, SWEEP.c.policy_version)
+    query = sa.select(*columns, began_at).group_by(*columns)
     latest = {
-        (policy, subject.partition(" ")[0]): (policy, subject, started_at)
-        for policy, subject, started_at in db.execute(query.order_by(began_at))
+        (policy, subject.partition(" ")[0]): (policy, subject, started_at, version)
+        for policy, subject, version, started_at in db.execute(query.order_by(began_at))
     }
-    return list(latest.values())
+    return sorted(latest.values(), key=lambda sweep: sweep[2])
 
 
 def _parse_subject(policy: str, subject: str, definitions: Collection[str]) -> Iterator[SourceRecord]:
@@ -117,6 +125,16 @@ def _leading_definition(text: str, definitions: Collection[str]) -> str:
     current = [candidate for candidate in candidates if candidate in definitions]
     balanced = [candidate for candidate in candidates if candidate.count("(") == candidate.count(")")]
     return (current or balanced or candidates)[0]
+
+
+def possible_links(catalog: SchemaCatalog, table: str, parent: str) -> Iterator[str]:
+    """Yield the columns of ``table`` that have no foreign key, and are polymorphic or named after ``parent``."""
+    constrained = {name for key in catalog.of(table) for name in key.columns}
+    for name in catalog.columns(table):
+        stem = singular_stem(re.sub(r"_(id|uuid|pk|key)$", "", to_snake_case(name)))
+        is_named_after_parent = stem in {singular_stem(parent), singular_stem(parent.rpartition("_")[2])}
+        if name not in constrained and (is_named_after_parent or catalog.type_column(table, name)):
+            yield name.lower()
 
 
 def _guard_records(catalog: SchemaCatalog) -> Iterator[SourceRecord]:

@@ -14,7 +14,16 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.columns import has_columns, split_name
 from redrive.cleanup.ddl import Ddl
-from redrive.cleanup.hold_history import ANY_SCHEMA, CHILD, GUARDED, HOLDS, HoldHistory, SourceRecord
+from redrive.cleanup.hold_history import (
+    ANY_SCHEMA,
+    CHILD,
+    GUARDED,
+    HOLDS,
+    UNCONFIRMED,
+    HoldHistory,
+    SourceRecord,
+    possible_links,
+)
 from redrive.cleanup.links import lineages
 from redrive.cleanup.policy import Holds, RetentionPolicy, as_tuple, format_terms, last_name
 from redrive.cleanup.references import SchemaCatalog
@@ -26,6 +35,7 @@ from redrive.errors import ConfigError
 def check_hold_sources(db: Connection, policy: RetentionPolicy) -> None:
     """Raise :class:`ConfigError` if a hold source of the policy's rows is neither declared any more nor retired."""
     sources = _Sources(db, (policy, *policy.peers))
+    sources.add_unconfirmed_children(policy)
     if not (missing := sources.missing_for(policy)):
         return
     # Retiring a record also retires the others for the same source, so name only the first.
@@ -63,6 +73,9 @@ def record_hold_sources(
     The sources that a policy in ``forget`` once had, and that no policy declares now, are retired.
     """
     sources = _Sources(db, [*policies, *(peer for policy in policies[:1] for peer in policy.peers)])
+    for policy in policies:
+        if policy.name in valid:
+            sources.add_unconfirmed_children(policy)
     history, undeclared = sources.history, sources.undeclared
     forgotten = [record for record in undeclared if record.policy in forget]
     required = {
@@ -105,6 +118,7 @@ class _Sources:
     def __init__(self, db: Connection, policies: Sequence[RetentionPolicy]) -> None:
         self._catalog = SchemaCatalog(db)
         self._inspector = sa.inspect(db)
+        self._policies = policies
         self._declared = [record for policy in policies for record in _records(policy)]
         self.history = HoldHistory(self._catalog, {record.definition for record in self._declared})
         sources = [declaration.holds for policy in policies for declaration in hold_declarations(policy)]
@@ -113,10 +127,44 @@ class _Sources:
         self._explained_guards = set(map(last_name, [*tables, *self.history.described_tables]))
         self.undeclared = [record for record in self.history.active() if not self.is_declared(record)]
 
+    def add_unconfirmed_children(self, policy: RetentionPolicy) -> None:
+        """Add to ``undeclared`` the links through which a policy's rows may have inherited holds before an upgrade.
+
+        Earlier releases left a trace of a child only in the sweeps of the child's own table. Without one, assume that
+        each possible link to a held table was declared, unless that table's policy is unchanged since its last sweep.
+        """
+        history = self.history
+        if not history.is_unrecorded or last_name(policy.table) in history.swept_tables:
+            return
+        unchanged = {peer.name for peer in self._policies if history.swept_versions.get(peer.name) == peer.version}
+        records = [*(record for record in self._declared if record.policy not in unchanged), *self.undeclared]
+        parents = [(record.policy, last_name(record.table_name)) for record in records if record.kind == HOLDS]
+        parents += [
+            (record.policy, name) for record in records if record.kind == GUARDED for name in record.detail.split(",")
+        ]
+        children = [
+            SourceRecord(name, CHILD, table, column, UNCONFIRMED, parent)
+            for table in (protecting_tables(self._catalog, policy) if parents else ())
+            for name, parent in parents
+            if parent not in ("", last_name(table))
+            for column in possible_links(self._catalog, table, parent)
+        ]
+        self.undeclared += [
+            child for child in dict.fromkeys(children) if child not in self.undeclared and not self.is_declared(child)
+        ]
+
     def is_declared(self, record: SourceRecord) -> bool:
         """Return whether the policies, or a foreign key, still provide the protection in a record."""
         if record.kind == GUARDED:
             return last_name(record.table_name) in self._explained_guards
+        if record.detail == UNCONFIRMED:
+            return any(
+                current.kind == CHILD
+                and record.definition in current.definition.split(",")
+                and self._names(record.table_name, current.table_name)
+                and last_name(current.parent) == record.parent
+                for current in self._declared
+            )
         is_reflected_link = record.kind == CHILD and record.table_name.startswith(ANY_SCHEMA)
         if is_reflected_link and self._has_foreign_key(record, record.table_name.removeprefix(ANY_SCHEMA)):
             return True
@@ -168,6 +216,8 @@ class _Sources:
             or not has_columns(catalog.db, table, columns)
         ):
             return False
+        if record.detail == UNCONFIRMED:
+            return True
         records = [*self._declared, *self.undeclared]
         owners = [record.parent]
         for owner in owners:
@@ -220,8 +270,8 @@ def _describe(record: SourceRecord) -> str:
         return f"an earlier release guarded {table} as a hold table"
     if record.kind == CHILD:
         parent = record.parent.removeprefix(ANY_SCHEMA)
-        return (
-            f"under policy {record.policy}, {table}.{record.definition} was a child of {parent} and inherited its holds"
-        )
+        verb = "may have been" if record.detail == UNCONFIRMED else "was"
+        child = f"{table}.{record.definition} {verb} a child of {parent}"
+        return f"under policy {record.policy}, {child} and inherited its holds"
     matched_by = f", matched by {record.detail}" if record.detail else ""
     return f"under policy {record.policy}, {table} had holds ({record.definition}){matched_by}"
