@@ -21,7 +21,7 @@ from redrive.cleanup.hold_sources import check_hold_sources
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
 from redrive.cleanup.obstacles import find_obstacles
-from redrive.cleanup.policy import UNITS, Holds, RetentionPolicy, last_name
+from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
 from redrive.cleanup.polymorphic import polymorphic_problems
 from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.row_security import check_row_security
@@ -178,10 +178,7 @@ def _child_keep_reasons(node: Node) -> list[str]:
     reasons = [f"has a missing or unexpired {policy.age} under policy {policy.name}" for policy in policies]
     if policies and all(policy.where for policy in policies) and not node.is_in_parent_table:
         reasons.append("matches no policy's where")
-    if any(
-        protection.same_tenant and isinstance(protection.holds, Holds) and protection.holds.tenant is None
-        for protection in node.protections
-    ):
+    if node.keeps_other_tenants:
         reasons.append("belongs to another tenant")
     return reasons
 

@@ -10,13 +10,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy.types import NullType, TypeEngine
 
 from redrive.cleanup.columns import Types, evaluate_on_row, table_clause
 from redrive.cleanup.policy import REFLECTED, Holds, RetentionPolicy, RowHold, as_tuple, format_terms, last_name
+
+_KEEPS_CHILDREN: Final = f"{REFLECTED}keeps unexpired children"
+"""A term in the description of a sweep whose children a 0.6.0 worker would delete although they must stay.
+
+Earlier releases take it for a hold source that they lack, and leave the sweep to another worker.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +159,14 @@ class Node:
     def can_be_held(self) -> bool:
         """Whether any hold source protects these rows, directly or through an owner."""
         return bool(self.protections or self.owners)
+
+    @property
+    def keeps_other_tenants(self) -> bool:
+        """Whether another tenant's row keeps its parent, although the hold table has no tenant column."""
+        return any(
+            protection.same_tenant and isinstance(protection.holds, Holds) and protection.holds.tenant is None
+            for protection in self.protections
+        )
 
     @property
     def is_in_parent_table(self) -> bool:
@@ -352,7 +366,10 @@ class Graph:
         shared_sources = (*policy.others, *policy.child_sources)
         mentioned_terms = {_hold_term(source.table, source.holds) for source in shared_sources}
         mentioned_terms |= {_hold_term(policy.table, holds) for holds in policy.all_holds}
-        return "; ".join([policy.subject, *sorted(self._hold_terms - mentioned_terms)])
+        terms = [policy.subject, *sorted(self._hold_terms - mentioned_terms)]
+        if any(node.retentions or node.keeps_other_tenants for node in self.nodes):
+            terms.append(_KEEPS_CHILDREN)
+        return "; ".join(terms)
 
     def can_continue_sweep(self, subject: str) -> bool:
         """Return whether this policy may continue a sweep that began under the policy description ``subject``.
@@ -360,7 +377,7 @@ class Graph:
         The policy must select the same rows for the same action, and still respect all of the original hold sources.
         """
         discovered_holds = {term for term in subject.split("; ") if term.startswith(REFLECTED)}
-        return self.policy.may_do(subject) and discovered_holds <= self._hold_terms
+        return self.policy.may_do(subject) and discovered_holds <= {*self._hold_terms, _KEEPS_CHILDREN}
 
     @cached_property
     def _hold_terms(self) -> set[str]:
