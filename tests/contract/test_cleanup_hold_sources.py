@@ -18,6 +18,7 @@ from tests.contract.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
 from redrive.errors import ConfigError
+from redrive.process.dry_run import dry_run
 
 pytestmark = pytest.mark.promise("holds-outlive-policies")
 Policies = dict[str, dict[str, Any]]
@@ -100,6 +101,9 @@ def assert_refused_until_retired(swept: Swept, policies: Policies) -> None:
     with application(swept, policies) as app:
         with pytest.raises(ConfigError, match="legal holds"):
             sweep(app)
+        for preview in (app.sweeps.impact, lambda name: list(app.sweeps.plan(name))):
+            with pytest.raises(ConfigError, match="legal holds"):
+                preview("swept")
         app.sweeps.install()
         assert app.sweeps.install_sql() == ""
         (finding,) = (finding for finding in app.sweeps.check("swept") if finding.stops)
@@ -131,6 +135,19 @@ def test_a_source_outlives_the_name_of_its_table(swept: Swept, change: str) -> N
             swept.do("CREATE VIEW note AS SELECT * FROM memo")
         kept = {"notes": NOTES} if change == "child" else {}
         assert_refused_until_retired(swept, {**kept, "swept": {**UNHELD, "table": "memo"}})
+
+
+@pytest.mark.full_except("sqlite")
+def test_forget_reports_the_sources_that_it_ends(swept: Swept, caplog: pytest.LogCaptureFixture) -> None:
+    create_tables(swept)
+    with swept.app(notes=NOTES), application(swept, {"swept": MESSAGES}) as app:
+        caplog.clear()
+        with dry_run() as report:
+            app.sweeps.install_sql(forget=["notes"])
+            app.sweeps.install(forget=["notes"])
+        assert (["table=hold" in change for change in report.changes], caplog.messages) == ([True], [])
+        app.sweeps.install(forget=["notes", "misspelled"])
+    assert ("table=hold" in caplog.text, re.findall(r"--forget (\S+)", caplog.text)) == (True, ["misspelled"])
 
 
 @pytest.mark.full

@@ -11,6 +11,7 @@ from tests.contract.swept_support import Swept
 
 from redrive import Redrive
 from redrive.cleanup.ddl import FUNCTIONS
+from redrive.cleanup.target import SweptDatabaseError
 from redrive.errors import ConfigError
 
 HOLDS = {"table": "hold", "object": "note_id", "tenant": "tenant"}
@@ -125,6 +126,18 @@ def test_a_role_without_access_to_the_schema_is_told_what_to_grant(swept: Swept)
         app.sweeps.run("notes")
         app.run(burst=True)
     assert swept.notes() == [1]
+
+
+def test_a_role_that_may_only_sweep_is_told_to_use_the_installing_role(swept: Swept) -> None:
+    install(swept)
+    swept.do(
+        f"GRANT USAGE ON SCHEMA redrive_cleanup TO {ROLE}",
+        f"GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA redrive_cleanup, public TO {ROLE}",
+    )
+    policy = {**POLICY, "holds": False, "database": with_option(swept, "role", ROLE)}
+    with Redrive(swept.ledger, cleanup={"notes": policy}) as app, pytest.raises(SweptDatabaseError) as raised:
+        app.sweeps.install(forget=["notes"])
+    assert "installing role" in str(raised.value.hint)
 
 
 @pytest.mark.parametrize("table", ["note", "public.note"])

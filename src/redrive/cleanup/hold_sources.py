@@ -39,11 +39,7 @@ def check_hold_sources(db: Connection, policy: RetentionPolicy) -> None:
     if not (missing := sources.missing_for(policy)):
         return
     # Retiring a record also retires the others for the same source, so name only the first.
-    missing = [
-        record
-        for position, record in enumerate(missing)
-        if not any(_is_same_source(record, earlier) for earlier in missing[:position])
-    ]
+    missing = _distinct(missing)
     flags = " ".join(dict.fromkeys(f"--forget {shlex.quote(record.policy)}" for record in missing))
     hint = (
         "to keep the holds, restore the declaration in one of this application's policies, which may have"
@@ -59,7 +55,7 @@ def check_hold_sources(db: Connection, policy: RetentionPolicy) -> None:
         )
     raise ConfigError(
         f"{policy.name} could remove rows under legal holds that no policy of this application declares:"
-        f" {'; '.join(map(_describe, missing))}",
+        f" {'; '.join(describe_sources(missing))}",
         param="holds",
         hint=hint,
     )
@@ -67,8 +63,8 @@ def check_hold_sources(db: Connection, policy: RetentionPolicy) -> None:
 
 def record_hold_sources(
     db: Connection, ddl: Ddl, policies: Sequence[RetentionPolicy], valid: Collection[str], forget: Collection[str]
-) -> Iterator[str]:
-    """Yield the statements that record the hold sources of the ``valid`` policies.
+) -> tuple[list[str], list[SourceRecord]]:
+    """Return the statements that record the hold sources of the ``valid`` policies, and the records that they retire.
 
     The sources that a policy in ``forget`` once had, and that no policy declares now, are retired.
     """
@@ -89,13 +85,16 @@ def record_hold_sources(
     required |= dict.fromkeys(record for policy in policies if policy.name in valid for record in _records(policy))
 
     table = ddl.qualified(HOLD_SOURCE)
-    for record, retired_through in history.stored.items():
-        if (record, retired_through) not in required.items():
-            yield ddl.render(sa.delete(table).filter_by(**record._asdict()))
+    statements = [
+        ddl.render(sa.delete(table).filter_by(**record._asdict()))
+        for record, retired_through in history.stored.items()
+        if (record, retired_through) not in required.items()
+    ]
     if new_rows := [
         (*record, state) for record, state in required.items() if (record, state) not in history.stored.items()
     ]:
-        yield ddl.render(sa.insert(table).values(new_rows))
+        statements.append(ddl.render(sa.insert(table).values(new_rows)))
+    return statements, forgotten
 
 
 def _records(policy: RetentionPolicy) -> Iterator[SourceRecord]:
@@ -262,6 +261,20 @@ def _is_same_source(record: SourceRecord, other: SourceRecord) -> bool:
         _is_namesake(record, other.table_name) and any(table.startswith(ANY_SCHEMA) for table in tables)
     )
     return is_same_table and (record.kind, record.definition) == (other.kind, other.definition)
+
+
+def _distinct(records: Sequence[SourceRecord]) -> list[SourceRecord]:
+    """Return the first record of each source."""
+    return [
+        record
+        for position, record in enumerate(records)
+        if not any(_is_same_source(record, earlier) for earlier in records[:position])
+    ]
+
+
+def describe_sources(records: Sequence[SourceRecord]) -> list[str]:
+    """Describe each source in ``records`` once."""
+    return list(map(_describe, _distinct(records)))
 
 
 def _describe(record: SourceRecord) -> str:

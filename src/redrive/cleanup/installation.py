@@ -15,7 +15,7 @@ from sqlalchemy import Connection, Table
 from redrive.cleanup import archive_tables, replication
 from redrive.cleanup.archive_tables import ARCHIVE_PART, OUTBOX
 from redrive.cleanup.ddl import FUNCTIONS, LEGACY_FUNCTION, Ddl
-from redrive.cleanup.hold_sources import record_hold_sources
+from redrive.cleanup.hold_sources import describe_sources, record_hold_sources
 from redrive.cleanup.policy import Holds, RetentionPolicy
 from redrive.cleanup.schema import guarded_tables, read_schema
 from redrive.cleanup.tables import (
@@ -48,6 +48,10 @@ class SchemaChange:
     """The tables that lose a guard because no policy needs it."""
     kept: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The tables whose guard stays only for policies that this application does not define, by policy."""
+    retired: Sequence[str] = ()
+    """A description of each hold source that stops protecting rows."""
+    forgotten: Collection[str] = ()
+    """The policies to forget that had a retired hold source or a guard."""
 
     def apply(self, db: Connection, *, allow_published: bool = False) -> None:
         """Execute the statements. Raises :class:`ConfigError` if that could stop a logical replication subscriber."""
@@ -115,8 +119,10 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
         for name in sorted(set().union(*foreign_triggers.values()))
     }
     unguarded = sorted({trigger.table for trigger in unused_triggers})
-    statements += record_hold_sources(db, ddl, policies, guards.keys() - unresolved, forget)
-    return SchemaChange([*statements, *triggers.record(trigger_users)], publications, unguarded, kept_guards)
+    source_statements, retired = record_hold_sources(db, ddl, policies, guards.keys() - unresolved, forget)
+    statements += [*source_statements, *triggers.record(trigger_users)]
+    forgotten = {record.policy for record in retired} | triggers.recorded_policies().difference(guards) & set(forget)
+    return SchemaChange(statements, publications, unguarded, kept_guards, describe_sources(retired), forgotten)
 
 
 def _plan_statements(
@@ -171,7 +177,8 @@ def check_unused(db: Connection, policies: Collection[str]) -> None:
         raise Conflict(
             f"redrive is still in use in the swept database: {'; '.join(reasons)}",
             param="force",
-            hint="finish or cancel the sweeps and wait for the archive to expire, or pass --force to uninstall anyway",
+            hint="finish or cancel the sweeps, wait for the archive to expire, and remove the guard of a deleted policy"
+            " with redrive sweep install --forget POLICY; or pass --force to uninstall anyway",
         )
 
 

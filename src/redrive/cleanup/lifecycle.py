@@ -6,12 +6,14 @@ import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 
+import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup import installation
 from redrive.cleanup.installation import SchemaChange
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.target import SweptDatabase, SweptDatabases
+from redrive.cleanup.target import SweptDatabase, SweptDatabaseError, SweptDatabases
+from redrive.process.dry_run import describe_change
 
 _log = logging.getLogger("redrive.cleanup")
 
@@ -38,10 +40,18 @@ class Lifecycle:
     def install(self, forget: Collection[str], *, allow_published: bool) -> list[str]:
         """Install in each database in its own transaction, and return the names of their policies."""
 
-        def install(policies: Sequence[RetentionPolicy], db: Connection) -> None:
+        changes: dict[SweptDatabase, SchemaChange] = {}
+
+        def install(target: SweptDatabase, policies: Sequence[RetentionPolicy], db: Connection) -> None:
             installation.lock_installation(db)
-            change = installation.plan_install(db, policies, forget)
-            change.apply(db, allow_published=allow_published)
+            changes[target] = installation.plan_install(db, policies, forget)
+            _apply(db, changes[target], allow_published=allow_published)
+
+        for target, policies in self._selected_targets(or_default=bool(forget)):
+            target.alter_schema(partial(install, target, policies))
+            change = changes[target]
+            for source in change.retired:
+                _log.warning("ended a legal hold source: %s", source)
             for table in change.unguarded:
                 _log.warning("removed a guard that no policy needs from %s", table)
             for policy, tables in change.kept.items():
@@ -50,14 +60,21 @@ class Lifecycle:
                     " if the policy was deleted and its legal holds should end, run: redrive sweep install --forget %s",
                     *(", ".join(tables), policy, policy),
                 )
-
-        for target, policies in self._selected_targets(or_default=bool(forget)):
-            target.alter_schema(partial(install, policies))
+        _warn_if_unmatched(forget, changes.values())
         return sorted(policy.name for policies in self._databases.values() for policy in policies)
 
     def install_sql(self, forget: Collection[str]) -> str:
         """Return the script that :meth:`install` would run."""
-        return self._build_script(partial(installation.plan_install, forget=forget), or_default=bool(forget))
+        changes: list[SchemaChange] = []
+
+        def plan(db: Connection, policies: Sequence[RetentionPolicy]) -> SchemaChange:
+            changes.append(installation.plan_install(db, policies, forget))
+            return changes[-1]
+
+        script = self._build_script(plan, or_default=bool(forget))
+        describe_change(*(f"end a legal hold source: {source}" for change in changes for source in change.retired))
+        _warn_if_unmatched(forget, changes)
+        return script
 
     def uninstall(self, audit: Callable[[], object], *, force: bool) -> bool:
         """Uninstall from each database, and return whether anything was installed.
@@ -68,7 +85,7 @@ class Lifecycle:
         def uninstall(policies: Sequence[RetentionPolicy], db: Connection) -> None:
             installation.lock_installation(db)
             installation.stop_sweeps(db)
-            _plan_uninstall(db, policies, force=force).apply(db)
+            _apply(db, _plan_uninstall(db, policies, force=force))
 
         if not self.uninstall_sql(force=force):
             return False
@@ -102,9 +119,34 @@ class Lifecycle:
                 comments.append(f"They are for the database of: {', '.join(policy.name for policy in policies)}.")
             if change.publications:
                 comments.append(f"Run them on every subscriber of {', '.join(change.publications)} first.")
+            comments += [f"They end a legal hold source: {source}" for source in change.retired]
             header = "".join(f"-- {line}\n" for comment in comments for line in comment.splitlines())
             sections.append(header + "".join(f"\n{sql};\n" for sql in change.statements))
         return "\n".join(sections)
+
+
+def _apply(db: Connection, change: SchemaChange, *, allow_published: bool = False) -> None:
+    """Apply a change. Raises :class:`SweptDatabaseError` if the role may not make it."""
+    try:
+        change.apply(db, allow_published=allow_published)
+    except sa.exc.DBAPIError as exc:
+        if getattr(exc.orig, "sqlstate", None) != "42501":  # insufficient_privilege
+            raise
+        message = str(exc.orig).partition("\n")[0]
+        raise SweptDatabaseError(
+            f"this role may not change redrive's installation in the swept database: {message}",
+            param="cleanup",
+            hint="run the command as the installing role, which owns redrive's tables and the hold tables,"
+            " or print the statements with --sql and run them as that role",
+        ) from exc
+
+
+def _warn_if_unmatched(forget: Collection[str], changes: Iterable[SchemaChange]) -> None:
+    """Warn about each policy to forget that left nothing in any database. Repeating the command is not an error."""
+    for name in sorted(set(forget).difference(*(change.forgotten for change in changes))):
+        _log.warning(
+            "--forget %s matches no undeclared hold source or guard; redrive sweep check prints the names to use", name
+        )
 
 
 def _plan_uninstall(db: Connection, policies: Sequence[RetentionPolicy], *, force: bool) -> SchemaChange:

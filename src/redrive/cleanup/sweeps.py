@@ -130,7 +130,7 @@ class Sweeps:
         Args:
             database: Install only in this database, a URL or ``env:NAME``. By default, in every policy's database.
             forget: Names of deleted or edited policies. Their hold sources that no policy declares any more stop
-                protecting rows, and their unused triggers are removed.
+                protecting rows, and their unused triggers are removed. Each such source is logged.
             allow_published: Install even if a publication includes redrive's tables.
             actor: The caller's name.
         """
@@ -198,7 +198,9 @@ class Sweeps:
     @translate_errors()
     def impact(self, policy: str, at: datetime | None = None, *, actor: str = "library") -> Impact:
         """Return a sweep's cutoff, its effect on each table, and the open holds. Reads the affected tables in full."""
-        return self._measure_impact(self._cleanup_policy(policy), self._resolve_due_at(at))
+        cleanup_policy = self._cleanup_policy(policy)
+        self._targets.for_policy(cleanup_policy).checked_rows(cleanup_policy)
+        return self._measure_impact(cleanup_policy, self._resolve_due_at(at))
 
     def _measure_impact(self, policy: RetentionPolicy, due_at: int) -> Impact:
         return count_by_table(self._targets.for_policy(policy), policy, due_at)
@@ -211,7 +213,7 @@ class Sweeps:
         cleanup_policy = self._cleanup_policy(policy)
         target = self._targets.for_policy(cleanup_policy)
         with translate_errors():
-            rows, cutoff_at = target.rows(cleanup_policy), self._resolve_due_at(at) - cleanup_policy.keep_us
+            rows, cutoff_at = target.checked_rows(cleanup_policy), self._resolve_due_at(at) - cleanup_policy.keep_us
         yield from count_by_tenant(target, rows, cutoff_at, after)
 
     @operation(Role.VIEWER, "view sweeps")
