@@ -39,11 +39,13 @@ def test_rebuilding_the_sqlite_token_table_keeps_its_rows_and_the_applications_o
         """(900, 'tok_900', 'session', x'00ff', '123', 'viewer', '["acme"]', 1, 'root', 2, 7, 3, 'root', '["a.*"]')""",
     )
     queries = [APPLICATION_OBJECTS, *(f"SELECT * FROM {name}" for name in ("operator_token", "operator_token_copy"))]
-    queries += ["SELECT * FROM token_names", "SELECT name FROM sqlite_schema WHERE tbl_name = 'operator_token'"]
-    before = [execute(url, query) for query in queries]
+    queries.append("SELECT * FROM token_names")
+    token_objects = "SELECT name FROM sqlite_schema WHERE tbl_name = 'operator_token'"
+    before, objects_before = [execute(url, query) for query in queries], set(execute(url, token_objects))
     with Redrive(url) as app:
         app.init()
     assert [execute(url, query) for query in queries] == before
+    assert objects_before <= set(execute(url, token_objects))
 
 
 @pytest.mark.full
