@@ -20,6 +20,12 @@ from tests.services.django6 import django6_python
 from redrive.ledger.postgres.connect import PostgresUrl
 
 GROUPS = "from django.contrib.auth.models import Group; print(*sorted(group.name for group in Group.objects.all()))"
+NEXT_RELEASE = """
+from redrive.ledger import migrate
+
+load = migrate.load
+migrate.load = lambda package: (*load(package), migrate.SchemaMigration(999, "next", "SELECT 1;\\n"))
+"""
 
 
 @dataclass
@@ -151,6 +157,18 @@ def test_connection_settings_reach_libpq_unchanged(on_sqlite: Project, host: str
     )
     assert (parts["sslmode"], parts["options"].strip(), url.schema) == ("require", r"-c role=shop\ owner", "jobs")
     assert "password" not in url.where
+
+
+@pytest.mark.promise("online-migrations")
+@pytest.mark.full
+def test_migrate_warns_of_a_pending_upgrade_and_reports_its_steps(project: Project, url: str) -> None:
+    assert "redrive.W002" not in project.manage("migrate")
+    (project.folder / "shop/__init__.py").write_text(NEXT_RELEASE)
+    assert "redrive.W002" in project.manage("migrate", "--check")
+    assert "redrive.W002" not in project.manage("check")
+    output = project.manage("migrate")
+    assert output.count("0999_next") == (2 if url.startswith("postgres") else 1)
+    project.manage("check", "--database", "default", "--fail-level", "WARNING")
 
 
 @pytest.mark.full

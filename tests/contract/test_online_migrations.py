@@ -207,6 +207,20 @@ def test_index_is_built_beside_writers_and_rebuilt_after_a_kill(database: str, u
     assert query(database, validity) == [(True,)]
 
 
+def test_migration_continues_beside_the_index_build_of_a_killed_one(
+    database: str, upgrade: Callable[..., None]
+) -> None:
+    upgrade(INDEX)
+    waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+    with ThreadPoolExecutor(1) as executor, writing(database, "identity") as application:
+        executor.submit(query, database, "CREATE INDEX CONCURRENTLY identity_by_age ON redrive.identity (first_seen)")
+        wait_until("the build waits", lambda: query(database, waiting) == [(1,)], timeout_s=60)
+        with migrating(database) as (result, _):
+            wait_until("the migration waits", lambda: query(database, waiting) == [(2,)], timeout_s=60)
+            application.commit()
+            assert result.result(60) == [INDEX]
+
+
 @pytest.mark.full
 def test_index_build_that_times_out_names_the_transaction_it_waits_for(
     database: str, upgrade: Callable[..., None], monkeypatch: pytest.MonkeyPatch

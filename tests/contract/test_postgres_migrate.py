@@ -228,11 +228,13 @@ def test_a_user_that_does_not_own_the_schema_cannot_migrate_it(
     patch_migrations(monkeypatch, *ALL, ADDING)
     with pytest.raises(LedgerReadOnly, match="no access"):
         opening.create(role, ENVIRONMENT)
-    query(database, f"GRANT USAGE, CREATE ON SCHEMA redrive TO {name}")
     query(database, f"GRANT SELECT ON ALL TABLES IN SCHEMA redrive TO {name}")
-    with pytest.raises(LedgerReadOnly, match="owner") as caught:
-        opening.create(role, ENVIRONMENT)
-    assert "redrive ledger migrate --sql" in str(caught.value.hint)
+    for privilege in ("USAGE", "CREATE"):
+        query(database, f"GRANT {privilege} ON SCHEMA redrive TO {name}")
+        with pytest.raises(LedgerReadOnly, match="owner") as caught:
+            opening.create(role, ENVIRONMENT)
+        assert "redrive ledger migrate --sql" in str(caught.value.hint)
+        assert "GRANT" not in str(caught.value.hint), "no grant lets another role alter the tables"
     script = opening.migration_script(role, ENVIRONMENT)
     with psycopg.connect(database) as conn:
         conn.execute(script.encode())

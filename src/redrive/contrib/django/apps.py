@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Collection
 from typing import Any
 
 from django.apps import AppConfig
@@ -12,6 +13,8 @@ from django.db.models.signals import post_migrate, pre_migrate
 
 from redrive.contrib.django import test_database
 from redrive.contrib.django.application import app
+from redrive.errors import RedriveError
+from redrive.ledger import opening
 from redrive.ledger.sqlite.connect import wal_defect
 
 
@@ -25,6 +28,7 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
         app.locate()
         test_database.default_to_file()
         checks.register(_check_database)
+        checks.register(_check_ledger_version, checks.Tags.database)
         connection_created.connect(_leave_checkpoints_to_redrive)
         pre_migrate.connect(_migrate_ledger, sender=self)  # first, so that data migrations can enqueue
         post_migrate.connect(test_database.empty_after_flush, sender=self)
@@ -58,3 +62,16 @@ def _check_database(**_: object) -> list[Any]:
     message = "SQLite transactions can fail with 'database is locked' while a worker writes to the ledger."
     hint = f"Add 'OPTIONS': {{'transaction_mode': 'IMMEDIATE'}} to DATABASES[{app.config.database!r}]."
     return [checks.Warning(message, hint=hint, id="redrive.W001")]
+
+
+def _check_ledger_version(databases: Collection[str] | None = None, **_: object) -> list[Any]:
+    """Warn if the ledger needs a migration, which ``migrate --check`` and ``migrate --plan`` do not list."""
+    if app.config.database not in (databases or ()):
+        return []
+    try:
+        pending = opening.pending_migrations(app.url).todo
+    except RedriveError:  # the ledger does not exist yet, or migrate will report the problem
+        return []
+    message = f"redrive's ledger has {len(pending)} unapplied migration(s)."
+    hint = "Run 'manage.py migrate', even if it lists no migrations of its own."
+    return [checks.Warning(message, hint=hint, id="redrive.W002")] if pending else []

@@ -100,12 +100,7 @@ def apply(
         except Exception as exc:
             if get_sqlstate(exc) != _NO_PRIVILEGE:
                 raise
-            raise LedgerReadOnly(
-                f"ledger {url.where}: user {server.user!r} cannot migrate the schema without being its owner",
-                param="ledger",
-                hint=f"run this as the owner of schema {url.schema}, or have an administrator run the output of: "
-                "redrive ledger migrate --sql",
-            ) from exc
+            raise _not_owner_error(url, server) from exc
 
 
 def script(
@@ -310,6 +305,8 @@ def _existing_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
 
 
 def _check_privileges(state: _SchemaState, url: PostgresUrl, server: ServerInfo) -> None:
+    if state.ours and not state.may_create:
+        raise _not_owner_error(url, server)
     if not state.exists and not state.may_create_schema:
         remedy = (
             f'GRANT CREATE ON DATABASE "{server.database}" TO "{server.user}"; '
@@ -326,6 +323,15 @@ def _check_privileges(state: _SchemaState, url: PostgresUrl, server: ServerInfo)
         f"ledger {url.where}: user {server.user!r} lacks the privilege to create the ledger's schema or tables",
         param="ledger",
         hint=f"have an administrator run: {remedy}",
+    )
+
+
+def _not_owner_error(url: PostgresUrl, server: ServerInfo) -> LedgerReadOnly:
+    return LedgerReadOnly(
+        f"ledger {url.where}: user {server.user!r} cannot migrate the schema",
+        param="ledger",
+        hint=f"run this as the owner of the ledger's tables, with CREATE on schema {url.schema}, or have an "
+        "administrator run the output of: redrive ledger migrate --sql",
     )
 
 

@@ -23,6 +23,7 @@ _LOCK_NOT_AVAILABLE: Final = "55P03"
 _TABLE_BUSY: Final = "RD020"
 _OTHER_MIGRATION: Final = "55006"
 _CANCELLED: Final = "57014"
+_INTERNAL_ERROR: Final = "XX000"
 _RETRYABLE: Final = (_LOCK_NOT_AVAILABLE, "40001", "40P01")
 """A lock timeout, a step that another process has run, and a deadlock."""
 _RESUME: Final = "the ledger still works with its current version, and the next run continues from this step"
@@ -71,7 +72,9 @@ def _try_step(
         with suppress(Exception):  # the server rolls back if the connection is lost
             conn.rollback()
         state = get_sqlstate(exc)
-        if state in _RETRYABLE and time.monotonic() < deadline:
+        # A killed migrator's index build continues on the server. Dropping that index fails just as the build finishes.
+        is_overtaken = state == _INTERNAL_ERROR and "tuple concurrently" in str(exc)
+        if (state in _RETRYABLE or is_overtaken) and time.monotonic() < deadline:
             return False
         if state == _OTHER_MIGRATION:
             raise _other_migration_error(plan) from exc
