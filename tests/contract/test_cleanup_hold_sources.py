@@ -18,6 +18,7 @@ from tests.contract.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
 from redrive.errors import ConfigError
+from redrive.ledger.stats.rollback import read_limit
 from redrive.process.dry_run import dry_run
 
 pytestmark = pytest.mark.promise("holds-outlive-policies")
@@ -104,6 +105,7 @@ def assert_refused_until_retired(swept: Swept, policies: Policies) -> None:
         for preview in (app.sweeps.impact, lambda name: list(app.sweeps.plan(name))):
             with pytest.raises(ConfigError, match="legal holds"):
                 preview("swept")
+        assert "undeclared_holds" in app.ledger.transact_sync(read_limit).features, "earlier releases would sweep"
         app.sweeps.install()
         assert app.sweeps.install_sql() == ""
         (finding,) = (finding for finding in app.sweeps.check("swept") if finding.stops)

@@ -9,7 +9,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from uuid import UUID
+from uuid import UUID, uuid4
 
 import psycopg
 import pytest
@@ -17,6 +17,7 @@ from tests.acceptance.cli_rig import command, environment, run
 from tests.compatibility import record
 
 from redrive import Conflict, DestinationSettings, Policy, Redrive, SigningSecret
+from redrive.app import JobSpec
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import RAW_BYTES, payload_hash
 from redrive.errors import LedgerVersion
@@ -78,10 +79,10 @@ def app(url: str) -> Iterator[Redrive]:
         yield app
 
 
-def register(app: Redrive, version: str, seen_ago_s: int = 0) -> None:
+def register(app: Redrive, version: str, seen_ago_s: int = 0, host: str = "host") -> None:
     app.ledger.transact_sync(
         lambda tx, now: tx.rows(
-            sql("worker_insert"), (version, "host", 1, version, "[]", now - seen_ago_s * 10**6, 1, None)
+            sql("worker_insert"), (uuid4().hex, host, 1, version, "[]", now - seen_ago_s * 10**6, 1, None)
         )
     )
 
@@ -135,6 +136,31 @@ def test_recorded_feature_excludes_older_workers_and_check_reports_it(app: Redri
     assert "back to 0.6.0" in run("check", "--ledger", app.url, "-o", "table").out
 
 
+def test_running_older_worker_can_still_start_its_child_processes(app: Redrive) -> None:
+    register(app, "0.5.0")
+    register(app, "0.5.0", seen_ago_s=600, host="gone")
+    USES["ordering"](app)
+    register(app, "0.5.0")
+    for host in ("gone", "new"):
+        with pytest.raises(LedgerVersion):
+            register(app, "0.5.0", host=host)
+
+
+def test_backfill_finds_unfinished_work_behind_any_number_of_newer_deliveries(app: Redrive) -> None:
+    for name in ("type_tags", "pools"):
+        USES[name](app)
+    app.operations.cancel(USES["job_options"](app).delivery_id, reason="finished work does not limit rollback")
+    app.enqueue_many([JobSpec("job", key=("newer", number)) for number in range(10_001)])
+
+    def backfill(tx, now) -> None:
+        script = "DELETE FROM {schema}.ledger_feature;" + features.expand("{backfill 0.6.0}", tx.dialect)
+        for statement in script.replace("{schema}", "redrive" if tx.dialect == "postgres" else "main").split(";")[:-1]:
+            tx.run(statement)
+
+    app.ledger.transact_sync(backfill)
+    assert recorded(app) == {"type_tags", "pools"}
+
+
 def test_refused_or_rolled_back_use_in_an_application_transaction_leaves_nothing(app: Redrive) -> None:
     register(app, "0.4.0")
     path = opening.path(app.url)
@@ -180,7 +206,7 @@ def test_migrations_and_manual_cover_every_feature() -> None:
     ]
     for dialect in ("sqlite", "postgres"):
         script = "\n".join(migration.text for migration in load(f"redrive.ledger.{dialect}"))
-        for name in FEATURES:
+        for name in (name for name, feature in FEATURES.items() if feature.table):
             assert f"CREATE TRIGGER ledger_feature_{name} " in script
             assert f"ledger_feature SELECT '{name}'" in script
 

@@ -34,8 +34,7 @@ from redrive.errors import ConfigError
 
 def check_hold_sources(db: Connection, policy: RetentionPolicy) -> None:
     """Raise :class:`ConfigError` if a hold source of the policy's rows is neither declared any more nor retired."""
-    sources = _Sources(db, (policy, *policy.peers))
-    sources.add_unconfirmed_children(policy)
+    sources = _sources_of(db, policy)
     if not (missing := sources.missing_for(policy)):
         return
     # Retiring a record also retires the others for the same source, so name only the first.
@@ -59,6 +58,17 @@ def check_hold_sources(db: Connection, policy: RetentionPolicy) -> None:
         param="holds",
         hint=hint,
     )
+
+
+def has_undeclared_holds(db: Connection, policy: RetentionPolicy) -> bool:
+    """Return whether :func:`check_hold_sources` refuses the policy."""
+    return bool(_sources_of(db, policy).missing_for(policy))
+
+
+def _sources_of(db: Connection, policy: RetentionPolicy) -> _Sources:
+    sources = _Sources(db, (policy, *policy.peers))
+    sources.add_unconfirmed_children(policy)
+    return sources
 
 
 def record_hold_sources(

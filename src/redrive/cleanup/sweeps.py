@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from typing import Any
@@ -20,6 +21,7 @@ from redrive.cleanup.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.counting import count_by_table, count_by_tenant, count_overdue
 from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
+from redrive.cleanup.hold_sources import has_undeclared_holds
 from redrive.cleanup.impact import Impact, short_period
 from redrive.cleanup.lifecycle import Lifecycle
 from redrive.cleanup.monitor import Monitor
@@ -38,8 +40,10 @@ from redrive.domain.metrics import SweepBacklog
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_reason, utc_us
 from redrive.errors import ConfigError, Conflict, InvalidInput, NotFound, RedriveError
+from redrive.ledger import features
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables.audit import append_audit
+from redrive.process.dry_run import current_dry_run
 
 _log = logging.getLogger("redrive.cleanup")
 
@@ -265,7 +269,16 @@ class Sweeps:
         """Raise :class:`ConfigError` if a check of the policy finds a problem that prevents sweeps."""
         for finding in self.check(policy.name):
             if finding.stops:
+                self._protect_undeclared_holds(policy)
                 raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
+
+    def _protect_undeclared_holds(self, policy: RetentionPolicy) -> None:
+        """End rollback if the policy is refused for a removed hold source, because earlier releases would sweep."""
+        with suppress(RedriveError), translate_errors():  # the caller reports the policy's own problem
+            with self._targets.for_policy(policy).read_transaction() as db:
+                is_at_risk = has_undeclared_holds(db, policy)
+            if is_at_risk and current_dry_run() is None:
+                self._ledger().transact_sync(lambda tx, now: features.record(tx, features.UNDECLARED_HOLDS))
 
     def _confirmation_reason(self, policy: RetentionPolicy, due_at: int) -> str | None:
         """Return why a sweep needs confirmation, or None. ``max_share`` caps the fraction of rows it may remove."""

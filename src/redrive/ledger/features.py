@@ -3,7 +3,8 @@
 Triggers do the recording, so it covers every interface and every release that writes to the ledger. They enforce two
 rules:
 
-- A worker cannot register if its release is older than a recorded feature requires.
+- A worker cannot register if its release is older than a recorded feature requires, unless a worker of that release
+  is live on the same host. The exception lets a running worker start its child processes.
 - The first use of a feature is refused while a live worker would mishandle it.
 
 A migration requests the SQL with a line ``{record FEATURE}`` for the triggers, or ``{backfill RELEASE}`` for the
@@ -19,8 +20,8 @@ from typing import Final, NamedTuple
 
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.ports import LIVE_US
-from redrive.ledger.statements import read, strip_comments
-from redrive.ledger.tx import Dialect
+from redrive.ledger.statements import read, sql, strip_comments
+from redrive.ledger.tx import Dialect, Tx
 
 OLDEST_TRACKED_RELEASE: Final = "0.4.0"
 """The table lists only the features that were added after this release."""
@@ -30,8 +31,12 @@ WORKER_REFUSED: Final = "this worker is too old"
 FIRST_USE_HINT: Final = "upgrade or stop the older workers, then try again; to find them, run: redrive worker list"
 _PAYLOAD_TEST: Final = re.compile(r"\{payload contains (.*)\}")
 _REQUEST: Final = re.compile(r"^\{(record|backfill) ([\w.]+)\}$", re.MULTILINE)
-_SEQUENCE_COLUMNS: Final = {"delivery": "seq", "job_options": "seq", "event": "event_seq"}
-"""The large tables, of which a backfill reads only the newest rows."""
+_BACKFILLS: Final = {
+    "delivery": "backfill_unfinished",
+    "job_options": "backfill_unfinished",
+    "event": "backfill_newest",
+}
+"""The templates for large tables, of which a backfill reads only a part."""
 
 
 class Feature(NamedTuple):
@@ -44,11 +49,17 @@ class Feature(NamedTuple):
     is_mishandled: bool
     """Whether an older worker gets the feature wrong. Otherwise it leaves the work to newer workers."""
     table: str
+    """Empty if no trigger records the feature."""
     condition: str = "true"
     """A test of the inserted row, ``new``. ``{payload contains TEXT}`` is translated for each database."""
     updated_column: str | None = None
     """A column whose update can also start using the feature."""
 
+
+UNDECLARED_HOLDS: Final = Feature(
+    "undeclared_holds", "0.7.0.dev1", "legal holds whose policy was removed or edited", False, table=""
+)
+"""Recorded by :func:`record`, because the holds are in the swept database. Earlier releases delete the held rows."""
 
 FEATURES: Final = (
     Feature(
@@ -91,6 +102,7 @@ FEATURES: Final = (
         "routed_messages", "0.6.0", "messages with a routing key, an expiration or a correction", False,
         "delivery", "new.envelope_version IN (2, 3) AND new.handler LIKE 'queue.%'",
     ),
+    UNDECLARED_HOLDS,
 )  # fmt: skip
 
 
@@ -104,6 +116,11 @@ def expand(script: str, dialect: Dialect) -> str:
         return _triggers(feature, dialect)
 
     return _REQUEST.sub(statements, script)
+
+
+def record(tx: Tx, feature: Feature) -> None:
+    """Record the use of a feature that no row of the ledger shows."""
+    tx.run(sql("feature_insert"), (feature.name, feature.release, release_rank(feature.release)))
 
 
 def may_be_refused(job: NewDelivery) -> bool:
@@ -133,9 +150,7 @@ def _triggers(feature: Feature, dialect: Dialect) -> str:
 
 
 def _backfill(feature: Feature, dialect: Dialect) -> str:
-    if column := _SEQUENCE_COLUMNS.get(feature.table):
-        return _statement("backfill_newest", feature, dialect, column=column)
-    return _statement("backfill", feature, dialect)
+    return _statement(_BACKFILLS.get(feature.table, "backfill"), feature, dialect)
 
 
 def _statement(template: str, feature: Feature, dialect: Dialect, **values: str) -> str:

@@ -171,7 +171,8 @@ BEGIN
 END
 $$;
 
--- Refuse to register a worker that is older than a recorded feature requires.
+-- Refuse to register a worker that is older than a recorded feature requires, unless it may be the child of a running
+-- worker. The argument is the microseconds for which a heartbeat counts as live.
 CREATE OR REPLACE FUNCTION {schema}.require_release() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -179,7 +180,9 @@ DECLARE
 BEGIN
   SELECT f.feature, f.release INTO newest FROM {schema}.ledger_feature f
   WHERE f.release_rank > {schema}.release_rank(NEW.version) ORDER BY f.release_rank DESC, f.feature LIMIT 1;
-  IF FOUND THEN
+  IF FOUND AND NOT EXISTS (SELECT 1 FROM {schema}.worker w
+                           WHERE w.worker <> NEW.worker AND w.host = NEW.host AND w.version = NEW.version
+                             AND w.stopped_at IS NULL AND w.seen_at >= NEW.seen_at - TG_ARGV[0]::bigint) THEN
     RAISE EXCEPTION 'this worker is too old: it runs redrive %, but the ledger uses the feature %; upgrade it to % or later',
       NEW.version, newest.feature, newest.release USING ERRCODE = 'RD005';
   END IF;

@@ -21,9 +21,16 @@ INSERT INTO {schema}.ledger_feature SELECT '{name}', 0, '{release}', {rank}
 WHERE EXISTS (SELECT 1 FROM {schema}.{table} AS new WHERE {condition})
 ON CONFLICT DO NOTHING
 
+-- name: backfill_unfinished
+-- Waiting, leased and dead deliveries are those that a worker may still have to run.
+INSERT INTO {schema}.ledger_feature SELECT '{name}', 0, '{release}', {rank}
+WHERE EXISTS (SELECT 1 FROM {schema}.delivery_state AS s CROSS JOIN {schema}.{table} AS new
+              WHERE s.disposition IN (0, 1, 4) AND new.seq = s.seq AND ({condition}))
+ON CONFLICT DO NOTHING
+
 -- name: backfill_newest
 INSERT INTO {schema}.ledger_feature SELECT '{name}', 0, '{release}', {rank}
-WHERE EXISTS (SELECT 1 FROM (SELECT * FROM {schema}.{table} ORDER BY {column} DESC LIMIT 10000) AS new
+WHERE EXISTS (SELECT 1 FROM (SELECT * FROM {schema}.{table} ORDER BY event_seq DESC LIMIT 10000) AS new
               WHERE {condition})
 ON CONFLICT DO NOTHING
 

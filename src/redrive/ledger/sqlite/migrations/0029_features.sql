@@ -21,6 +21,9 @@ FROM (SELECT worker, seen_at, stopped_at, version, substr(version, instr(version
 CREATE TRIGGER worker_release_required AFTER INSERT ON worker
 WHEN (SELECT release_rank FROM ledger_worker_release WHERE worker = NEW.worker)
      < (SELECT max(release_rank) FROM ledger_feature)
+     -- It may be the child of a running worker.
+     AND NOT EXISTS (SELECT 1 FROM worker w WHERE w.worker <> NEW.worker AND w.host = NEW.host
+                     AND w.version = NEW.version AND w.stopped_at IS NULL AND w.seen_at >= NEW.seen_at - 120000000)
 BEGIN
   SELECT RAISE(ABORT, 'this worker is too old: the ledger uses features that it lacks; upgrade it, or run redrive check with the newest release to list them');
 END;
