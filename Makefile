@@ -105,7 +105,7 @@ bench-tuning: ## Benchmark the tools for tuning retry policies
 
 pictures: ## Regenerate the console screenshots and charts in docs/pictures
 	@tools/setup
-	@$(PY) -m tests.acceptance.console_pictures
+	@$(PY) -m tests.docs.console_pictures
 	@$(PY) tools/simulation_pictures.py
 
 clean: ## Delete virtual environments, build output and caches

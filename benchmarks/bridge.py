@@ -21,7 +21,7 @@ from unittest import mock
 sys.path.append(str(Path(__file__).resolve().parent.parent))
 
 from botocore.httpsession import URLLib3Session
-from tests.services.brokers import AWS_ENVIRONMENT, MotoServer, RabbitServer, RedisServer
+from tests.support.services.brokers import AWS_ENVIRONMENT, MotoServer, RabbitServer, RedisServer
 
 from redrive import JobSpec, Redrive
 from redrive.bridge.adapters import open_broker

@@ -24,7 +24,7 @@ from common import assert_all_delivered, ledger_url
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from tests.services.brokers import RabbitServer
+from tests.support.services.brokers import RabbitServer
 
 from redrive import Redrive
 

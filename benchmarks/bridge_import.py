@@ -20,9 +20,9 @@ from typing import NamedTuple
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from tests.acceptance.cli_rig import command, environment, until
-from tests.brokers.import_rig import Rabbit, configure
-from tests.services.brokers import RabbitServer
+from tests.support.cli_rig import command, environment, until
+from tests.support.import_rig import Rabbit, configure
+from tests.support.services.brokers import RabbitServer
 
 MAX_GROWTH = 1.25
 BODY_BYTES = 1024

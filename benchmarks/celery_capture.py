@@ -25,7 +25,7 @@ from celery import Celery
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from tests.services.brokers import RedisServer
+from tests.support.services.brokers import RedisServer
 
 from redrive import Redrive
 

@@ -34,7 +34,7 @@ import psycopg
 from console_pages import pages, search_pages
 from postgres_server import benchmark_server, has_statements
 from starlette.testclient import TestClient
-from tests.services.postgres import PostgresServer
+from tests.support.services.postgres import PostgresServer
 
 from redrive import Redrive
 from redrive.console import Console

@@ -114,7 +114,7 @@ class Suite:
         """The records of the named benchmarks. Raises ``SystemExit`` that says what is missing, or what failed."""
         from peers import PeerFailed
         from postgres_server import benchmark_server  # it says where the tests' services are
-        from tests.services.needs import Missing
+        from tests.support.services.needs import Missing
 
         selected = [benchmark for benchmark in BENCHMARKS if benchmark.name in names]
         results: dict[str, dict[str, Any]] = {}
@@ -235,7 +235,7 @@ def record(benchmark: Fairness, runs: dict[str, list[Figures]], load: Load) -> d
 
 def about() -> dict[str, str]:
     """The versions that the figures belong to."""
-    from tests.services.needs import required
+    from tests.support.services.needs import required
 
     server = subprocess.run(
         [required("PostgreSQL") / "postgres", "--version"], capture_output=True, text=True, check=True

@@ -16,10 +16,10 @@ from pathlib import Path
 
 import growth_fill
 from measure import family_cpu_s, sampled_memory
-from postgres_server import benchmark_server
-from tests.services.postgres import PostgresServer
-
 from mechanisms import FORKS, Deployment, ticks
+from postgres_server import benchmark_server
+from tests.support.services.postgres import PostgresServer
+
 from redrive.ledger.postgres.connections import BUSY_S
 
 WORKERS = 8

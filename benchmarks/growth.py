@@ -28,7 +28,7 @@ from growth_drive import Drained, drain, pinned, worker
 from measure import rss_thirds
 from postgres_server import benchmark_server
 from run import machine
-from tests.services.postgres import PostgresServer
+from tests.support.services.postgres import PostgresServer
 
 ROOT = Path(__file__).resolve().parent.parent
 BEGINNING = 20

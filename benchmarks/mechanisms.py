@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import Any
 
 from postgres_server import benchmark_server
-from tests.mechanisms.rig import new_queue
-from tests.services.brokers import AWS_ENVIRONMENT, BrokerServer, MotoServer, RabbitServer, RedisServer
-from tests.services.postgres import PostgresServer
+from tests.support.mechanism_rig import new_queue
+from tests.support.services.brokers import AWS_ENVIRONMENT, BrokerServer, MotoServer, RabbitServer, RedisServer
+from tests.support.services.postgres import PostgresServer
 
 from redrive import UNIQUE, Context, JobSpec, Redrive, WorkerSettings
 from redrive.runtime.ticket_worker import IDLE_S, STANDBY_S
@@ -205,7 +205,13 @@ def main() -> None:
     os.environ.update(AWS_ENVIRONMENT)
     adapters = [f"redrive.queues.{kind}" for kind in SERVERS]
     FORKS.set_forkserver_preload(
-        ["tests.mechanisms.rig", "tests.services.postgres", "redrive.ledger.postgres.ledger", "uvloop", *adapters]
+        [
+            "tests.support.mechanism_rig",
+            "tests.support.services.postgres",
+            "redrive.ledger.postgres.ledger",
+            "uvloop",
+            *adapters,
+        ]
     )
     results: dict[str, Figures] = {kind: {} for kind in options.mechanisms}
     with (

@@ -29,8 +29,8 @@ from common import Sink
 from delay_proxy import delayed
 from postgres_server import benchmark_server
 from tests.compatibility.record import extract
-from tests.services.postgres import PostgresServer
-from tests.services.process import wait_until
+from tests.support.services.postgres import PostgresServer
+from tests.support.services.process import wait_until
 
 HERE = Path(__file__).resolve().parent
 MAX_STALL_S = 0.5

@@ -4,8 +4,8 @@
         server.url("postgres")
 
 Durable means that a commit is on disk when it is acknowledged: ``fsync``, ``synchronous_commit`` and
-``full_page_writes`` on. It is the tests' server (``tests/services``), which ends with the process that started it,
-with more memory and its data on the disk under test.
+``full_page_writes`` on. It is the tests' server (``tests/support/services``), which ends with the process that
+started it, with more memory and its data on the disk under test.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from pathlib import Path
 # The tests' services are imported by their full name, from the repository's root.
 sys.path.append(str(Path(__file__).resolve().parent.parent))
 
-from tests.services.needs import required
-from tests.services.postgres import PostgresServer
+from tests.support.services.needs import required
+from tests.support.services.postgres import PostgresServer
 
 SHARED_BUFFERS = "1GB"
 SETTINGS = {
@@ -32,7 +32,7 @@ STATEMENTS = {"shared_preload_libraries": "pg_stat_statements", "pg_stat_stateme
 
 
 def has_statements() -> bool:
-    """Whether ``pg_stat_statements`` is installed. Raises ``tests.services.needs.Missing`` without a server."""
+    """Whether ``pg_stat_statements`` is installed. Raises ``tests.support.services.needs.Missing`` without a server."""
     pg_config = required("PostgreSQL") / "pg_config"
     if not pg_config.exists():
         return False
@@ -47,7 +47,7 @@ def benchmark_server(folder: Path, settings: Mapping[str, str] | None = None) ->
     ``folder`` exists and is the run's own. As root the server runs as another user, so others are let through
     ``folder`` (not let to list it); the folders above it must let them through already.
 
-    Raises ``Missing`` and ``ServiceFailed`` of ``tests.services``.
+    Raises ``Missing`` and ``ServiceFailed`` of ``tests.support.services``.
     """
     folder.chmod(folder.stat().st_mode | 0o011)
     merged_settings = {**SETTINGS, **(STATEMENTS if has_statements() else {}), **(settings or {})}

@@ -185,7 +185,7 @@ class Suite:
         from peers import PeerFailed
         from peers.setup import PeersMissing, prepare
         from postgres_server import benchmark_server
-        from tests.services.needs import Missing
+        from tests.support.services.needs import Missing
 
         selected = [comparison for comparison in COMPARISONS if comparison.name in names]
         results: dict[str, dict[str, Any]] = {}
@@ -295,7 +295,7 @@ def record(
 def about() -> dict[str, str]:
     """The versions that the figures belong to."""
     from peers.setup import prepare
-    from tests.services.needs import required
+    from tests.support.services.needs import required
 
     server = subprocess.run(
         [required("PostgreSQL") / "postgres", "--version"], capture_output=True, text=True, check=True

@@ -22,7 +22,7 @@ from psycopg import sql
 from worker_command import environment, start_times
 
 if TYPE_CHECKING:
-    from tests.services.postgres import PostgresServer
+    from tests.support.services.postgres import PostgresServer
 
     from redrive import Redrive
 

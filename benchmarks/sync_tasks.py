@@ -95,9 +95,9 @@ def ours(database: str, arguments: argparse.Namespace) -> Figures:
 
 @contextmanager
 def default_redis() -> Iterator[str]:
-    import postgres_server  # noqa: F401 - makes tests.services importable
+    import postgres_server  # noqa: F401 - makes tests.support.services importable
     from redis import Redis
-    from tests.services.brokers import RedisServer
+    from tests.support.services.brokers import RedisServer
 
     with RedisServer() as server, Redis.from_url(server.url) as client:
         client.config_set("appendonly", "no")

@@ -1,4 +1,4 @@
-"""What every test gets."""
+"""Hooks, and the fixtures that several folders use. Each fixture imports its own helpers, to keep start-up short."""
 
 from __future__ import annotations
 
@@ -7,13 +7,20 @@ import logging
 import os
 import sys
 from collections.abc import Generator, Iterator
+from contextlib import closing
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.ledger_kinds import LEDGERS
 
 if TYPE_CHECKING:
     # Imported where a test asks for a server: the other tests need neither a driver nor a service.
-    from tests.services.postgres import PostgresServer
+    from tests.support.bench import Bench
+    from tests.support.endpoints_rig import ReusedDatabase
+    from tests.support.harness import Factory
+    from tests.support.postgres_schemas import Schemas
+    from tests.support.services.postgres import PostgresServer
 
 
 # The tests start Python hundreds of times. Where bytecode is not kept, each start compiles everything anew.
@@ -26,9 +33,10 @@ os.environ.pop("GITHUB_ACTIONS", None)
 def pytest_configure(config: pytest.Config) -> None:
     """Chooses the place of temporary folders. Imports Hypothesis here, after its bytecode may be kept."""
     from hypothesis import settings
-    from tests.services.process import fast_temp_dir
+    from tests.support.services.process import fast_temp_dir
 
-    config.pluginmanager.import_plugin("tests.services.not_run")
+    pytest.register_assert_rewrite("tests.compatibility.upgrades")
+    config.pluginmanager.import_plugin("tests.support.services.not_run")
     os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", str(fast_temp_dir()))
 
     # How long an example takes says how busy the machine is, and nothing about the code.
@@ -99,8 +107,8 @@ def postgres() -> Iterator[PostgresServer]:
 
     Tests share it: none may restart it, change its settings or end sessions other than their own.
     """
-    from tests.services.postgres import PostgresServer
-    from tests.services.process import fast_temp_dir
+    from tests.support.services.postgres import PostgresServer
+    from tests.support.services.process import fast_temp_dir
 
     folder = fast_temp_dir() / f"redrive-pg-{os.getpid()}-{os.urandom(3).hex()}"
     with PostgresServer.start(folder, durable=False) as server:
@@ -118,7 +126,7 @@ def database(postgres: PostgresServer) -> Iterator[str]:
 @pytest.fixture
 def own_postgres() -> Iterator[PostgresServer]:
     """A durable PostgreSQL of this test's own, to restart, crash and configure at will."""
-    from tests.services.postgres import PostgresServer
+    from tests.support.services.postgres import PostgresServer
 
     with PostgresServer.start(shared_buffers="64MB") as server:
         yield server
@@ -127,7 +135,7 @@ def own_postgres() -> Iterator[PostgresServer]:
 @pytest.fixture(scope="session")
 def redis_url() -> Iterator[str]:
     """The URL of a private Redis. Tests share it, so use unique key names."""
-    from tests.services.brokers import RedisServer
+    from tests.support.services.brokers import RedisServer
 
     with RedisServer() as server:
         yield server.url
@@ -136,7 +144,7 @@ def redis_url() -> Iterator[str]:
 @pytest.fixture(scope="session")
 def rabbitmq_url() -> Iterator[str]:
     """The URL of a private RabbitMQ. Tests share it, so use unique queue names."""
-    from tests.services.brokers import RabbitServer
+    from tests.support.services.brokers import RabbitServer
 
     with RabbitServer() as server:
         yield server.url
@@ -145,7 +153,7 @@ def rabbitmq_url() -> Iterator[str]:
 @pytest.fixture(scope="session")
 def sqs_url() -> Iterator[str]:
     """The endpoint of a private SQS emulator. Replaces the AWS variables with this endpoint and dummy keys."""
-    from tests.services.brokers import AWS_ENVIRONMENT, MotoServer
+    from tests.support.services.brokers import AWS_ENVIRONMENT, MotoServer
 
     with MotoServer() as server, pytest.MonkeyPatch.context() as patch:
         for name in [name for name in os.environ if name.startswith("AWS_")]:
@@ -153,3 +161,93 @@ def sqs_url() -> Iterator[str]:
         for name, value in {**AWS_ENVIRONMENT, "AWS_ENDPOINT_URL": server.url}.items():
             patch.setenv(name, value)
         yield server.url
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
+    """The URL of an empty database of each kind, for a new ledger."""
+    if request.param == "sqlite":
+        return f"sqlite:///{tmp_path / 'ledger.db'}"
+    database_url: str = request.getfixturevalue("database")
+    return database_url
+
+
+@pytest.fixture(scope="session")
+def schemas(postgres: PostgresServer) -> Iterator[Schemas]:
+    """Schemas of one database of PostgreSQL, each with a new ledger: the quick way to one."""
+    from tests.support.postgres_schemas import Schemas
+    from tests.support.postgres_sessions import reused_sessions
+
+    name = postgres.create_database()
+    url = postgres.url(name)
+    with reused_sessions(url), closing(Schemas(postgres.url(name, notify="off"), "test", url)) as schema_pool:
+        yield schema_pool
+    postgres.drop_database(name)
+
+
+@pytest.fixture(scope="session")
+def postgres_ledger(schemas: Schemas) -> Factory:
+    """PostgreSQL, without a pooler; a schema of one database for each test."""
+    from tests.support.postgres_subject import factory
+
+    return factory(schemas)
+
+
+@pytest.fixture(scope="session")
+def pooled_ledger(postgres: PostgresServer) -> Iterator[Factory]:
+    """PostgreSQL by polling alone, through pgbouncer in transaction mode."""
+    from tests.support.postgres_schemas import Schemas
+    from tests.support.postgres_subject import factory
+    from tests.support.services.pgbouncer import PgBouncer
+
+    name = postgres.create_database()
+    with PgBouncer.start(postgres) as pooler:
+        url = pooler.url(name, pooled="on", notify="off")
+        with closing(Schemas(url, "test", postgres.url(name))) as schema_pool:
+            yield factory(schema_pool)
+    postgres.drop_database(name)
+
+
+@pytest.fixture(params=sorted(LEDGERS))
+def ledger(request: pytest.FixtureRequest) -> Factory:
+    """A ledger's factory."""
+    return LEDGERS[request.param](request)
+
+
+@pytest.fixture(scope="module", params=sorted(LEDGERS))
+def shared_ledger(request: pytest.FixtureRequest) -> Factory:
+    """As ``ledger``, for what the tests of a file share."""
+    return LEDGERS[request.param](request)
+
+
+@pytest.fixture
+def bench(ledger: Factory, tmp_path: Path) -> Iterator[Bench]:
+    """A process at a new, empty ledger whose time only the test moves."""
+    from tests.support.bench import Bench
+
+    instance = Bench(ledger, tmp_path)
+    yield instance
+    instance.shut()
+
+
+@pytest.fixture(scope="session")
+def reused_database(postgres: PostgresServer) -> Iterator[ReusedDatabase]:
+    """The PostgreSQL database that ``saas`` empties for each test."""
+    from tests.support.endpoints_rig import ReusedDatabase
+    from tests.support.postgres_sessions import reused_sessions
+
+    name = postgres.create_database()
+    with reused_sessions(postgres.url(name)), closing(ReusedDatabase(postgres.url(name))) as database:
+        yield database
+    postgres.drop_database(name)
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def saas(request, tmp_path, monkeypatch):
+    """A multi-tenant application on each database, with a real receiver."""
+    from tests.support.endpoints_rig import saas_rig
+
+    is_postgres = request.param == "postgres"
+    url = request.getfixturevalue("reused_database").reset() if is_postgres else f"sqlite:///{tmp_path}/saas.db"
+    with saas_rig(url, monkeypatch) as rig:
+        yield rig

@@ -89,7 +89,7 @@ def build(work_dir: Path) -> Path:
 
 def smoke_test(venv: Path, source: str, *arguments: str) -> None:
     """Run the end-to-end test against the package installed in ``venv``."""
-    script = shutil.copy(ROOT / "tests/wheel_smoke.py", venv.parent)
+    script = shutil.copy(ROOT / "tests/repository/wheel_smoke.py", venv.parent)
     print(f"{source}: {run([str(venv_python(venv)), '-I', str(script), *arguments], venv.parent).strip()}", flush=True)
 
 

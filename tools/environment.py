@@ -24,7 +24,7 @@ from typing import Any, NoReturn
 ROOT = Path(__file__).resolve().parent.parent
 STAMP = "redrive-setup.json"
 # A script of its own, since the tests ask it too; the sdist has it, and not this folder.
-SERVICES = ROOT / "tests" / "services" / "needs.py"
+SERVICES = ROOT / "tests" / "support" / "services" / "needs.py"
 LOCK = ROOT / "tools" / "constraints.txt"
 PIP = ["-m", "pip", "--disable-pip-version-check", "--no-input", "--quiet"]
 

@@ -146,7 +146,7 @@ def local_commands() -> str:
 
     The source is the table in the test that runs every command against an API server, so the list is verified.
     """
-    test = ast.parse((ROOT / "tests" / "acceptance" / "test_cli_remote.py").read_text(encoding="utf-8"))
+    test = ast.parse((ROOT / "tests" / "cli" / "test_remote.py").read_text(encoding="utf-8"))
     (table,) = assigned_values(test, "DATABASE_ONLY_COMMANDS")
     assert isinstance(table, ast.Dict)
     commands = sorted(current_spelling(ast.literal_eval(key)) for key in table.keys if key is not None)

@@ -7,7 +7,7 @@ Each ``[[mutant]]`` changes one place of one file, and names the tests that must
     file = "src/redrive/.../reserve.sql"    # from the root of the tree
     find = "attempt = attempt + 1"          # exact text, exactly once in the file
     replace = "attempt = attempt"
-    tests = ["tests/contract/test_x.py::test_y"]
+    tests = ["tests/ledger/test_x.py::test_y"]
     quick = true                            # also in `make test`; default false
 """
 

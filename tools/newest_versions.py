@@ -37,7 +37,7 @@ def main() -> int:
     options = parser.parse_args()
     python = install_python()
     subprocess.run([python, "-I", "-c", VERSIONS], check=True)
-    result = run(python, "newest", ["tests/contract"], options.reports)
+    result = run(python, "newest", ["tests/ledger"], options.reports)
     print(f"contract tests: {result}", flush=True)
     wheel = subprocess.run([sys.executable, ROOT / "tools/check_wheel.py", "--git", "--python", python], check=False)
     return int("FAILED" in result or wheel.returncode != 0)

@@ -12,8 +12,8 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parent.parent))
 
-from tests.services.needs import BY_NAME, Missing, in_ci
-from tests.services.not_run import REASON_PREFIX, SkippedTest, suite_of, summary
+from tests.support.services.needs import BY_NAME, Missing, in_ci
+from tests.support.services.not_run import REASON_PREFIX, SkippedTest, suite_of, summary
 
 __all__ = ["BY_NAME", "Missing", "in_ci", "read_report", "write_report"]
 

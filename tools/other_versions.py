@@ -18,14 +18,14 @@ from environment import ROOT, SetupFailed, clean_environ, ensure, fail, venv_pyt
 from not_run import BY_NAME, Missing, in_ci, write_report
 from pythons import SUPPORTED, installed_pythons
 
-ALL = ["tests/unit", "tests/contract"]
+ALL = ["tests/domain", "tests/ledger", "tests/webhooks", "tests/worker"]
 TESTS = [
-    "tests/unit/sender",
-    *sorted(str(path.relative_to(ROOT)) for path in ROOT.glob("tests/contract/test_sqlite_*.py")),
+    "tests/webhooks/sender",
+    *sorted(str(path.relative_to(ROOT)) for path in ROOT.glob("tests/ledger/sqlite/test_*.py")),
 ]
 # PostgreSQL is left to the main version, since what differs between versions of Python is not in SQL. So are the
 # repository's own tools, which run on no other.
-PYTEST_FILTERS = ["-k", "not postgres and not pgbouncer", "--ignore=tests/unit/test_repository.py"]
+PYTEST_FILTERS = ["-k", "not postgres and not pgbouncer", "--ignore=tests/repository/test_tools.py"]
 SECOND_PYTHON = BY_NAME["second Python"]
 
 

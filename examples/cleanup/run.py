@@ -60,8 +60,8 @@ def main() -> int:
 def postgres(stack: ExitStack) -> str | None:
     """Start a temporary PostgreSQL server and return a database URL, or None if PostgreSQL is not installed."""
     sys.path.append(str(ROOT))
-    from tests.services.needs import Missing
-    from tests.services.postgres import PostgresServer
+    from tests.support.services.needs import Missing
+    from tests.support.services.postgres import PostgresServer
 
     try:
         server = stack.enter_context(PostgresServer.start(durable=False))

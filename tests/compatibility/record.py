@@ -29,7 +29,7 @@ from tempfile import TemporaryDirectory
 
 from packaging.version import Version
 from tests.compatibility import transcript
-from tests.services.postgres import PostgresServer
+from tests.support.services.postgres import PostgresServer
 
 ROOT = Path(__file__).parents[2]
 HERE = Path(__file__).parent

@@ -19,9 +19,9 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from tests.compatibility import record, transcript
-from tests.services.brokers import AWS_ENVIRONMENT, MotoServer, RabbitServer, RedisServer
-from tests.services.django6 import django6_python
-from tests.services.postgres import PostgresServer
+from tests.support.services.brokers import AWS_ENVIRONMENT, MotoServer, RabbitServer, RedisServer
+from tests.support.services.django6 import django6_python
+from tests.support.services.postgres import PostgresServer
 
 SERVERS: Final = {"redis_url": RedisServer, "rabbitmq_url": RabbitServer, "sqs_url": MotoServer}
 """The brokers, by the name of their fixture. A session reads the URL from the same name in upper case."""

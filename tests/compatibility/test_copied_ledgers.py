@@ -2,37 +2,23 @@
 
 from __future__ import annotations
 
-import json
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 
 import pytest
-from tests.compatibility import evidence, record, transcript
-from tests.compatibility.test_ledgers import HERE, RELEASES, check, soon_after
-from tests.compatibility.test_unfinished_work import BASELINE, check_upgrade
+from tests.compatibility import record, transcript
+from tests.compatibility.upgrades import (
+    BASELINE,
+    HERE,
+    RELEASES,
+    check,
+    check_upgrade,
+    migrate_and_copy,
+    restore,
+)
 
 from redrive import Redrive
-from redrive.ledger.transfer.copy import copy_ledger
 
 pytestmark = pytest.mark.promise("ledger-copy")
-
-
-def restore(recording: Path, folder: Path) -> tuple[str, str]:
-    """Load a recorded ledger. Return its URL and its release's description of it."""
-    with closing(sqlite3.connect(folder / "shop.db")) as connection:
-        connection.executescript((recording / "sqlite.sql").read_text(encoding="utf-8"))
-    return f"sqlite:///{folder}/shop.db", (recording / "sqlite.json").read_text(encoding="utf-8")
-
-
-def migrate_and_copy(url: str, description: str, target: str) -> None:
-    now = soon_after(json.loads(description))() - 1_000_000
-    with Redrive(url, clock=lambda: now) as old, Redrive(target, clock=lambda: now) as new:
-        old.init()
-        before, checkpoint = evidence.read(old), old.audit.verify().checkpoint
-        copy_ledger(old.url, target, old.environment, actor="operator", ledger_only=True, clock=lambda: now)
-        assert evidence.read(new) == before
-        assert new.audit.verify(checkpoint).ok
 
 
 @pytest.mark.parametrize("release", RELEASES)

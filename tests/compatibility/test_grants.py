@@ -8,8 +8,8 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from tests.brokers.support import connect, new_queue
-from tests.endpoints.test_upgrade import Release
+from tests.support.broker_rig import connect, new_queue
+from tests.support.earlier_release import Release
 
 from redrive import DestinationSettings, Redrive
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.contract.reads_support import opened
+from tests.support.reads_support import opened
 
 from redrive.api.routes.dead_letters import DeadOnes
 from redrive.api.routes.deliveries import Wanted

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.compatibility import record, scenarios, transcript
-from tests.compatibility.test_sessions import ON_PURPOSE, SOURCE
+from tests.compatibility.expectations import ON_PURPOSE, SOURCE
 
 CASES = [
     pytest.param(path.parent, dialect, id=f"{path.parents[1].name}-{path.parent.name}-{dialect}")

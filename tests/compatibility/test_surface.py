@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from packaging.version import Version
 from tests.compatibility import differences, record, scenarios, surface
-from tests.compatibility.test_sessions import SOURCE
+from tests.compatibility.expectations import SOURCE
 
 from redrive.cli.main import app
 

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.acceptance.cli_rig import environment
 from tests.compatibility.record import ROOT, commits, extract
-from tests.contract.swept_support import Swept
-from tests.services.postgres import PostgresServer
+from tests.support.cli_rig import environment
+from tests.support.services.postgres import PostgresServer
+from tests.support.swept_support import Swept
 
 from redrive import Redrive
 from redrive.cleanup.batch import POLICY_MISMATCH

@@ -2,74 +2,14 @@
 
 from __future__ import annotations
 
-import json
-import runpy
 import sqlite3
-import time
 from contextlib import closing
 from pathlib import Path
 
 import psycopg
 import pytest
-from tests.compatibility import evidence, record, transcript
-from tests.compatibility.test_ledgers import soon_after
-
-from redrive import WorkerSettings
-from redrive.domain.gates import Gate, GateKind
-from redrive.errors import Unauthenticated
-
-BASELINE = Path(__file__).parent / "0.3.0+35eea32"
-SWEEPS = ("notes:2026-01-01T00:00Z", "uploads:2026-01-01T00:00Z")
-
-
-def check_upgrade(dialect: str, url: str, monkeypatch: pytest.MonkeyPatch, description: str | None = None) -> None:
-    monkeypatch.setenv("REDRIVE_LEDGER", url)
-    shop = runpy.run_path(str(BASELINE / "shop.py"), run_name="shop")
-    before = json.loads(description or (BASELINE / f"{dialect}.json").read_text(encoding="utf-8"))
-
-    def column(query: str) -> list[object]:
-        with shop["database"].connect() as db:
-            return sorted(db.exec_driver_sql(query).scalars())
-
-    app = shop["build"](clock=soon_after(before), worker=WorkerSettings(solo_children=0, lease_s=2))
-    hourly = []
-    app.schedule("hourly", every="1h")(lambda ctx, job: hourly.append(job["due"]))
-    with app:
-        app.init()
-        assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
-        checkpoint = app.audit.verify().checkpoint
-
-        admin, revoked, scoped = (
-            column(f"SELECT secret FROM api_token WHERE name = '{name}'")[0] for name in ("admin", "revoked", "scoped")
-        )
-        assert app.tokens.actor(admin).sees_all
-        assert [app.tokens.actor(scoped).may_touch(tenant) for tenant in ("finished", "other")] == [True, False]
-        with pytest.raises(Unauthenticated):
-            app.tokens.actor(revoked)
-
-        # One sweep has a paused tenant. The worker of the other was killed after its first batch.
-        assert column("SELECT id FROM note") == [4, 5, 6, 7, 8]
-        assert column("SELECT id FROM archived") == [1, 2]
-        (replay,) = app.releases.going_out()
-        assert 0 < replay.released < replay.selected
-        assert "done" in [plan.state for plan in app.plans.list()]
-
-        app.operations.pausing.resume(Gate(GateKind.TENANT, "globex"), reason="upgraded")
-        deadline = time.monotonic() + 60
-        while app.releases.going_out():
-            assert time.monotonic() < deadline
-            app.releases.step(replay.id)
-            app.run(until_idle=True)
-
-        assert app.plans.show(replay.id).delivered == 4
-        assert column("SELECT id FROM note") == [5, 8], "the held row and the recent row remain"
-        assert column("SELECT id FROM upload") == [8]
-        assert column("SELECT id FROM archived") == [1, 2, 3, 4, 5, 6, 7]
-        assert [(view.open, view.deleted, view.held) for view in map(app.sweeps.show, SWEEPS)] == [(0, 5, 1), (0, 7, 0)]
-        assert [app.sweeps.verify(view.id).problems for view in app.sweeps.latest()] == [()] * 3
-        assert len(hourly) == len(set(hourly)) > 0, "the schedule catches up from its stored position"
-        assert app.operations.verify().problems == ()
-        assert app.audit.verify(checkpoint).ok
+from tests.compatibility import record, transcript
+from tests.compatibility.upgrades import BASELINE, check_upgrade
 
 
 @pytest.mark.promise("deploy-earlier-ledger")

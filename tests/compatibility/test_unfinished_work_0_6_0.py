@@ -11,11 +11,10 @@ from uuid import UUID
 
 import psycopg
 import pytest
-from tests.acceptance.cli_rig import receiver
-from tests.acceptance.test_ledger_copy import execute
 from tests.compatibility import evidence, record, transcript
-from tests.compatibility.test_copied_ledgers import migrate_and_copy, restore
-from tests.compatibility.test_ledgers import soon_after
+from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
+from tests.support.cli_rig import receiver
+from tests.support.raw_sql import execute
 
 from redrive.domain.actor import Role
 from redrive.ledger.queries.criteria import DeadLetterFilter

@@ -22,8 +22,8 @@ from typing import Any, Final
 
 from tests.compatibility.session import RELEASED
 from tests.compatibility.surface import RELEASED_NAMES
-from tests.services import python
-from tests.services.process import free_port
+from tests.support.services import python
+from tests.support.services.process import free_port
 
 ROOT: Final = Path(__file__).parents[2]
 VARIES: Final = "..."

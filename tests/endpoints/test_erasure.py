@@ -3,7 +3,7 @@
 from functools import partial
 
 import pytest
-from tests.endpoints.rig import CUSTOMER, concurrently
+from tests.support.endpoints_rig import CUSTOMER, concurrently
 
 from redrive import UNIQUE, Conflict, DestinationSettings, NotFound
 from redrive.ledger.tables.retention import RetentionRules

@@ -4,7 +4,7 @@ import threading
 from functools import partial
 
 import pytest
-from tests.endpoints.rig import concurrently
+from tests.support.endpoints_rig import concurrently
 
 from redrive import Conflict, DestinationSettings, EndpointTemplate
 from redrive.endpoints import upkeep

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 from standardwebhooks import Webhook
-from tests.endpoints.rig import CUSTOMER, concurrently
+from tests.support.endpoints_rig import CUSTOMER, concurrently
 
 from redrive import AddressPolicy, Conflict, DestinationSettings, ForbiddenAddress, InvalidInput, NotFound
 from redrive.errors import QuotaExceeded, RateLimited

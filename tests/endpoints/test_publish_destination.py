@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 import sqlalchemy as sa
-from tests.acceptance.cli_rig import until
 from tests.endpoints.worker_thread import running
+from tests.support.cli_rig import until
 
 from redrive import Conflict, DestinationSettings, Event, InvalidInput, NotFound
 from redrive.recovery.resend import Resend

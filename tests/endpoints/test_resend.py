@@ -4,7 +4,7 @@ from collections import Counter
 from functools import partial
 
 import pytest
-from tests.endpoints.rig import concurrently
+from tests.support.endpoints_rig import concurrently
 
 from redrive import Conflict, LedgerUnavailable
 from redrive.domain.gates import Gate, GateKind

@@ -14,11 +14,11 @@ from urllib.parse import quote
 import psycopg
 import pytest
 from standardwebhooks import Webhook
-from tests.acceptance.cli_rig import ok, run, until
-from tests.acceptance.test_ledger_copy import execute
-from tests.endpoints.rig import KEY
 from tests.endpoints.worker_thread import running
-from tests.services.needs import required
+from tests.support.cli_rig import ok, run, until
+from tests.support.endpoints_rig import KEY
+from tests.support.raw_sql import execute
+from tests.support.services.needs import required
 
 from redrive import AddressPolicy, DestinationSettings, InvalidInput, Redrive, SigningSecret
 from redrive.ledger import opening

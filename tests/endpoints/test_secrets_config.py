@@ -5,10 +5,10 @@ import shutil
 
 import pytest
 from standardwebhooks import Webhook
-from tests.acceptance.cli_rig import LOCAL, call, ok, run
-from tests.acceptance.pages import ROOT
-from tests.acceptance.test_django import Project
-from tests.endpoints.rig import KEY
+from tests.support.cli_rig import LOCAL, call, ok, run
+from tests.support.django_rig import Project
+from tests.support.endpoints_rig import KEY
+from tests.support.pages import ROOT
 
 from redrive import ConfigError, Redrive
 from redrive.testing import Sandbox
@@ -99,7 +99,7 @@ def test_sandbox_needs_no_production_key_and_restores_the_setting():
 @pytest.mark.full
 @on_sqlite
 def test_django_options_reach_the_worker(saas, tmp_path):
-    project = Project(shutil.copytree(ROOT / "tests/django_project", tmp_path / "project"))
+    project = Project(shutil.copytree(ROOT / "tests/support/django_project", tmp_path / "project"))
     project.settings = {"OPTIONS": {"secret_keys": [KEY], "endpoint_template": {"signatures": ["standard", "github"]}}}
     with (project.folder / "shop/settings.py").open("a") as file:
         policy = f"AddressPolicy.build(['127.0.0.0/8'], [{saas.hooks.port}], allow_http=True)"

@@ -14,8 +14,8 @@ import pytest
 import standardwebhooks
 import stripe
 import svix.webhooks
-from tests.acceptance.cli_rig import SECRET, until
 from tests.endpoints.worker_thread import running
+from tests.support.cli_rig import SECRET, until
 
 from redrive import ConfigError, DestinationSettings, InvalidInput, Policy, SignatureFormat, SigningSecret
 from redrive.rehearsal.deduplication import send_twice

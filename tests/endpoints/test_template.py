@@ -6,8 +6,8 @@ import tomllib
 from datetime import timedelta
 
 import pytest
-from tests.acceptance.scripted_server import OK, ReadRequest, ScriptedServer, Send, Tunnel
-from tests.services.nginx import _write_certificate
+from tests.support.scripted_server import OK, ReadRequest, ScriptedServer, Send, Tunnel
+from tests.support.services.nginx import _write_certificate
 
 from redrive import AddressPolicy, ConfigError, EndpointTemplate, Policy
 from redrive.errors import QuotaExceeded

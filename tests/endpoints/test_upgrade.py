@@ -2,15 +2,15 @@
 
 import json
 import sqlite3
-import subprocess
 from contextlib import closing
 
 import pytest
 from standardwebhooks import Webhook
-from tests.acceptance.cli_rig import LOCAL, command, environment, receiver, until
-from tests.acceptance.test_ledger_copy import execute
 from tests.compatibility import record
-from tests.endpoints.rig import KEY, Saas
+from tests.support.cli_rig import LOCAL, receiver, until
+from tests.support.earlier_release import Release
+from tests.support.endpoints_rig import KEY, Saas
+from tests.support.raw_sql import execute
 
 from redrive import Conflict, DestinationSettings, Redrive
 from redrive.auth.tokens import Tokens
@@ -109,17 +109,3 @@ def test_running_worker_of_the_previous_release_defers_every_delivery_that_it_ca
         if path == "/endpoint":
             Webhook(endpoint.secret).verify(body, headers)
             assert headers["x-plan"] == "gold"
-
-
-class Release:
-    """The command line of an earlier release, run from its own source."""
-
-    def __init__(self, version, url, folder):
-        record.extract(record.commits()[version], folder / "source")
-        self._options = {"cwd": folder, "env": environment(PYTHONPATH=str(folder / "source/src"), REDRIVE_LEDGER=url)}
-
-    def run(self, *arguments):
-        return subprocess.check_output(command(*arguments), timeout=120, **self._options)
-
-    def start(self, *arguments):
-        return subprocess.Popen(command(*arguments), **self._options)

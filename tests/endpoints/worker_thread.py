@@ -5,7 +5,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from tests.acceptance.engine_support import running_worker
+from tests.support.engine_support import running_worker
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from operator import attrgetter
 
-from tests.tenancy.world import dump
+from tests.support.world import dump
 
 from redrive.access.declaration import declaration_of, operations_of
 from redrive.api.derived import SERVICES
@@ -25,6 +25,8 @@ OPERATIONS = {
 """Every declaration, by the method's attribute path on ``Redrive``."""
 PAST = datetime(2026, 8, 2, tzinfo=UTC)
 REASON = {"reason": "testing"}
+RESOLVED_BY_THE_SERVER = {f"operations.naming.{name}" for name in ("resolve", "unknown", "labels", "destination_key")}
+"""The client leaves names as they are, because the server resolves them in the request that uses them."""
 
 
 def cases(world, tenant):

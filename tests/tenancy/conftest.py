@@ -1,7 +1,7 @@
 """Fixtures of the tenant isolation tests."""
 
 import pytest
-from tests.tenancy.world import world as open_world
+from tests.support.world import world as open_world
 
 
 @pytest.fixture

@@ -7,9 +7,9 @@ import re
 from types import SimpleNamespace
 
 import pytest
-from tests.tenancy.cases import OPERATIONS, attempt, cases, find
-from tests.tenancy.world import anonymous
-from tests.tenancy.world import world as open_world
+from tests.support.world import anonymous
+from tests.support.world import world as open_world
+from tests.tenancy.cases import OPERATIONS, RESOLVED_BY_THE_SERVER, attempt, cases, find
 
 from redrive import Redrive
 from redrive.client import Client
@@ -25,8 +25,6 @@ LOCAL_ONLY = {
     *("tokens.create", "tokens.list", "tokens.revoke", "destinations.rekey"),
 }
 """Operations that need direct database access."""
-RESOLVED_BY_THE_SERVER = {f"operations.naming.{name}" for name in ("resolve", "unknown", "labels", "destination_key")}
-"""The client leaves names as they are, because the server resolves them in the request that uses them."""
 
 
 def omitted(record):

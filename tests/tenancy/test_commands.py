@@ -4,10 +4,10 @@ import json
 import shlex
 
 import pytest
-from tests.acceptance.cleanup_rig import POLICY
-from tests.acceptance.cli_rig import ok, run
-from tests.acceptance.test_cli_remote import all_commands
-from tests.tenancy.world import leaks
+from tests.support.cleanup_rig import POLICY
+from tests.support.cli_rig import ok, run
+from tests.support.commands import all_commands
+from tests.support.world import leaks
 
 from redrive import Policy
 from redrive.domain.actor import Role

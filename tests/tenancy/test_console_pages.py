@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from tests.tenancy.world import leaks
+from tests.support.world import leaks
 
 from redrive.console.application import ACTIONS, PAGES
 from redrive.domain.actor import Role

@@ -6,13 +6,12 @@ import inspect
 
 import pytest
 from starlette.testclient import TestClient
-from tests.acceptance.api_rig import ApiUser
-from tests.acceptance.console_rig import SAME_ORIGIN
-from tests.acceptance.test_api_access import call_route
-from tests.endpoints.rig import saas_rig
-from tests.tenancy.cases import attempt, cases, find
-from tests.tenancy.test_client_parity import RESOLVED_BY_THE_SERVER
-from tests.tenancy.world import dump
+from tests.support.api_rig import ApiUser
+from tests.support.api_routes import call_route
+from tests.support.console_rig import SAME_ORIGIN
+from tests.support.endpoints_rig import saas_rig
+from tests.support.world import dump
+from tests.tenancy.cases import RESOLVED_BY_THE_SERVER, attempt, cases, find
 
 from redrive import DestinationSettings, Policy
 from redrive.access.declaration import declaration_of, operations_of

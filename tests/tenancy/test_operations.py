@@ -3,8 +3,8 @@
 import inspect
 
 import pytest
+from tests.support.world import NOBODY, anonymous, leaks
 from tests.tenancy.cases import OPERATIONS, attempt, cases, find
-from tests.tenancy.world import NOBODY, anonymous, leaks
 
 from redrive.access.declaration import AccessPartition
 from redrive.access.endpoint_routes import ENDPOINT_ROUTES

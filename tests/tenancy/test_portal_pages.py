@@ -1,7 +1,7 @@
 """No portal page or form shows or changes another tenant's data, or a destination that belongs to staff."""
 
 import pytest
-from tests.endpoints.portal_rig import Visitor, fill, shop_rig
+from tests.support.portal_rig import Visitor, fill, shop_rig
 
 from redrive import DestinationSettings
 from redrive.portal import Portal

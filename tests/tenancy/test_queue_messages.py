@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import closing
 
 import pytest
-from tests.contract.reads_support import REFUSED, opened
+from tests.support.reads_support import REFUSED, opened
 
 from redrive import JobSpec, Policy, Redrive
 from redrive.api import Api

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import psycopg
 import pytest
 from tests.compatibility.record import commits, extract
-from tests.endpoints.portal_rig import MOUNT, Visitor, shop_rig
+from tests.support.portal_rig import MOUNT, Visitor, shop_rig
 
 from redrive import Redrive
 from redrive.api import Api

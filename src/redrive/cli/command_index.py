@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 class CommandEntry(NamedTuple):
     """A command's module in :mod:`redrive.cli.commands`, and the first paragraph of its help.
 
-    A group without a module consists of :data:`MOVED` commands. ``tests/unit/test_cli_startup.py`` fails if a summary
+    A group without a module consists of :data:`MOVED` commands. ``tests/cli/test_startup.py`` fails if a summary
     differs from the command's own.
     """
 

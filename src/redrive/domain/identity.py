@@ -2,7 +2,7 @@
 
 An ID is the first 128 bits of SHA-256 over a versioned, typed, length-prefixed encoding of the object's
 identifying fields. Every process, version and language derives the same ID for the same job,
-which makes enqueuing idempotent. ``tests/data/identity_vectors.json`` freezes the derivation.
+which makes enqueuing idempotent. ``tests/support/data/identity_vectors.json`` freezes the derivation.
 
 The encoding, version 1::
 

@@ -1,7 +1,7 @@
 """The destination's rate limit, 429 block and circuit breaker, kept in memory instead of in the ledger.
 
 The rules come from :mod:`redrive.domain`. The bookkeeping around them follows ``ledger/lifecycle/worker_report.py``,
-and ``tests/sim/test_simulation_agreement.py`` compares the two.
+and ``tests/simulation/test_agreement.py`` compares the two.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Division of a PostgreSQL migration file into the parts that an online upgrade runs at different times.
 
 Migration files are plain SQL that also runs in one transaction, as it does for a new ledger.
-``tests/contract/test_online_migrations.py`` fails for a migration that takes a lock which these patterns miss.
+``tests/ledger/postgres/test_online_migrations.py`` fails for a migration that takes a lock which these patterns miss.
 """
 
 from __future__ import annotations

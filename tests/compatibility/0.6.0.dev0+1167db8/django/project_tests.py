@@ -1,7 +1,7 @@
-import tasks
 from django.contrib.auth.models import Group
 from django.test import TransactionTestCase
 
+import tasks
 from redrive.contrib.django.testing import DjangoSandbox
 
 

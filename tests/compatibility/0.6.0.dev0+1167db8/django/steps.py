@@ -15,7 +15,6 @@ import django
 os.environ["DJANGO_SETTINGS_MODULE"] = "settings"
 django.setup()
 
-import tasks
 from django.contrib.auth.models import Group, Permission, User
 from django.core.management import CommandError, call_command
 from django.db import transaction
@@ -25,6 +24,7 @@ from django.urls import reverse
 from django.utils import timezone
 from tests.compatibility import evidence
 
+import tasks
 from redrive.contrib.django import app
 from redrive.ledger.queries.criteria import DeadFilter
 from redrive.recovery.preview import Selection

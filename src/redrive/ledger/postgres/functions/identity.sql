@@ -1,5 +1,5 @@
--- ID derivation, identical to domain/identity.py. Both are tested against tests/data/identity_vectors.json. Backslashes
--- are written as chr(92), so that the code does not depend on standard_conforming_strings.
+-- ID derivation, identical to domain/identity.py. Both are tested against tests/support/data/identity_vectors.json.
+-- Backslashes are written as chr(92), so that the code does not depend on standard_conforming_strings.
 
 -- Encoding.
 

@@ -1,0 +1,104 @@
+"""The API does not read seconds as microseconds."""
+
+import contextlib
+import os
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+from tests.compatibility.record import commits, extract
+from tests.support.api_rig import ApiRig
+from tests.support.console_rig import console_rig
+
+from redrive import DestinationSettings, Policy, SigningSecret
+from redrive.client import Client
+from redrive.console.server import AsgiServer
+from redrive.domain.policy import DURATION_FIELDS
+from redrive.domain.units import DAY, SECOND, Microseconds
+
+pytestmark = pytest.mark.promise("api-units")
+URL = "https://example.com/"
+UNIX_SECONDS = 1_900_000_000
+RELEASED_CLIENT = """
+import sys
+from dataclasses import replace
+from redrive import DestinationSettings, Policy
+from redrive.client import Client
+
+with Client(*sys.argv[1:]) as client:
+    policy = Policy(max_age="500ms", base="1ms", cap="270s", floor="25ms", retry_after_cap="1.5s")
+    settings = client.destinations.add("released", DestinationSettings("https://example.com/", policy=policy)).settings
+    assert client.destinations.update("released", replace(settings, excerpt=5)).settings.policy == policy
+"""
+
+
+@pytest.fixture
+def rig(tmp_path):
+    with console_rig(tmp_path / "l.db") as console:
+        yield ApiRig(console)
+
+
+@pytest.fixture
+def address(rig):
+    with contextlib.closing(AsgiServer(rig.api, "127.0.0.1", 0, only=True)) as server:
+        yield server.address
+
+
+def test_seconds_and_milliseconds_are_refused_in_every_policy_duration(rig):
+    ada = rig.person()
+    created = ada.post("/destinations", name="books", settings={"url": URL})
+    path = f"/destinations/{created['destination_id']}"
+    for name in DURATION_FIELDS:
+        for seconds in (5, 3600, 86_400, 5 * 86_400, 365 * 86_400):
+            policy = {name: seconds}
+            errors = [
+                ada.post("/jobs", 422, jobs=[{"handler": "mail", "key": 1, "policy": policy}]),
+                ada.post("/destinations", 422, name="new", settings={"url": URL, "policy": policy}),
+                ada.ask("PATCH", path, json={"settings": {"policy": {**created["policy"], **policy}}}).json()["error"],
+            ]
+            assert [error["param"] for error in errors] == [f"jobs[0].policy.{name}", *[f"settings.policy.{name}"] * 2]
+    for policy in ({"max_age": 18_000}, {"max_age": 300_000}, {"max_age": 1.5}, {"base": True}, 86_400, []):
+        ada.post("/destinations", 422, name="new", settings={"url": URL, "policy": policy})
+    for name in ("max_age", "cap", "retry_after_cap"):
+        for milliseconds in (300_000, 3_600_000, 5 * 86_400_000):
+            error = ada.post("/destinations", 422, name="new", settings={"url": URL, "policy": {name: milliseconds}})
+            assert error["param"] == f"settings.policy.{name}"
+    assert ada.get("/destinations")["items"] == [created]
+
+
+def test_expiry_in_unix_seconds_or_milliseconds_is_refused(rig):
+    def add(until, status):
+        settings = {"url": URL, "secrets": [{"ref": "env:NEW"}, {"ref": "env:OLD", "until": until}]}
+        return rig.person().post("/destinations", status, name="books", settings=settings)
+
+    for until in (UNIX_SECONDS, UNIX_SECONDS * 1000):
+        assert add(until, 422)["param"] == "settings.secrets[1].until"
+    assert add(UNIX_SECONDS * SECOND, 200)["secrets"][1]["until"] == UNIX_SECONDS * SECOND
+
+
+def test_plausible_microseconds_are_accepted(rig):
+    policy = {"max_age": DAY, "base": 250_000, "cap": 270 * SECOND, "floor": 0}
+    created = rig.person().post("/destinations", name="books", settings={"url": URL, "policy": policy})
+    assert created["policy"].items() >= policy.items()
+
+
+def test_any_stored_value_survives_a_round_trip(rig, address):
+    ada, policy = rig.person(), Policy(max_age="86400us", base="5us")
+    with Client(address, rig.night.token("ada")) as client:
+        client.destinations.add("books", DestinationSettings(URL, policy=policy))
+        secrets = (SigningSecret("env:OLD", Microseconds(UNIX_SECONDS)),)
+        rig.night.app.destinations.update("books", DestinationSettings(URL, policy=policy, secrets=secrets))
+        stored = client.destinations.get("books").settings
+        assert client.destinations.update("books", replace(stored, excerpt=5)).settings.policy == policy
+    (shown,) = ada.get("/destinations")["items"]
+    settings = {"policy": shown["policy"], "secrets": shown["secrets"]}
+    assert ada.ask("PATCH", f"/destinations/{shown['destination_id']}", json={"settings": settings}).json() == shown
+
+
+@pytest.mark.full
+def test_released_client_sets_short_durations(rig, address, tmp_path):
+    extract(commits()["0.6.0"], tmp_path / "release")
+    command = [sys.executable, "-c", RELEASED_CLIENT, address, rig.night.token("ada")]
+    subprocess.run(command, env={**os.environ, "PYTHONPATH": str(tmp_path / "release/src")}, check=True, timeout=120)
+    assert rig.night.app.destinations.get("released").settings.policy.base == 1000

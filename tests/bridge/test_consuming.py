@@ -1,0 +1,406 @@
+"""Consuming and operating queues on real RabbitMQ and Redis servers and an SQS emulator."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shlex
+import signal
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from botocore.client import BaseClient
+from tests.support.cli_rig import call, ok, run, spawn, until, wait_for_exit
+from tests.support.console_rig import console_rig
+from tests.support.exposition import read
+from tests.support.services.brokers import RedisServer
+from tests.support.source_rig import FIXTURES, Source, captured_log, running_worker
+
+from redrive import Redrive, Retry
+from redrive.domain.actor import Role
+from redrive.domain.gates import Gate, GateKind
+from redrive.errors import LedgerUnavailable
+from redrive.runtime.consuming import Consumers
+
+APP = """
+from redrive import Policy, Redrive
+from redrive.worker.settings import WorkerSettings
+
+app = Redrive(worker=WorkerSettings(lease_s=1.0, reap_s=0.05))
+
+
+@app.handler("ship", policy=Policy(max_attempts=30, base="1ms", cap="10ms"))
+async def ship(ctx, payload):
+    with open("shipped", "a") as file:
+        file.write(f"{payload} {ctx.delivery_id}\\n")
+"""
+WORKER = ("worker", "--app", "shipping:app")
+
+
+def only(kind: str) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("source", [kind], indirect=True)
+
+
+@pytest.fixture(params=list(FIXTURES))
+def source(request: pytest.FixtureRequest) -> Source:
+    return Source(request.param, request)
+
+
+@pytest.fixture(autouse=True)
+def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Redrive]:
+    monkeypatch.chdir(tmp_path)
+    with Redrive() as app:
+        app.init()
+        yield app
+
+
+def record(app: Redrive, *, failing: bool = False) -> list[Any]:
+    """Register the handler, and return the list that receives the tenant and payload of each attempt."""
+    attempts = []
+
+    @app.handler("ship")
+    async def ship(ctx: Any, payload: Any) -> None:
+        attempts.append((ctx.tenant, payload))
+        if failing:
+            raise Retry
+
+    return attempts
+
+
+def accepted(app: Redrive) -> int:
+    return app.operations.status().accepted.count
+
+
+def gauges() -> dict[str, list[float]]:
+    metrics, prefix = read(ok("metrics").out).metrics, "redrive_queue_"
+    return {name[len(prefix) :]: list(metrics[name].samples.values()) for name in metrics if name.startswith(prefix)}
+
+
+@pytest.mark.full
+@pytest.mark.promise("consume-loses-nothing")
+def test_poison_messages_are_dead_lettered_and_block_nothing(source: Source, url: str) -> None:
+    first, last = {"order": {"id": 1}, "shop": "acme"}, {"order": {"id": 2}, "shop": 7}
+    poison = [
+        "not JSON: secret",
+        json.dumps({"shop": "acme", "too large": "secret" * 100}),
+        json.dumps({**first, "conflict": "secret"}),
+        json.dumps({"order": {"id": ["secret"]}, "shop": "acme"}),
+        json.dumps({"order": {"id": 3}}),
+        json.dumps({"order": {"id": 4}, "shop": "secret\n"}),
+    ]
+    queues = source.create(key="order.id", tenant="shop")
+    source.publish([first, *poison, first, last])
+    source.publish([first], {"shop": "from-header"})
+    with Redrive(url, queues=queues, max_payload_bytes=500) as app, captured_log() as log:
+        app.init()
+        attempts = record(app)
+        app.run(burst=True)
+        assert sorted(attempts) == [("7", last), ("acme", first), ("from-header", first)]
+        assert not app.enqueue("ship", first, key=1, tenant="acme").created
+    assert (source.remaining(), source.dead_bodies()) == (0, sorted(poison))
+    assert (log.getvalue().count(source.dead), "secret" in log.getvalue()) == (len(poison), False)
+
+
+@pytest.mark.promise("consume-one-budget")
+def test_redelivered_broker_message_is_deduplicated_and_gets_no_extra_attempts(source: Source, app: Redrive) -> None:
+    queues = source.create(quick_redelivery=True)
+    source.publish([1])
+    Path("shipping.py").write_text(APP.replace("max_attempts=30", "max_attempts=3"))
+    assert call(*WORKER, cwd=Path.cwd(), REDRIVE_FAILPOINT="enqueue.after_commit:1").code == -signal.SIGKILL
+    until(lambda: source.remaining() == 1)
+    attempts = record(app, failing=True)
+    app.run(until_idle=True)
+    assert app.operations.status().dead_letters_open.count == 1
+    attempts.clear()
+
+    app.add_queues(queues)
+    with running_worker(app):
+        until(lambda: app.operations.status().duplicates.count and not source.remaining())
+    assert (attempts, accepted(app), app.operations.status().dead_letters_open.count) == ([], 1, 1)
+    assert (source.remaining(), source.dead_bodies()) == (0, [])
+
+
+@only("rabbitmq")
+def test_broker_messages_with_the_same_body_are_deduplicated_only_if_they_have_the_same_id(
+    source: Source, app: Redrive
+) -> None:
+    app.add_queues(source.create())
+    source.publish([1, 1], {"redrive-id": "dlv_1"})
+    source.publish([2, 2])
+    for _ in range(2):
+        source.client.Producer().publish("3", source.queue)
+    attempts = record(app)
+    app.run(until_idle=True)
+    assert sorted(payload for _, payload in attempts) == [1, 2, 2, 3, 3]
+
+
+@pytest.mark.full_except("redis")
+def test_a_job_that_delays_an_idle_workers_exit_does_not_restart_its_consumers(
+    source: Source, app: Redrive, monkeypatch: Any
+) -> None:
+    app.add_queues(source.create())
+    attempts, has_more = record(app), Consumers.has_more
+
+    async def add_work_after_the_last_poll(consumers: Consumers) -> bool:
+        should_continue = await has_more(consumers)
+        if not should_continue and not accepted(app):
+            app.enqueue("ship", "job", key=1)
+            source.publish([1])
+        return should_continue
+
+    monkeypatch.setattr(Consumers, "has_more", add_work_after_the_last_poll)
+    asyncio.run(asyncio.wait_for(app.work(until_idle=True), 60))
+    assert ([payload for _, payload in attempts], accepted(app)) == (["job"], 1)
+    until(lambda: source.remaining() == 1)
+
+
+@pytest.mark.parametrize(
+    ("source", "messages", "kills"),
+    # Each request to the SQS emulator takes time in proportion to the queue's length.
+    [*((kind, 60, 3) for kind in FIXTURES), ("rabbitmq", 10_000, 20), ("redis-stream", 10_000, 20), ("sqs", 2000, 20)],
+    indirect=["source"],
+)
+@pytest.mark.promise("consume-loses-nothing")
+@pytest.mark.full
+def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, messages: int, kills: int) -> None:
+    source.create(quick_redelivery=True)
+    Path("shipping.py").write_text(APP)
+    share = messages // kills
+    for turn in range(kills):
+        source.publish(range(turn * share, (turn + 1) * share))
+        if turn % 3 < 2:
+            point = ("enqueue.before_commit:1", "enqueue.after_commit:1")[turn % 3]
+            worker = spawn(*WORKER, cwd=Path.cwd(), REDRIVE_FAILPOINT=point)
+        else:
+            worker = spawn(*WORKER, cwd=Path.cwd())
+            try:
+                until(lambda turn=turn: accepted(app) > turn * share, 60 + share)
+            finally:
+                worker.kill()
+        assert wait_for_exit(worker).code == -signal.SIGKILL
+    source.publish([messages])  # so that the last worker has started before it is stopped
+    messages += 1
+    worker = spawn(*WORKER, cwd=Path.cwd())
+    try:
+        until(lambda: app.operations.status().dispositions["delivered"].count >= messages, 60 + share)
+        until(lambda: not source.remaining())
+    finally:
+        worker.terminate()
+    assert wait_for_exit(worker).code == 0
+    jobs = set(Path("shipped").read_text().splitlines())
+    assert sorted(int(job.split()[0]) for job in jobs) == list(range(messages))
+    assert (accepted(app), source.dead_bodies()) == (messages, [])
+    ok("verify")
+
+
+@pytest.mark.promise("consume-backpressure")
+@pytest.mark.full_except("rabbitmq")
+def test_backpressure_leaves_messages_in_the_broker(source: Source, app: Redrive) -> None:
+    app.add_queues(source.create(max_backlog=5))
+    source.publish(range(25))
+    attempts = record(app)
+    ok("pause", "--all", "--reason", "maintenance")
+    app.run(burst=True)
+    assert (accepted(app), source.remaining(), app.queue_status()[0].state) == (0, 25, "paused")
+
+    app.operations.pausing.pause(Gate(GateKind.TENANT, "default"), reason="lets jobs accumulate")
+    ok("resume", "--all", "--reason", "done")
+    app.run(burst=True)
+    backlog = accepted(app)
+    assert 5 <= backlog < 10
+    with running_worker(app):
+        until(lambda: ok("why", "orders", "-o", "json").json["code"] == "queue_backlog")
+        assert gauges() == {"up": [1], "messages": [25 - backlog], "dead_messages": [0], "backpressure": [1]}
+        ok("resume", "--tenant", "default", "--reason", "done")
+        until(lambda: len(attempts) >= 25)
+    assert sorted(payload for _, payload in attempts) == list(range(25))
+
+
+@only("rabbitmq")
+def test_a_long_pause_returns_prefetched_messages(source: Source, app: Redrive, monkeypatch: Any) -> None:
+    monkeypatch.setattr("redrive.bridge.consumer._DISCONNECT_S", 0.1)
+    app.add_queues(source.create(max_backlog=5))
+    attempts = record(app)
+    with running_worker(app):
+        source.publish([0])
+        until(lambda: attempts)
+        ok("pause", "--handler", "ship", "--reason", "maintenance")
+        source.publish(range(1, 30))
+        until(lambda: source.remaining() == 30 - accepted(app) >= 24)
+        ok("resume", "--handler", "ship", "--reason", "done")
+        until(lambda: len(attempts) == 30)
+
+
+@only("redis-stream")
+@pytest.mark.promise("consume-loses-nothing")
+def test_a_failing_ledger_stops_receiving_and_acknowledging(source: Source, app: Redrive, monkeypatch: Any) -> None:
+    app.add_queues(source.create(max_backlog=5))
+    source.publish(range(20))
+    attempts, commits = record(app), []
+
+    async def fail(*arguments: Any) -> None:
+        commits.append(arguments)
+        raise LedgerUnavailable("the database is down")
+
+    take = app.ledger.submit_async
+    monkeypatch.setattr(app.ledger, "submit_async", fail)
+    with running_worker(app):
+        until(lambda: len(commits) >= 3)
+        assert (source.remaining(), source.client.xpending(source.queue, "redrive")["pending"]) == (20, 5)
+        monkeypatch.setattr(app.ledger, "submit_async", take)
+        until(lambda: len(attempts) == 20)
+
+
+@only("rabbitmq")
+@pytest.mark.promise("consume-loses-nothing")
+@pytest.mark.full
+def test_a_poison_message_stays_if_the_dead_letter_queue_is_missing(source: Source, app: Redrive) -> None:
+    app.add_queues(source.create())
+    source.client.default_channel.queue_delete(source.dead)
+    source.publish([1, "poison", 2])
+    attempts = record(app)
+    app.run(burst=True)
+    assert len(attempts) == 2
+    until(lambda: source.remaining() == 1, 20)
+    source.create()
+    app.run(burst=True)
+    assert source.dead_bodies() == ["poison"]
+
+
+@only("redis-stream")
+def test_consumer_resumes_after_a_restart_of_the_broker_that_also_wakes_workers(source: Source) -> None:
+    with RedisServer() as server, redis.Redis.from_url(server.url) as source.client:
+        queues = source.create(url=server.url)
+        with Redrive(queues=queues, mechanism=source.url) as app:
+            attempts = record(app)
+            with running_worker(app):
+                source.publish([1])
+                until(lambda: attempts)
+                server.restart()
+                until(lambda: app.queue_status()[0].is_up)
+                source.client.connection_pool.disconnect()
+                source.client.xadd(source.queue, {"order": 2})
+                until(lambda: len(attempts) == 2)
+    assert attempts == [("default", 1), ("default", {"order": "2"})]
+
+
+@pytest.mark.full
+def test_cli_diagnostics_report_a_broker_queue_that_is_missing_unconsumed_or_has_dead_letters(
+    source: Source, app: Redrive
+) -> None:
+    def checks(code: int) -> dict[str, str]:
+        result = run("check", "-o", "json")
+        assert result.code == code, result.out
+        return {
+            finding["check"]: finding["state"]
+            for finding in result.json["checks"]
+            if finding["check"].startswith("queue")
+        }
+
+    warnings = {"queue orders key": "warning"} if source.kind == "rabbitmq" else {}
+    app.add_queues(source.configure())
+    ok("queue", "setup", "orders", "--definitions")
+    if source.kind != "redis-stream":  # Redis creates a stream on first use.
+        assert checks(1) == {"queue orders": "failed", **warnings}
+        assert "redrive queue setup orders" in ok("status").out
+    assert ok("queue", "setup", "orders", "-o", "json").json["created"]
+    assert ok("queue", "setup", "orders", "-o", "json").json["created"] == []
+    assert checks(0) == {"queue orders": "ok", **warnings}
+    ok("status", "--fail")
+
+    source.publish([1], to=source.dead)
+    assert ok("why", "-o", "json").json["code"] == "queue_dead_messages"
+    source.publish([1, 2, 3])
+    app.run(burst=True)  # This worker does not have the handler.
+    assert ok("why", "--handler", "ship", "-o", "json").json["code"] == "queue_no_worker"
+    status = run("status", "--fail", "-o", "json")
+    assert (status.code, [(queue["messages"], queue["dead_messages"]) for queue in status.json["queues"]]) == (
+        5,
+        [(3, 1)],
+    )
+
+
+@only("redis-stream")
+def test_queues_page_is_shown_only_to_users_with_access_to_all_tenants(source: Source, tmp_path: Path) -> None:
+    with console_rig(tmp_path / "console.db") as rig:
+        viewer = rig.browser("ops", Role.VIEWER)
+        assert 'href="/queues"' not in viewer.get("/").text
+        rig.app.add_queues(source.create())
+        source.publish(range(37))
+        assert 'href="/queues"' in viewer.get("/").text
+        page = viewer.get("/queues").text
+        assert (">37<" in page, "no worker" in page, source.url in page) == (True, True, False)
+        assert rig.browser("tenant", Role.VIEWER, ["acme"]).get("/queues").status_code == 403
+
+
+@pytest.mark.full_except("rabbitmq")
+def test_an_unresponsive_broker_is_reported_and_stops_no_other_job(source: Source, app: Redrive) -> None:
+    start = {"rabbitmq": "amqp://user:hunter2@", "redis-stream": "redis://:hunter2@", "sqs": "http://"}[source.kind]
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        app.add_queues(source.configure(url=f"{start}127.0.0.1:{silent.getsockname()[1]}", timeout="200ms"))
+        check, explanation = run("check"), ok("why", "orders", "-o", "json")
+        assert (check.code, explanation.json["code"]) == (1, "queue_unavailable")
+        assert gauges() == {"up": [0], "messages": [], "dead_messages": [], "backpressure": []}
+        attempts = record(app)
+        app.enqueue("ship", 1, key=1)
+        with captured_log() as log, running_worker(app):
+            until(lambda: attempts and "orders" in log.getvalue())
+    assert "hunter2" not in check.out + check.err + explanation.out + explanation.err + log.getvalue()
+
+
+def test_queue_setup_prints_broker_definitions_that_match_the_queues_it_creates(source: Source) -> None:
+    source.configure()
+    printed = ok("queue", "setup", "orders", "--definitions").out
+    if source.kind == "redis-stream":
+        source.client.execute_command(*shlex.split(printed))
+        assert ok("queue", "setup", "orders", "-o", "json").json["created"] == []
+        return
+    source.create()
+    if source.kind == "rabbitmq":
+        queues = json.loads(printed)["queues"]
+        assert [(definition.pop("name"), definition.pop("vhost")) for definition in queues] == [
+            (source.dead, "/"),
+            (source.queue, "/"),
+        ]
+        for name, options in zip((source.dead, source.queue), queues, strict=True):
+            source.client.default_channel.queue_declare(name, **options)  # RabbitMQ refuses any difference.
+        return
+    dead, queue = (resource["Properties"] for resource in json.loads(printed)["Resources"].values())
+    assert source.attributes(dead["QueueName"])["MessageRetentionPeriod"] == str(dead["MessageRetentionPeriod"])
+    policy = json.loads(source.attributes(queue["QueueName"])["RedrivePolicy"])
+    assert int(policy["maxReceiveCount"]) == queue["RedrivePolicy"]["maxReceiveCount"]
+
+
+@only("sqs")
+@pytest.mark.full
+def test_the_iam_policy_allows_every_request_of_a_worker(source: Source, app: Redrive, monkeypatch: Any) -> None:
+    app.add_queues(source.create(region="us-east-1"))
+    source.publish([1, "poison"])
+    statements = ok("queue", "setup", "orders", "--iam").json["Statement"]
+    requests, original = set(), BaseClient._make_api_call
+
+    def spy(client: Any, operation: str, arguments: Any) -> Any:
+        name = arguments.get("QueueName") or arguments["QueueUrl"].rpartition("/")[2]
+        requests.add((f"sqs:{operation.removesuffix('Batch')}", f"arn:aws:sqs:us-east-1:*:{name}"))
+        return original(client, operation, arguments)
+
+    monkeypatch.setattr(BaseClient, "_make_api_call", spy)
+    record(app)
+    app.run(burst=True)
+    app.queue_status()
+    assert len(requests) >= 6
+    assert requests <= {(action, statement["Resource"]) for statement in statements for action in statement["Action"]}
+
+
+@only("redis-stream")
+def test_invalid_queue_names_options_and_handlers_are_reported(source: Source) -> None:
+    source.create(consume="shipp")
+    assert "orders" in run("queue", "setup", "order").err
+    assert run("queue", "setup", "orders", "--iam").code == 2
+    Path("shipping.py").write_text(APP)
+    checks = call("check", "--app", "shipping:app", "-o", "json", cwd=Path.cwd()).json["checks"]
+    assert [finding["state"] for finding in checks if finding["check"] == "queue orders handler"] == ["warning"]

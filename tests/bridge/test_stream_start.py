@@ -1,0 +1,104 @@
+"""The position at which redrive creates its consumer group on a Redis stream that already has entries."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.support.broker_rig import connect
+from tests.support.cli_rig import ok, run
+from tests.support.source_rig import Source, captured_log
+
+from redrive import Redrive
+from redrive.errors import ConfigError
+
+
+@pytest.fixture(autouse=True)
+def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Redrive]:
+    monkeypatch.chdir(tmp_path)
+    with Redrive() as app:
+        app.init()
+        yield app
+
+
+@pytest.fixture
+def stream(request: pytest.FixtureRequest) -> Source:
+    """A stream with the entries 0 to 4, of which the group ``legacy`` has processed the first three."""
+    source = Source("redis-stream", request)
+    source.publish(range(5))
+    source.client.xgroup_create(source.queue, "legacy", "0")
+    source.client.xreadgroup("legacy", "worker", {source.queue: ">"}, 3, noack=True)
+    return source
+
+
+def consume(app: Redrive, queues: dict[str, Any]) -> list[int]:
+    payloads: list[int] = []
+    app.add_queues(queues)
+    app.handler("ship")(lambda ctx, payload: payloads.append(payload))
+    app.run(burst=True)
+    return sorted(payloads)
+
+
+@pytest.mark.parametrize("problem", ["no choice", "unknown group", "unacknowledged entries"])
+@pytest.mark.full_except("no choice")
+def test_consumer_does_not_start_without_a_valid_stream_start_position(
+    stream: Source, app: Redrive, problem: str
+) -> None:
+    starts = {"unknown group": {"start": "group:typo"}, "unacknowledged entries": {"start": "group:legacy"}}
+    queues = stream.configure(**starts.get(problem, {}))
+    if problem == "unacknowledged entries":
+        stream.client.xreadgroup("legacy", "worker", {stream.queue: ">"}, 1)
+    with captured_log() as log:
+        assert consume(app, queues) == []
+    (finding,) = (check for check in run("check", "-o", "json").json["checks"] if check["check"] == "queue orders")
+    assert finding["state"] == "failed"
+    for text in (log.getvalue(), finding["value"], run("queue", "setup", "orders", "-o", "json").error["message"]):
+        assert "start" in text.split()
+    assert app.queue_status()[0].state == "missing"
+    assert [group["name"] for group in stream.client.xinfo_groups(stream.queue)] == [b"legacy"]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("start", "first"), [("beginning", 0), ("group:legacy", 3), ("end", 5)])
+def test_start_option_selects_the_first_stream_entry_to_consume(
+    stream: Source, app: Redrive, start: str, first: int
+) -> None:
+    queues = stream.create(start=start)
+    stream.publish([5])
+    assert consume(app, queues) == list(range(first, 6))
+    stream.configure()
+    ok("check")
+
+
+def test_redis_stream_start_position_is_optional_if_existing_consumer_groups_have_read_nothing(
+    stream: Source, app: Redrive
+) -> None:
+    stream.client.xgroup_setid(stream.queue, "legacy", "0")
+    assert consume(app, stream.configure()) == list(range(5))
+
+
+def test_running_consumer_skips_no_entry_when_its_redis_consumer_group_is_deleted(stream: Source) -> None:
+    with connect(stream.create(start="end")["orders"]) as client:
+        stream.publish([5])
+        client.ack(client.take(1))
+        stream.client.xgroup_destroy(stream.queue, "redrive")
+        stream.publish([6])
+        assert client.take(1)[0].message.body == b"6"
+
+
+def test_printed_setup_commands_use_the_configured_start_position(stream: Source) -> None:
+    stream.configure(start="group:legacy")
+    assert run("queue", "setup", "orders", "--definitions", "-o", "json").error["param"] == "definitions"
+    stream.configure(start="end")
+    stream.client.execute_command(*shlex.split(ok("queue", "setup", "orders", "--definitions").out))
+    stream.client.xgroup_destroy(stream.queue, "legacy")
+    assert stream.remaining() == 0
+
+
+@pytest.mark.parametrize("start", ["legacy", "group:", "group:redrive", 0])
+def test_invalid_stream_start_position_is_rejected(stream: Source, app: Redrive, start: object) -> None:
+    with pytest.raises(ConfigError, match="start"):
+        app.add_queues(stream.configure(start=start))

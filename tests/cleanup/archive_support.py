@@ -1,0 +1,55 @@
+"""Helpers for tests of sweep archives and ``after_delete``."""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter
+from datetime import UTC, datetime
+
+import sqlalchemy as sa
+from tests.support.swept_support import HOLDS, POLICY, Swept
+
+from redrive import Redrive
+
+AT = datetime(2026, 8, 21, 2, tzinfo=UTC)
+ARCHIVED = {**POLICY, "holds": HOLDS, "archive": "30d"}
+
+
+def add_notes(swept: Swept, *ids: int, tenant: str = "acme") -> None:
+    swept.do(*(f"INSERT INTO note (id, tenant, at) VALUES ({note}, '{tenant}', '2020-01-01')" for note in ids))
+
+
+def add_lines(swept: Swept, *notes: int, columns: str = "") -> None:
+    """Create a cascading child table, with line 10 * n for note n."""
+    swept.do(
+        f"CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note (id) ON DELETE CASCADE{columns})",
+        "CREATE INDEX line_note ON line (note)",
+        *(f"INSERT INTO line (id, note) VALUES ({10 * note}, {note})" for note in notes),
+    )
+
+
+def run_sweep(app: Redrive, policy: str = "notes") -> str:
+    sweep = app.sweeps.run(policy, AT).id
+    app.run(burst=True)
+    assert app.sweeps.show(sweep).ended_at is not None
+    return sweep
+
+
+def end_undo_period(swept: Swept) -> None:
+    """Make every archive and outbox entry due."""
+    swept.do(
+        "UPDATE redrive_archive SET expires_at = 1, due_at = 1 WHERE due_at IS NOT NULL",
+        "UPDATE redrive_outbox SET due_at = 1",
+    )
+
+
+def upkeep(app: Redrive) -> None:
+    app.cleanup_policies.upkeep(threading.Event())
+
+
+def contents(swept: Swept) -> dict[str, Counter[str]]:
+    """Return the exact rows of the application's tables."""
+    with swept.engine.begin() as db:
+        tables = [name for name in sa.inspect(db).get_table_names() if not name.startswith("redrive_")]
+        query = 'SELECT * FROM "{}"' if db.dialect.name == "sqlite" else 'SELECT CAST(t AS text) FROM "{}" t'
+        return {table: Counter(map(repr, db.exec_driver_sql(query.format(table)))) for table in tables}

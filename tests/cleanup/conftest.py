@@ -1,0 +1,29 @@
+"""Databases to sweep."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.support.cleanup_rig import shop as shop
+from tests.support.swept_support import Swept
+
+
+@pytest.fixture
+def swept_postgres(database: str, tmp_path: Path) -> Iterator[Swept]:
+    """A database on PostgreSQL that has nothing yet, to be swept."""
+    instance = Swept.at(database, tmp_path)
+    yield instance
+    instance.engine.dispose()
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def swept(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Swept]:
+    """One of each kind."""
+    if request.param == "postgres":
+        yield request.getfixturevalue("swept_postgres")
+        return
+    instance = Swept.at(f"sqlite:///{tmp_path}/shop.db", tmp_path)
+    yield instance
+    instance.engine.dispose()

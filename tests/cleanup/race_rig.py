@@ -1,0 +1,44 @@
+"""A shop whose application writes while a sweep's batch runs."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from tests.support.cleanup_rig import Shop, run_worker
+from tests.support.cli_rig import ok, until
+
+HOLDS = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"}
+NOTES: dict[str, Any] = {"table": "note", "tenant": "tenant_id", "age": "created_at", "keep": "180d", "holds": HOLDS}
+
+
+@pytest.fixture
+def shop(database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
+    """On PostgreSQL: on SQLite none of this can happen, since whoever writes is alone."""
+    monkeypatch.chdir(tmp_path)
+    postgres_shop = Shop(database, tmp_path)
+    ok("init")
+    ok("retention", "install")
+    yield postgres_shop
+    postgres_shop.engine.dispose()
+
+
+@contextmanager
+def uncommitted_change(shop: Shop, change: sa.Executable) -> Iterator[None]:
+    """A change that is committed only once a worker waits for it."""
+    with shop.engine.connect() as db:
+        db.execute(change)
+        worker = threading.Thread(target=run_worker)
+        worker.start()
+        waits = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted")
+        with shop.engine.connect() as observer:
+            until(lambda: observer.execute(waits).scalar_one() or not worker.is_alive())
+            assert worker.is_alive(), "the worker did not wait for the change"
+            yield
+        db.commit()
+        worker.join()

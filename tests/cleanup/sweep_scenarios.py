@@ -1,0 +1,364 @@
+"""Generate a schema, its rows, its cleanup policies and the equivalent reference model from a seed.
+
+All tables share column names and key values, so a condition or join that is applied to the wrong table changes the
+result instead of raising an error.
+"""
+
+from __future__ import annotations
+
+import itertools
+import random
+import uuid
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import sqlalchemy as sa
+from tests.cleanup.sweep_model import DUE, Link, Model, Predicate, Retention, Row, Table, always, is_time
+
+Options = dict[str, Any]
+
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+PAST = datetime(2020, 1, 1, tzinfo=UTC)
+FUTURE = datetime(2999, 1, 1, tzinfo=UTC)
+KEEP_DAYS = 100
+AGES = [
+    *(DUE - timedelta(days=days) for days in (-5, 10, 60, KEEP_DAYS, 150, 250, *[400] * 10, *range(500, 520))),
+    DUE - timedelta(days=KEEP_DAYS, hours=1),
+    EPOCH,
+    None,
+]
+STATUSES = [*["closed"] * 6, "open", "it's :odd 5%?", None]
+IDENTIFIERS: list[tuple[Any, Callable[[int], Any]]] = [
+    (sa.Integer, int),
+    (sa.BigInteger, lambda number: 2**53 + number),
+    (sa.String(20), lambda number: f"k,'{number}"),
+    (sa.CHAR(8), lambda number: f"c{number}"),
+    (sa.Uuid, lambda number: uuid.uuid5(uuid.NAMESPACE_OID, str(number))),
+]
+"""Column types of keys and tenants, each with a function that makes its nth value."""
+
+
+def _strict(column: str, test: Callable[[Any], bool]) -> Predicate:
+    return lambda row: None if row[column] is None else test(row[column])
+
+
+COMPARISONS: list[tuple[str, Predicate]] = [
+    ("status = 'closed'", _strict("status", lambda status: status == "closed")),
+    ("status <> 'it''s :odd 5%?'", _strict("status", lambda status: status != "it's :odd 5%?")),
+    ("status LIKE '%e%'", _strict("status", lambda status: "e" in status)),
+    ("coalesce(status, 'open') NOT IN ('open')", lambda row: row["status"] not in (None, "open")),
+    ("score BETWEEN 1 AND 8", _strict("score", lambda score: 1 <= score <= 8)),
+    ("NOT score % 4 = 0", _strict("score", lambda score: score % 4 != 0)),
+]
+
+
+class Milliseconds(sa.TypeDecorator[datetime]):
+    impl = sa.BigInteger
+    cache_ok = True
+
+    def process_bind_param(self, value: datetime | None, dialect: sa.Dialect) -> int | None:
+        return value and int(value.timestamp() * 1000)
+
+
+class NaiveTime(sa.TypeDecorator[datetime]):
+    impl = sa.DateTime
+    cache_ok = True
+
+    def process_bind_param(self, value: datetime | None, dialect: sa.Dialect) -> datetime | None:
+        return value and value.replace(tzinfo=None)
+
+
+class Scenario:
+    """A random database. ``swept`` is its main policy, and ``models`` predicts the result of each policy to run."""
+
+    def __init__(self, seed: int) -> None:
+        self._random = random.Random(seed)
+        self._pick = self._random.choice
+        self._serials = itertools.count(1)
+        self._schema = sa.MetaData()
+        self._tables: list[Table] = []
+        self._time = self._pick([NaiveTime, sa.DateTime(timezone=True)])
+        self._tenant_type, nth_tenant = self._pick(IDENTIFIERS)
+        self._tenants = [nth_tenant(number) for number in (1, 2, 3)]
+        self._tenant_option = self._pick(["tenant", "tenant", False, {"via": "project_id", "column": "tenant"}])
+        self.policies: dict[str, Options] = {}
+        self.models: dict[str, Model] = {}
+
+        self._root = root = self._entity(40)
+        self._parents = [root]
+        self.model = self._policy("swept", root, KEEP_DAYS)
+        self.model.declares_children = True
+        self._options = options = self.policies["swept"]
+        options |= {"batch": self._pick([3, 7, 5000]), "partition": self._pick([10, 50000])}
+        if isinstance(self._tenant_option, dict):
+            self._add_projects()
+        if self._chance(0.2):
+            self._use_expiry()
+        elif self._tenant_option and self._chance(0.4):
+            self._add_tenant_periods()
+        if self._chance(0.25):
+            self._policy("other", root, 1000)
+            del self.models["other"]
+            if "where" in self.policies["other"]:
+                options.setdefault("where", "true")  # confirms that the overlap is intended
+        if self._chance(0.1):
+            self._use_soft_delete()
+            self._add_owners(root, ["NO ACTION", "CASCADE", "SET NULL"])
+            self.models = {"swept": self.model}
+            return
+        self._add_children(root, options, depth=1)
+        children = self._parents[1:]
+        if self._chance(0.25):
+            self._link(root, root, self._pick(["NO ACTION", "CASCADE", "SET NULL"]), share=0.2)
+        for _ in range(self._pick([0, 1, 2])):
+            table = self._entity(4)
+            self._link(table, self._pick(self._parents), self._pick(["NO ACTION", "RESTRICT", "SET NULL"]))
+            if self._chance(0.5):
+                self._policy(table.name.lower(), table, 300)
+        for table in self._random.sample(self._parents, min(2, len(self._parents))):
+            self._add_owners(table, ["NO ACTION", "RESTRICT", "SET NULL"])
+        if children and self._chance(0.3):
+            self.model.delete_unexpired = options["delete_unexpired"] = [self._pick(children).name]
+
+    def create(self, engine: sa.Engine) -> None:
+        with engine.begin() as db:
+            self._schema.create_all(db, checkfirst=False)
+            for table in self._schema.sorted_tables:
+                db.execute(table.insert(), table.info["rows"])
+
+    def deleted(self, engine: sa.Engine) -> set[int]:
+        """Return the serials of the rows, in any table, that were deleted or soft-deleted."""
+        queries = [
+            sa.select(table.c.serial).where(table.info.get("live", sa.true())) for table in self._schema.tables.values()
+        ]
+        with engine.connect() as db:
+            remaining = set(db.scalars(sa.union_all(*queries)))
+        return {row["serial"] for table in self._tables for row in table.rows} - remaining
+
+    def describe(self, serials: set[int]) -> list[tuple[str, Row]]:
+        return [(table.name, row) for table in self._tables for row in table.rows if row["serial"] in serials]
+
+    # Tables
+
+    def _table(self, prefix: str, size: int, key: tuple[str, ...] = ("serial",)) -> Table:
+        table = Table(f"{prefix}_{len(self._tables)}", key, [{} for _ in range(size)])
+        self._tables.append(table)
+        sa.Table(table.name, self._schema, info={"rows": table.rows})
+        self._column(table, "serial", sa.Integer, [next(self._serials) for _ in table.rows])
+        self._random_column(table, "status", sa.Text, STATUSES)
+        self._random_column(table, "score", sa.Integer, [*range(10), None])
+        return table
+
+    def _entity(self, size: int) -> Table:
+        """Add a table that a policy can sweep. Under a composite key, ``id`` alone is not unique."""
+        key = self._pick([("id",), ("id",), ("tenant", "id"), ("id", "version")])
+        table = self._table(self._pick(["item", "Order"]), size, key)
+        id_type, nth_id = self._pick(IDENTIFIERS)
+        self._column(table, "tenant", self._tenant_type, [self._tenants[n % 3] for n in range(size)])
+        self._column(table, "id", id_type, [nth_id(n if len(key) == 1 else n // 3) for n in range(size)])
+        self._column(table, "version", sa.Integer, [n % 3 for n in range(size)])
+        self._random_column(table, "at", self._pick([self._time, self._time, Milliseconds]), AGES)
+        return table
+
+    def _column(self, table: Table, name: str, kind: Any, values: list[Any]) -> None:
+        self._sql(table).append_column(sa.Column(name, kind, primary_key=name in table.key, autoincrement=False))
+        for row, value in zip(table.rows, values, strict=True):
+            row[name] = value
+
+    def _random_column(self, table: Table, name: str, kind: Any, choices: list[Any]) -> None:
+        self._column(table, name, kind, self._random.choices(choices, k=len(table.rows)))
+
+    def _reference(self, table: Table, parent: Table, targets: list[Row | None]) -> tuple[str, ...]:
+        """Add indexed columns that store the key of each row's target."""
+        columns = tuple(f"ref{len(self._sql(table).c)}_{part}" for part in parent.key)
+        for column, part in zip(columns, parent.key, strict=True):
+            self._column(table, column, self._sql(parent).c[part].type, [row and row[part] for row in targets])
+        self._index(table, *columns)
+        return columns
+
+    def _index(self, table: Table, *columns: str) -> None:
+        sql = self._sql(table)
+        sa.Index(f"{table.name}_index_{len(sql.indexes)}", *(sql.c[name] for name in dict.fromkeys(columns)))
+
+    def _sql(self, table: Table) -> sa.Table:
+        return self._schema.tables[table.name]
+
+    # Relationships
+
+    def _link(self, table: Table, parent: Table, on_delete: str | None, share: float = 0.9) -> Link:
+        """Point a share of the rows at parents of the same tenant. ``on_delete=None`` adds no foreign key."""
+        targets = []
+        for row in table.rows:
+            candidates = parent.rows[: table.rows.index(row) + 1] if table is parent else parent.rows
+            candidates = [candidate for candidate in candidates if candidate["tenant"] == row["tenant"]]
+            targets.append(self._pick(candidates) if self._chance(share) else None)
+        columns = self._reference(table, parent, targets)
+        if on_delete:
+            key = [self._sql(parent).c[part] for part in parent.key]
+            self._sql(table).append_constraint(sa.ForeignKeyConstraint(columns, key, ondelete=on_delete))
+        link = Link(table, columns, parent, on_delete)
+        parent.links.append(link)
+        table.outgoing.append(link)
+        return link
+
+    def _add_owners(self, table: Table, actions: list[str]) -> None:
+        """Add a chain of tables above a table. Each may have a policy with holds, and may refer to itself."""
+        for _ in range(self._pick([0, 1, 1, 2])):
+            owner = self._entity(18)
+            link = self._link(table, owner, self._pick(actions), share=0.5)
+            if self._chance(0.15):
+                self.model.not_owned_by.append(link)
+                self._options.setdefault("not_owned_by", []).append(f"{table.name}.{link.columns[0]}")
+            if self._chance(0.3):
+                self._link(owner, owner, "NO ACTION", share=0.5)
+            if self._chance(0.8):
+                self._policy(owner.name.lower(), owner, 300)
+            table, actions = owner, ["NO ACTION", "CASCADE", "SET NULL"]
+
+    def _add_children(self, parent: Table, options: Options | None, depth: int) -> None:
+        """Add a tree of child tables. ``options`` is None below a cascade that the policy does not declare."""
+        for _ in range(self._pick({1: [0, 1, 1, 2, 2], 2: [0, 1, 1, 2], 3: [0, 1], 4: [0]}[depth])):
+            table, declared = self._entity(24), None
+            if options is None or self._chance(0.3):
+                self._link(table, parent, "CASCADE")
+            else:
+                on_delete = self._pick([None, "NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])
+                link = self._link(table, parent, on_delete)
+                declared = {"table": table.name, "column": _names(link.columns)}
+                link.declared = self._maybe_where(declared)
+                if on_delete is None:  # confirms the column, in case another one has a foreign key to the same parent
+                    declared.setdefault("where", "true")
+                if self._chance(0.4):
+                    declared["holds"] = self._pick([self._row_hold, self._hold_table])(table)
+                options.setdefault("children", []).append(declared)
+            for number in range(self._pick([0, 0, 0, 1, 1, 2])):
+                name = f"{table.name.lower()}_{number}"
+                self._policy(name, table, self._pick([30, 300]))
+                self.policies[name].setdefault("where", "true")  # confirms that an overlap is intended
+            second_parent = self._pick(self._parents)
+            self._parents.append(table)
+            if self._chance(0.25):
+                self._link(table, second_parent, self._pick(["NO ACTION", "CASCADE"]), share=0.4)
+            else:
+                self._add_children(table, declared, depth + 1)
+
+    def _add_projects(self) -> None:
+        projects = self._table("project", 6)
+        self._column(projects, "tenant", self._tenant_type, self._tenants * 2)
+        self._index(projects, "tenant")
+        serials = [projects.rows[number % 6]["serial"] for number in range(len(self._root.rows))]
+        self._column(self._root, "project_id", sa.Integer, serials)
+        self._sql(self._root).append_constraint(sa.ForeignKeyConstraint(["project_id"], [self._sql(projects).c.serial]))
+        self._index(self._root, "project_id", "at", *self._root.key)
+
+    # Policies
+
+    def _policy(self, name: str, table: Table, days: int) -> Model:
+        tenant = self._tenant_option if table is self._root else "tenant"
+        options = {"table": table.name, "key": _names(table.key), "tenant": tenant, "age": "at", "keep": f"{days}d"}
+        if isinstance(self._sql(table).c.at.type, Milliseconds):
+            options["unit"] = "ms"
+        holds = [
+            self._row_hold(table) if self._chance(0.4) else self._hold_table(table, by_tenant=bool(tenant))
+            for _ in range(self._pick([0, 1, 1, 2]))
+        ]
+        options["holds"] = holds or False
+        self._index(table, "tenant", "at", *table.key)
+        self._index(table, "at", *table.key)
+        self.policies[name] = options
+        table.retentions.append(Retention(days, self._maybe_where(options)))
+        return self.models.setdefault(name, Model(table, table.retentions[-1]))
+
+    def _use_expiry(self) -> None:
+        self._options["expires"] = self._options.pop("age")
+        if self._chance(0.5):
+            del self._options["keep"]
+            self.model.retention.days = 0
+
+    def _add_tenant_periods(self) -> None:
+        size = self._pick([2, 3])
+        tenants = self._table("org", size, ("id",))
+        self._column(tenants, "id", self._tenant_type, self._tenants[:size])
+        self._random_column(tenants, "days", sa.Integer, [None, 30, 30, 200, 450, 0, -1])
+        self._options["tenants"] = {"table": tenants.name, "column": "id", "keep": "days", "unit": "d"}
+        self.model.retention.tenant_days = {row["id"]: row["days"] for row in tenants.rows if row["days"] is not None}
+
+    def _use_soft_delete(self) -> None:
+        kind, live = self._pick([(self._time, None), (sa.Boolean, False)])
+        self._random_column(self._root, "removed", kind, [live])
+        self._sql(self._root).info["live"] = self._sql(self._root).c.removed.is_(live)
+        self._options["soft_delete"] = "removed"
+
+    def _maybe_where(self, options: Options) -> Predicate:
+        if self._chance(0.6):
+            return always
+        options["where"], predicate = self._condition()
+        return predicate
+
+    def _condition(self) -> tuple[str, Predicate]:
+        (left_sql, left), (right_sql, right) = self._random.sample(COMPARISONS, 2)
+        if self._chance(0.4):
+            return left_sql, left
+        operator, combine = self._pick([("AND", min), ("OR", max)])
+        truth = [False, None, True].index
+        return f"{left_sql} {operator} {right_sql}", lambda row: combine(left(row), right(row), key=truth)
+
+    # Legal holds
+
+    def _row_hold(self, table: Table) -> Options:
+        column = f"legal_hold_{len(table.holds)}"
+        kind, held, unheld = self._pick([(sa.Boolean, True, False), (self._time, FUTURE, PAST)])
+        self._random_column(table, column, kind, [held, *[unheld, None] * 5])
+        table.holds.append(lambda row: row[column] == held)
+        # A time column that holds no row is refused, unless the source confirms that it records when holds end.
+        is_ambiguous = held == FUTURE and all(row[column] != held for row in table.rows)
+        return {"column": column, "where": "true"} if is_ambiguous else {"column": column}
+
+    def _hold_table(self, table: Table, by_tenant: bool = False) -> Options:
+        """Add a table of cases. A case with a NULL object or tenant applies to every object or tenant."""
+        by_tenant = by_tenant and self._chance(0.7)
+        by_object = not by_tenant or self._chance(0.8)
+        cases = self._table("hold", 5 if by_object else 1)
+        options: Options = {"table": cases.name}
+        targets = self._random.choices(table.rows, k=len(cases.rows))
+        objects = [None if not by_object or (by_tenant and self._chance(0.05)) else row for row in targets]
+        tenants = [
+            None if held_row and self._chance(0.2) else row["tenant"]
+            for row, held_row in zip(targets, objects, strict=True)
+        ]
+        if by_object:
+            options["object"] = _names(self._reference(cases, table, objects))
+        if by_tenant:
+            options["tenant"] = "tenant"
+            self._column(cases, "tenant", self._tenant_type, tenants)
+            self._index(cases, "tenant")
+        is_open = self._case_state(cases, options)
+        scopes = [scope for case, *scope in zip(cases.rows, objects, tenants, strict=True) if is_open(case)]
+        table.holds.append(
+            lambda row: any(held_row in (None, row) and tenant in (None, row["tenant"]) for held_row, tenant in scopes)
+        )
+        return options
+
+    def _case_state(self, cases: Table, options: Options) -> Predicate:
+        """Choose how a case is closed, and return the test for an open case."""
+        match self._pick(["released", "active", "where", "never"]):
+            case "released":
+                self._random_column(cases, "released_at", self._time, [None, EPOCH, FUTURE, PAST, PAST])
+                options["released"] = "released_at"
+                return lambda case: not (is_time(case["released_at"]) and case["released_at"] < DUE)
+            case "active":
+                self._random_column(cases, "is_active", sa.Boolean, [True, False, None])
+                options["active"] = "is_active"
+                return lambda case: case["is_active"] is not False
+            case "where":
+                options["where"], matches = self._condition()
+                return lambda case: matches(case) is not False
+        return always
+
+    def _chance(self, probability: float) -> bool:
+        return self._random.random() < probability
+
+
+def _names(columns: tuple[str, ...]) -> str | list[str]:
+    return columns[0] if len(columns) == 1 else list(columns)

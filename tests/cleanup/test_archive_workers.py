@@ -1,0 +1,59 @@
+"""Archiving under concurrent changes, and erasure by a worker that keeps running."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import sqlalchemy as sa
+from tests.cleanup.archive_support import ARCHIVED, AT, add_notes, end_undo_period, run_sweep
+from tests.support.swept_support import Swept
+
+from redrive.runtime import periodic
+
+BLOCKED_BY_ME = sa.text(
+    "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
+)
+
+
+def test_batch_waiting_on_an_update_respects_the_new_legal_hold_and_archives_new_values(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    swept.make()
+    add_notes(swept, 1, 2)
+    swept.do("ALTER TABLE note ADD COLUMN frozen BOOLEAN, ADD COLUMN body TEXT")
+    with swept.app(notes={**ARCHIVED, "holds": {"column": "frozen"}}) as app, ThreadPoolExecutor(1) as pool:
+        sweep = app.sweeps.run("notes", AT).id
+        with swept.engine.begin() as db:
+            db.exec_driver_sql("UPDATE note SET frozen = id = 1, body = 'latest'")
+            worker = pool.submit(app.run, burst=True)
+            while not worker.done() and not db.scalar(BLOCKED_BY_ME):
+                time.sleep(0.01)
+        worker.result()
+        assert [(row["record"], row["row"]["body"]) for row in app.sweeps.export(sweep)] == [("2", "latest")]
+    assert swept.notes() == [1]
+
+
+@pytest.mark.full_except("sqlite")
+def test_running_worker_erases_expired_archives_even_if_the_policy_has_no_schedule(
+    swept: Swept, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(periodic, "ARCHIVE_INTERVAL_S", 0.05)
+    swept.make()
+    add_notes(swept, 1)
+    with swept.app(notes=ARCHIVED) as app:
+        run_sweep(app)
+        end_undo_period(swept)
+
+        async def work_until_erased() -> None:
+            stop = asyncio.Event()
+            worker = asyncio.create_task(app.work(stop=stop))
+            async with asyncio.timeout(60):
+                while await asyncio.to_thread(swept.count, "redrive_archive_part") and not worker.done():
+                    await asyncio.sleep(0.05)
+            stop.set()
+            await worker
+
+        asyncio.run(work_until_erased())
+    assert swept.count("redrive_archive_part") == 0

@@ -1,0 +1,66 @@
+"""Undo a sweep from the command line, with direct database access and over the API."""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
+from tests.support.cli_rig import ok, run
+
+from redrive import Redrive
+from redrive.api import Api
+from redrive.console.server import AsgiServer
+from redrive.domain.actor import Role
+
+ARCHIVED = f'{POLICY}archive = "30d"\n'
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
+    monkeypatch.chdir(tmp_path)
+    shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
+    shop.settings(ARCHIVED)
+    for tenant in ("acme", "zenith"):
+        shop.add(tenant, 200, 2)
+    ok("init")
+    ok("retention", "install")
+    ok("sweep", "run", "notes", "--at", AT)
+    run_worker()
+    yield shop
+    shop.engine.dispose()
+
+
+def test_sweep_reports_show_when_archived_rows_are_erased_and_export_lists_them(shop: Shop, tmp_path: Path) -> None:
+    day = ok("sweep", "show", SWEEP, "-o", "json").json["archive"]["expires_at"][:7]
+    ok("sweep", "report", SWEEP, "--html", "report.html")
+    outputs = [ok("sweep", *command).out for command in (("plan", "notes"), ("show", SWEEP), ("report", SWEEP))]
+    for output in (*outputs, (tmp_path / "report.html").read_text()):
+        assert f"erased at {day}" in " ".join(output.split())
+    exported = ok("sweep", "export", SWEEP, "--tenant", "zenith").lines
+    assert sorted((line["tenant"], line["row"]["id"]) for line in exported) == [("zenith", 3), ("zenith", 4)]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("access", ["database", "api"])
+def test_restore_previews_confirms_and_honours_the_selected_tenant(shop: Shop, access: str) -> None:
+    with Redrive(shop.url, cleanup=tomllib.loads(ARCHIVED)["cleanup"]) as app:
+        server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
+        try:
+            remote = {"REDRIVE_LEDGER": server.address, "REDRIVE_TOKEN": app.tokens.create("ada", Role.ADMIN)[0]}
+            env = remote if access == "api" else {}
+            restore, acme = ("sweep", "restore", SWEEP), {**env, "REDRIVE_TENANT": "acme"}
+            assert ok(*restore, "-o", "json", env=acme).json["restored"] == 2
+            assert run(*restore, "--reason", "mistake", env=env).code != 0
+            assert shop.notes() == set()
+            assert "still expired" in ok(*restore, "--reason", "mistake", "--yes", env=acme).err
+            assert shop.notes() == {1, 2}
+            shop.add("zenith", 1)  # reuses the key 3
+            result = run(*restore, "--tenant", "zenith", "--reason", "mistake", "--yes", "-o", "json", env=env)
+            assert (result.code, [conflict["key"] for conflict in result.json["conflicts"]]) == (5, ["3"])
+            assert "key_reused" in ok(*restore, env=env).out
+            assert shop.notes() == {1, 2, 3, 4}
+        finally:
+            server.close()

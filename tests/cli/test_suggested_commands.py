@@ -1,0 +1,168 @@
+"""Commands that redrive suggests can be copied: all of them parse, and those shown during an incident run."""
+
+from __future__ import annotations
+
+import ast
+import html
+import re
+import shlex
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from starlette.testclient import TestClient
+from tests.support.cli_rig import LOCAL, ok, receiver, run
+from tests.support.commands import ROOT_COMMAND
+from tests.support.console_rig import SAME_ORIGIN
+from tests.support.pages import ROOT
+
+from redrive import Permanent, Redrive
+from redrive.console import Console
+from redrive.domain.actor import Role
+
+SUGGESTION = re.compile(
+    rf"(?:^ *|: |with )redrive ((?:{'|'.join(ROOT_COMMAND.commands)})(?![\w:-]).*?)"
+    r"(?=$|[;),`]|(?<!\.)\. | +[(|>#]| &&|</code>)",
+    re.MULTILINE,
+)
+PLACEHOLDER = "1111"
+"""Replaces the expressions in an f-string. It is valid both as text and as a number."""
+LONG_RUNNING = ("worker", "up", "console", "api", "relay", "demo")
+TENANT = "acme & co"
+
+
+def strings(node: ast.AST) -> Iterator[str]:
+    """Yield a module's string literals, including help texts."""
+    if isinstance(node, ast.JoinedStr):
+        yield "".join(str(part.value) if isinstance(part, ast.Constant) else PLACEHOLDER for part in node.values)
+    elif isinstance(node, ast.Constant) and isinstance(node.value, str):
+        yield node.value
+    else:
+        for child in ast.iter_child_nodes(node):
+            yield from strings(child)
+
+
+def usage_error(line: str) -> str | None:
+    """Parse a command line without running it, and return the error, if any."""
+    command, words = ROOT_COMMAND, shlex.split(line)
+    try:
+        while hasattr(command, "commands") and words and not words[0].startswith("-"):
+            if words[0] not in command.commands and hasattr(command, "default_command"):
+                break
+            command = command.commands[words.pop(0)]
+        if "--help" not in words:
+            command.make_context("redrive", words)
+    except Exception as exc:
+        return repr(exc)
+    return None
+
+
+def test_commands_suggested_in_messages_are_valid_cli_syntax() -> None:
+    lines = {
+        match[1].removesuffix("."): path.name
+        for path in (ROOT / "src").rglob("*.py")
+        for text in strings(ast.parse(path.read_text()))
+        for match in SUGGESTION.finditer(text)
+        if match[0].startswith(": ")
+    }
+    assert len(lines) > 100
+    assert usage_error("destination test")
+    assert usage_error("release halt --all")
+    # An expression is a value, or it expands to options.
+    errors = {
+        line: (name, usage_error(line)) for line, name in lines.items() if usage_error(line.replace(PLACEHOLDER, ""))
+    }
+    assert {line: error for line, error in errors.items() if error[1]} == {}
+
+
+def copy_ledger(source: str, target: str) -> None:
+    with closing(sqlite3.connect(source)) as old, closing(sqlite3.connect(target)) as new:
+        old.backup(new)
+
+
+class Operator:
+    """Runs each suggested command on a copy of the ledger, and collects the failures."""
+
+    def __init__(self) -> None:
+        self.results: dict[str, str | None] = {}
+
+    def read(self, text: str) -> None:
+        for line in SUGGESTION.findall(text):
+            if line not in self.results:
+                self.results[line] = usage_error(line) or self._try(line)
+
+    def _try(self, line: str) -> str | None:
+        words = shlex.split(line)
+        if words[0] in LONG_RUNNING or "NAME" in line or "--help" in words:
+            return None
+        words += [option for option in ("--yes", "--wait=1ms") if not usage_error(f"{line} {option}")]
+        copy = f"copy-{len(self.results)}.db"
+        copy_ledger("ledger.db", copy)
+        result = run(*words, env={"REDRIVE_LEDGER": f"sqlite:///{copy}", "REDRIVE_ACTOR": "grace"})
+        return result.err if "error:" in result.err else None
+
+    def run(self, *words: str) -> None:
+        result = run(*words)
+        assert "error:" not in result.err, result
+        self.read(result.out + result.err)
+
+    def inspect_everything(self, app: Redrive, browser: TestClient) -> None:
+        """Read the status of the ledger and of every delivery, destination and replay."""
+        for words in (["status"], ["why"], ["doctor"], ["dead", "count"], ["replay", "--tenant", TENANT]):
+            self.run(*words)
+        paths = ["/", "/pauses", "/redrives/new?destination=-"]
+        for delivery in app.operations.search().items:
+            self.run("why", delivery.id)
+            self.run("delivery", "show", delivery.id)
+            paths.append(f"/deliveries/{delivery.id}")
+        for destination in app.operations.destination_names():
+            self.run("why", destination)
+            paths += [f"/destinations/{destination}{page}" for page in ("", "/settings", "/remove")]
+            paths.append(f"/redrives/new?destination={destination}")
+        for plan in app.plans.list():
+            self.run("release", "report", plan.id)
+            paths.append(f"/redrives/{plan.id}")
+        for path in paths:
+            page = browser.get(path)
+            assert page.status_code == 200, path
+            for markup in re.findall(r'<code class="cmd">(.*?)</code>', page.text):
+                self.read(html.unescape(re.sub(r"<[^>]+>", "", markup)))
+
+
+@pytest.mark.full
+def test_commands_suggested_during_an_incident_run_successfully(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    operator, tenant, reason = Operator(), ("--tenant", TENANT), ("--reason", "incident")
+    with receiver() as server, Redrive("sqlite:///ledger.db", environment="test") as app:
+        settings = 'ledger = "sqlite:///ledger.db"\nenvironment = "test"\n'
+        Path("redrive.toml").write_text(settings + LOCAL.format(port=server.port))
+        ok("init")
+
+        @app.handler("report")
+        def report(ctx: object, payload: object) -> None:
+            raise Permanent("policy")
+
+        app.enqueue("report", key="1", tenant=TENANT)
+        app.run(until_idle=True)
+        browser = TestClient(Console(app), headers=SAME_ORIGIN)
+        browser.post("/sign-in", data={"token": app.tokens.create("ada", Role.ADMIN)[0]})
+        for owner in (TENANT, "zoe"):
+            operator.run("destination", "add", "crm", server.url("/crm"), "--allow-http", "--tenant", owner)
+        server.answers["/crm"] = 422
+        operator.run("publish", "order.paid", "{}", "--event-id", "1", *tenant)
+        ok("worker", "--until-idle")
+        for step in (
+            ("publish", "order.paid", "{}", "--event-id", "2", *tenant),
+            ("plan", "create", "--destination", "-", "--allow-in-doubt", *reason),
+            ("pause", "--destination", "crm", *tenant, *reason),
+            ("destination", "disable", "crm", *tenant, *reason, "--yes"),
+            ("destination", "remove", "crm", *tenant, *reason, "--yes"),
+        ):
+            operator.run(*step)
+            operator.inspect_everything(app, browser)
+    assert {line: error for line, error in operator.results.items() if error} == {}
+    assert len(operator.results) > 25

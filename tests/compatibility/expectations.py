@@ -1,0 +1,35 @@
+"""The source under test, and its intended differences from the recorded sessions."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import redrive
+
+SOURCE = Path(redrive.__file__).parents[1]
+_WEEKEND = "webhooks were given up after hours, and outlive a weekend now"
+IN_DOUBT = "an exception that nobody classified may have come after the effect"
+_OF_APPLICATION = "it said the default where the application says otherwise, and its workers follow that"
+_TWICE = "[(1, 'retryable', 'handler_error', ()), (2, 'retryable', 'handler_error', ())]"
+_SYNC = (
+    "[('sync', 'ambiguous', 'handler_error'), ('sync', '%s', 'handler_error'), "
+    "('sync', 'permanent', 'payload_invalid')]"
+)
+ON_PURPOSE = {
+    "`redrive status -o json`: accepted was 32, and is {'count': 32, 'more': False}": "0.2.0 counts to a bound",
+    f"`python orders.py`: its answer[42] was {f'invoice large dead 2 False {_TWICE}'!r}, "
+    f"and is {f'invoice large dead 2 True {_TWICE}'!r}": IN_DOUBT,
+    f"`python orders.py`: its answer[23] was {_SYNC % 'attempts_exhausted'!r}, "
+    f"and is {_SYNC % 'ambiguous'!r}": IN_DOUBT,
+    "settings.slots.value was 100, and is 10": _OF_APPLICATION,
+    "settings.solo_children.value was None, and is 0": _OF_APPLICATION,
+    "origin was 'default', and is 'app shop:app'": _OF_APPLICATION,
+    "rows.attempt was 2, and is 3": "an imported message's failure is stored as an attempt",
+    "rows.foreign_queue was 1, and is 2": "an import also records which queues share the dead-letter queue",
+    "max_attempts was 8, and is 24": _WEEKEND,
+    "policy.max_age was 259200000000, and is 604800000000": _WEEKEND,
+    "policy_version was '2574771323966617761', and is '2973221980644504153'": _WEEKEND,
+    "policy_version was '6929616854522908126', and is '5920154984718602591'": "jobs outlive a night now",
+    "policy_version was '8571161615956054111', and is '2480153598966338501'": "an interrupted Django task runs again",
+}
+"""What was changed on purpose, as the failing test says it or as that ends, and why."""

@@ -1,0 +1,181 @@
+"""Failure groups in the console: where they are listed, and the actions that end them."""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.support.console_forms import form, link, page_text, press, visible
+from tests.support.console_rig import BUSY, HOUR, OK, SECOND, ConsoleRig, console_rig
+from tests.support.failing_jobs import ACME, BUG, enqueue, wait, work
+from tests.support.wording import mentions
+
+from redrive import Policy
+from redrive.domain.actor import Role
+from redrive.insight.failures import snapshot
+from redrive.insight.failures.survey import ScanLimits
+
+RETRIES = Policy(max_attempts=8, max_age=24 * HOUR, base=HOUR, cap=HOUR)
+
+
+@pytest.fixture
+def rig(tmp_path: Path) -> Iterator[ConsoleRig]:
+    with console_rig(tmp_path / "ledger.db") as rig:
+        yield rig
+
+
+def main_of(page: str) -> str:
+    return page.partition("<main")[2]
+
+
+def subjects(page: str) -> list[str]:
+    return [visible(text) for text in re.findall(r'<p class="subject">(.*?)</p>', page)]
+
+
+def outage(rig: ConsoleRig, *names: str) -> None:
+    for name in names:
+        rig.destination(name, "zoe", policy=RETRIES)
+    rig.publish(6, "zoe")
+    rig.work(BUSY, handlers=("webhook",))
+
+
+@pytest.mark.promise("console-says-why")
+def test_overview_names_a_handler_bug_an_outage_and_a_stuck_tenant(rig: ConsoleRig) -> None:
+    outage(rig, "crm")
+    work(rig, BUG, 6, handler="mail", tenant="shop")
+    enqueue(rig, 2)
+    rig.app.operations.pausing.pause(ACME, reason="moving")
+    wait(rig, 40 * SECOND)
+    rig.desk.register("all", '[["mail", 1], ["job", 1], ["webhook", 1]]')
+    ops = rig.browser()
+    home = ops.get("/?since=3h").text
+    assert sorted(subjects(home)) == ["destination crm", "handler mail", "tenant acme"]
+    assert mentions(visible(home), "3 failures")
+    assert "No action needed" not in home
+    assert subjects(ops.get("/handlers/mail").text) == ["handler mail"]
+    assert subjects(ops.get(f"/destinations/{rig.ids['crm']}").text) == ["destination crm"]
+    assert subjects(rig.browser("zoe", Role.OPERATOR, ["zoe"]).get("/").text) == ["destination crm"]
+    for search, expected in {
+        "KeyError": "handler mail",
+        "state:stuck": "tenant acme",
+        "destination:crm": "destination crm",
+        "zoe": "destination crm",
+        "503": "destination crm",
+    }.items():
+        assert subjects(ops.get("/failures", params={"search": search}).text) == [expected], search
+    assert ops.get("/failures?state=broken").status_code == 422
+
+
+def test_recover_is_prominent_when_the_destination_is_back_and_takes_two_clicks(rig: ConsoleRig) -> None:
+    outage(rig, "crm")
+    ops = rig.browser(role=Role.OPERATOR)
+    assert '<a class="btn" href="/recover?' in ops.get("/").text
+    wait(rig, SECOND)
+    rig.publish(1, "zoe")
+    rig.work(OK)
+    home = ops.get("/").text
+    assert '<a class="btn main" href="/recover?' in home
+    assert "destination is back" in home
+    press(ops, ops.get(link(home, "Recover")).text, "Recover", reason="crm is back")
+    wait(rig, 10 * SECOND)
+    assert rig.work(OK) == 6
+    assert subjects(ops.get("/").text) == []
+
+
+def test_handler_is_paused_and_resumed_from_its_row(rig: ConsoleRig) -> None:
+    work(rig, BUG, 6)
+    ops = rig.browser(role=Role.OPERATOR)
+    assert "Pause job" not in page_text(rig.browser("own", Role.OPERATOR, ["acme"]), "/")
+    press(ops, ops.get("/").text, "Pause job")
+    row = main_of(ops.get("/").text)
+    press(ops, ops.get(link(row, "Resume")).text, "Resume job", reason="fixed")
+    assert not rig.app.operations.pausing.active_pauses().pauses
+
+
+def test_failure_of_one_tenant_in_several_handlers_pauses_the_tenant(rig: ConsoleRig) -> None:
+    for handler in ("job", "mail", "sync"):
+        work(rig, BUG, 3, handler=handler)
+    ops = rig.browser(role=Role.OPERATOR)
+    press(ops, ops.get("/").text, "Pause acme")
+    assert [(pause.kind, pause.name) for pause in rig.app.operations.pausing.active_pauses().pauses] == [
+        ("tenant", "acme")
+    ]
+
+
+@pytest.mark.parametrize("limit", [{"rate": "1/h"}, {"concurrency": 1}])
+def test_tenant_stuck_behind_its_limit_is_unblocked_with_two_clicks(rig: ConsoleRig, limit: dict[str, str]) -> None:
+    rig.app.limits.set(ACME, max_waiting=100, **limit)  # type: ignore[arg-type]
+    enqueue(rig, 5)
+    assert len(rig.desk.reserve(5, lease_us=600 * SECOND)) == 1
+    wait(rig, 60 * SECOND)
+    ops = rig.browser(role=Role.OPERATOR)
+    page = ops.get(link(ops.get("/").text, "Unblock")).text
+    action, fields = form(page, "Change the limit")
+    for invalid in ({"reason": " "}, {"reason": "x", **dict.fromkeys(limit, "many")}):
+        refused = ops.post(action, data=fields | invalid)
+        assert (refused.status_code, 'role="alert"' in refused.text) == (422, True)
+    press(ops, page, "Change the limit", reason="the limit was too low")
+    assert rig.desk.reserve(5)
+    assert subjects(ops.get("/").text) == []
+    assert [view.max_waiting for view in rig.app.limits.list()] == [100]
+
+
+def test_transient_failures_are_folded_and_their_destination_is_not_healthy(rig: ConsoleRig) -> None:
+    rig.destination("crm", policy=RETRIES)
+    rig.destination("portal")
+    rig.publish()
+    rig.work({"crm": BUSY})
+    ops = rig.browser()
+    home = ops.get("/").text
+    assert subjects(home.partition("<details>")[0]) == []
+    assert subjects(home) == ["destination crm"]
+    assert "running normally" not in home
+    listing = page_text(ops, "/destinations")
+    assert "1 of 2 destinations is retrying" in listing
+    assert mentions(listing, "Retrying 1", "Healthy 1")
+    assert rig.ids["crm"] not in ops.get("/destinations?status=healthy").text
+    assert rig.ids["crm"] in ops.get("/destinations?status=retrying").text
+
+
+def test_large_backlog_is_marked_incomplete_and_then_as_counted_earlier(
+    rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshot, "LIVE_LIMITS", ScanLimits(failed=5, scanned=100, groups=100, suspects=5))
+    outage(rig, *(f"hooks-{number:02}" for number in range(52)))
+    rig.destination("idle")
+    ops = rig.browser()
+    assert "incomplete" in page_text(ops, "/")
+    assert mentions(page_text(ops, "/destinations"), "Not assessed", "Healthy 0")
+    snapshot.refresh_snapshot(rig.app.ledger, threading.Event())
+    wait(rig, 5 * SECOND)
+    home = ops.get("/").text
+    assert ("incomplete" in home, "as of" in home) == (False, True)
+    first = ops.get(link(home, "42 more")).text
+    assert len({*subjects(first), *subjects(ops.get(link(first, "Next")).text)}) == 52
+    listing = page_text(ops, "/destinations?page=2")
+    assert mentions(listing, "Failing 52", "Healthy 1")
+    assert "51 to 53 of 53" in listing
+
+
+def test_destination_pages_list_idle_destinations_once_after_the_others(rig: ConsoleRig) -> None:
+    outage(rig, "crm")
+    for number in range(55):
+        rig.destination(f"idle-{number:02}")
+    ops = rig.browser()
+    pages = [ops.get(f"/destinations?page={number}").text for number in (1, 9)]
+    assert re.findall(r'href="/destinations/(dst_\w+)', "".join(pages)) == list(rig.ids.values())
+    assert mentions(page_text(ops, "/destinations?q=idle-5"), "Failing 0", "Healthy 5")
+
+
+def test_key_search_of_many_tenants_runs_in_the_background(rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redrive.console.key_search._MAX_INLINE_DESTINATIONS", 0)
+    monkeypatch.setattr("redrive.console.key_search._BRIEF_WAIT_S", 0)
+    rig.destination("crm")
+    (delivery,) = rig.publish()
+    ops = rig.browser()
+    while "aria-busy" in (page := ops.get("/deliveries?q=E-1").text):
+        pass
+    assert delivery in page

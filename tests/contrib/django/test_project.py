@@ -1,0 +1,151 @@
+"""``redrive.contrib.django`` in a real project. Django's test runner runs tests/support/django_project/suites."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+from tests.support.django_rig import Project
+from tests.support.django_rig import django6 as django6
+from tests.support.pages import ROOT, examples
+
+from redrive.ledger.postgres.connect import PostgresUrl
+
+GROUPS = "from django.contrib.auth.models import Group; print(*sorted(group.name for group in Group.objects.all()))"
+NEXT_RELEASE = """
+from redrive.ledger import migrate
+
+load = migrate.load
+migrate.load = lambda package: (*load(package), migrate.SchemaMigration(999, "next", "SELECT 1;\\n"))
+"""
+
+
+@pytest.fixture
+def on_sqlite(tmp_path: Path) -> Project:
+    return Project(shutil.copytree(ROOT / "tests/support/django_project", tmp_path / "project"))
+
+
+@pytest.fixture
+def project(on_sqlite: Project, url: str) -> Project:
+    if url.startswith("postgres"):
+        parts = conninfo_to_dict(url)
+        on_sqlite.database = {"ENGINE": "django.db.backends.postgresql", "NAME": parts.pop("dbname"), "OPTIONS": parts}
+    return on_sqlite
+
+
+@pytest.mark.promise("django-transactions", "django-console")
+@pytest.mark.full_except("postgres")
+def test_django_transaction_and_console_test_suites_pass(project: Project) -> None:
+    project.test("suites.ledger", "suites.console")
+
+
+@pytest.mark.promise("django-test-case")
+@pytest.mark.full_except("sqlite")
+def test_typed_tasks_run_in_a_django_test_case(project: Project) -> None:
+    project.test("suites.typed_tasks")
+
+
+@pytest.mark.promise("django-tasks")
+@pytest.mark.full_except("sqlite")
+def test_django_tasks_backend_test_suite_passes(project: Project, django6: str) -> None:
+    project.python = django6
+    project.test("suites.backend")
+
+
+@pytest.mark.full
+def test_django_transaction_and_console_test_suites_pass_on_django_6(project: Project, django6: str) -> None:
+    project.python = django6
+    project.test("suites.ledger", "suites.console", "suites.typed_tasks")
+
+
+@pytest.mark.full
+def test_parallel_tests_have_their_own_ledgers(project: Project) -> None:
+    project.test("suites.ledger", "--parallel", "2")
+
+
+@pytest.mark.full
+def test_django_test_runs_and_the_flush_command_leave_jobs_in_the_non_test_database_alone(on_sqlite: Project) -> None:
+    on_sqlite.manage("migrate")
+    on_sqlite.shell(
+        "from shop.tasks.groups import create_group; from django.core.management import call_command;"
+        "create_group.enqueue('real'); call_command('flush', interactive=False)"
+    )
+    on_sqlite.test("suites.ledger.WithoutDatabase")
+    on_sqlite.database = {"TEST": {"NAME": ":memory:"}}
+    on_sqlite.test("suites.ledger.Committed.test_again")
+    on_sqlite.manage("redrive", "worker", "--burst")
+    assert on_sqlite.shell(GROUPS) == "real"
+
+
+@pytest.mark.full
+def test_worker_processes_discover_tasks_and_select_queues(project: Project, django6: str) -> None:
+    project.python = django6
+    project.settings = {"TASK_MODULES": ["shop.background"], "ENVIRONMENT": "staging"}
+    project.manage("migrate")
+    project.shell(
+        "from shop.background import create_group; from shop.tasks.groups import create_group_in_child;"
+        "create_group.enqueue('email'); create_group_in_child.enqueue('typed');"
+        "create_group.using(backend='isolated', queue_name='default').enqueue('isolated')"
+    )
+    project.manage("redrive", "worker", "--burst", "--handler", "django.emails", "--settings", "shop.settings")
+    assert project.shell(GROUPS) == "email"
+    assert "staging" in project.manage("redrive", "worker", "--burst", "--processes", "2")
+    assert project.shell(GROUPS) == "email isolated typed"
+
+
+@pytest.mark.parametrize("host", ["db.test", "/run/postgresql", "::1"], ids=["name", "socket", "ipv6"])
+@pytest.mark.full_except("socket")
+def test_connection_settings_reach_libpq_unchanged(on_sqlite: Project, host: str) -> None:
+    connection_settings = {"NAME": "a/b c", "USER": "shop@eu", "PASSWORD": "p@ss/#?%+ &=", "HOST": host, "PORT": "6432"}
+    options = {"sslmode": "require", "assume_role": "shop owner", "isolation_level": 2, "prepare_threshold": 5}
+    on_sqlite.database = {"ENGINE": "django.db.backends.postgresql", **connection_settings, "OPTIONS": options}
+    on_sqlite.settings = {"LEDGER_PARAMETERS": {"schema": "jobs"}}
+    url = PostgresUrl.parse(on_sqlite.shell("from redrive.contrib.django import app; print(app.url)"))
+    parts = conninfo_to_dict(url.conninfo)
+    assert [parts[name] for name in ("dbname", "user", "password", "host", "port")] == list(
+        connection_settings.values()
+    )
+    assert (parts["sslmode"], parts["options"].strip(), url.schema) == ("require", r"-c role=shop\ owner", "jobs")
+    assert "password" not in url.where
+
+
+@pytest.mark.promise("online-migrations")
+@pytest.mark.full
+def test_migrate_warns_of_a_pending_upgrade_and_reports_its_steps(project: Project, url: str) -> None:
+    assert "redrive.W002" not in project.manage("migrate")
+    (project.folder / "shop/__init__.py").write_text(NEXT_RELEASE)
+    assert "redrive.W002" in project.manage("migrate", "--check")
+    assert "redrive.W002" not in project.manage("check")
+    output = project.manage("migrate")
+    assert output.count("0999_next") == (2 if url.startswith("postgres") else 1)
+    project.manage("check", "--database", "default", "--fail-level", "WARNING")
+
+
+@pytest.mark.full
+def test_configuration_errors_name_the_setting(on_sqlite: Project) -> None:
+    on_sqlite.database = {"OPTIONS": {}}
+    assert "redrive.W001" in on_sqlite.manage("check")
+    on_sqlite.database = {"ENGINE": "django.db.backends.dummy"}
+    on_sqlite.manage("check")
+    assert "REDRIVE['DATABASE']" in on_sqlite.manage("redrive", "status", status=2)
+    for key, value in {"DATABSE": "x", "DATABASE": "x", "TASK_MODULES": "x", "OPTIONS": {"x": 1}}.items():
+        on_sqlite.settings = {key: value}
+        assert key in on_sqlite.manage("check", status=1).splitlines()[-1]
+
+
+@pytest.mark.full
+def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
+    shutil.copytree(ROOT / "examples/django", tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.db*"))
+    (tmp_path / "shop/tasks.py").unlink()
+    for code in examples("django"):  # each starts with a comment that names its file
+        with (tmp_path / code.split()[1]).open("w" if "tests.py" in code else "a") as file:
+            file.write(code)
+    settings = tmp_path / "shop/settings.py"
+    settings.write_text(settings.read_text().replace('"redrive.contrib.django",', "", 1))
+    project = Project(tmp_path, django6)
+    project.test("shop")
+    project.manage("migrate")
+    project.shell("from shop.customers import sign_up; sign_up('customer@example.org')")
+    assert "mail to customer@example.org" in project.manage("redrive", "worker", "--burst")

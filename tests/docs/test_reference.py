@@ -1,0 +1,81 @@
+"""The references cover the public interface, and the documentation build rejects broken links."""
+
+from __future__ import annotations
+
+import importlib
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.support.commands import COMMANDS
+from tests.support.pages import ROOT, keys, section
+
+from redrive._renamed import RENAMED
+from redrive.config import limits, settings
+from redrive.domain.outcome import Category, OutcomeKind
+from redrive.errors import RedriveError
+
+
+@pytest.mark.parametrize("package", ["redrive", "redrive.receiver", "redrive.testing"])
+def test_every_exported_name_is_in_the_python_api_reference(package: str) -> None:
+    for name in set(importlib.import_module(package).__all__) - set(RENAMED.get(package, ())):
+        assert section("python-api.md", f"`{package}.{name}`").strip()
+
+
+def test_the_python_reference_shows_default_values_and_omits_internal_methods() -> None:
+    page = (ROOT / "docs/python-api.md").read_text(encoding="utf-8")
+    assert set(re.findall(r" = (?:\d+ \* )?([A-Z_]{3,})\b", page)) == {"ANYTHING", "UNIQUE"}  # exported sentinels
+    assert '= "2d"' in section("python-api.md", "`redrive.Policy`")
+    assert not re.findall(r"`Redrive\.(accept|tell|hurry)`", page)
+
+
+def test_cli_reference_lists_every_command_and_option() -> None:
+    shared = keys("cli.md", "Global options")
+    for path, command in COMMANDS.items():
+        if not command.hidden:
+            flags = {
+                flag
+                for parameter in command.params
+                if not parameter.hidden
+                for flag in parameter.opts
+                if flag.startswith("-")
+            }
+            assert flags <= shared | (set() if path == "redrive" else keys("cli.md", path)), path
+
+
+def test_configuration_reference_lists_every_environment_variable_that_is_not_a_setting() -> None:
+    assert keys("configuration.md", "Environment variables") == settings._NON_SETTING_VARIABLES
+
+
+def test_the_configuration_example_follows_the_documented_precedence(tmp_path: Path) -> None:
+    example = section("configuration.md", "Configuration").split("```")[1].removeprefix("toml")
+    (tmp_path / "redrive.toml").write_text(example + '[profile.prod.limits.all]\nrate = "600/m"')
+    loaded = settings.load(environ={"REDRIVE_PROCESSES": "2"}, cwd=tmp_path, profile="prod")
+    assert (loaded.app, loaded.environment, loaded.processes) == ("shop.tasks:app", "production", 2)
+    assert loaded.limits == limits.parse_limits({"all": {"rate": "600/m"}})
+
+
+def test_reference_docs_list_every_error_code_exit_code_and_outcome_category() -> None:
+    errors = [RedriveError]
+    for error in errors:
+        errors += [subclass for subclass in error.__subclasses__() if subclass.__module__.startswith("redrive.")]
+    assert {error.code for error in errors} <= keys("errors.md", "Error codes")
+    assert {str(error.exit_status) for error in errors} <= keys("cli.md", "Exit codes")
+    assert keys("errors.md", "Outcomes") == set(OutcomeKind)
+    assert keys("errors.md", "Categories") == set(Category)
+
+
+@pytest.mark.parametrize(("link", "status"), [("../example.py", 0), ("../missing.py", 1), ("index.md#missing", 1)])
+@pytest.mark.full_except("../missing.py-1")
+def test_docs_site_build_fails_on_a_broken_link(tmp_path: Path, link: str, status: int) -> None:
+    shutil.copy(ROOT / "mkdocs.yml", tmp_path)
+    (tmp_path / "example.py").write_text("print(1)\n")
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs/index.md").write_text(f"# Manual\n\n[A link]({link}) and `code[0](argument)`.\n")
+    command = [sys.executable, ROOT / "tools/build_docs.py", tmp_path]
+    process = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert process.returncode == status, process.stdout + process.stderr
+    assert (tmp_path / "build/docs/site/repository/example.py.html").exists() == (status == 0)

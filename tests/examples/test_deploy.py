@@ -1,0 +1,89 @@
+"""The commands of the deployment examples start a worker that ends cleanly when it is told to as they would."""
+
+from __future__ import annotations
+
+import json
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import httpx
+import pytest
+from tests.support.cli_rig import environment, until
+from tests.support.services import python
+from tests.support.services.process import free_port
+
+from redrive import Redrive
+
+DEPLOY = Path(__file__).resolve().parents[2] / "examples" / "deploy"
+SHOP = """
+from redrive import Redrive
+
+jobs = Redrive()
+
+
+@jobs.handler("touch")
+def touch(ctx, name):
+    open(name, "w").close()
+"""
+
+
+def commands() -> dict[str, list[str]]:
+    """What each file starts, from the name of the program on."""
+    unit, image, pods = (
+        (DEPLOY / name).read_text() for name in ("redrive-worker.service", "Dockerfile", "kubernetes.yaml")
+    )
+    return {
+        "systemd": re.findall(r"^ExecStart=\S*/(redrive .*)$", unit, re.MULTILINE)[0].split(),
+        "docker": json.loads(re.findall(r"^CMD (\[.*\])$", image, re.MULTILINE)[0]),
+        "kubernetes": json.loads(re.findall(r"command: (\[.*worker.*\])", pods)[0]),
+    }
+
+
+def probes_pass(platform: str, port: int) -> bool:
+    """Run the example's probes against a worker that listens on ``port``."""
+    if platform == "docker":
+        (check,) = re.findall(r"^HEALTHCHECK .* CMD (.*)$", (DEPLOY / "Dockerfile").read_text(), re.MULTILINE)
+        _, *arguments = json.loads(check.replace("8790", str(port)))
+        return subprocess.run([sys.executable, *arguments], check=False).returncode == 0
+    paths = re.findall(r"path: (\S+), port: 8790", (DEPLOY / "kubernetes.yaml").read_text())
+    return {httpx.get(f"http://127.0.0.1:{port}{path}", trust_env=False).status_code for path in paths} == {200}
+
+
+@pytest.mark.promise("deploy-examples")
+@pytest.mark.parametrize("platform", ["systemd", "docker", "kubernetes"])
+def test_example_command_runs_a_job_and_shuts_down_gracefully_on_sigterm(platform: str, tmp_path: Path) -> None:
+    (tmp_path / "shop.py").write_text(SHOP)
+    with Redrive(f"sqlite:///{tmp_path}/redrive.db") as app:
+        app.init()
+        app.handler("touch")(lambda ctx, name: None)
+        app.enqueue("touch", "done", key=1)
+    port = free_port()
+    program, *arguments = (re.sub(r".*:8790$", f"127.0.0.1:{port}", word) for word in commands()[platform])
+    assert program == "redrive"
+    env = environment(REDRIVE_APP="shop:jobs")
+    worker = python.Popen([sys.executable, "-m", "redrive", *arguments], cwd=tmp_path, env=env)
+    try:
+        until((tmp_path / "done").exists)
+        if platform != "systemd":
+            until(lambda: probes_pass(platform, port))
+        worker.send_signal(signal.SIGTERM)
+        assert worker.wait(25) == 0
+    finally:
+        worker.kill()
+        worker.wait()
+
+
+@pytest.mark.promise("deploy-examples")
+def test_example_stop_timeouts_exceed_the_graceful_shutdown_timeout() -> None:
+    text = {name: (DEPLOY / name).read_text() for name in ("redrive-worker.service", "Dockerfile", "kubernetes.yaml")}
+    timeout_patterns = {
+        "redrive-worker.service": r"TimeoutStopSec=(\d+)",
+        "Dockerfile": r"--stop-timeout (\d+)",
+        "kubernetes.yaml": r"terminationGracePeriodSeconds: (\d+)",
+    }
+    for name, pattern in timeout_patterns.items():
+        ((allowed,), (drain,)) = re.findall(pattern, text[name]), re.findall(r"drain\W+(\d+)s", text[name])
+        assert int(allowed) > int(drain)

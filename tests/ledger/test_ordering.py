@@ -1,0 +1,365 @@
+"""Locks and sequences on both ledgers, with a manual clock. Every test ends with a consistent ledger."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.support.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, LedgerHarness, ledger_location, opened
+
+from redrive import UNIQUE, Conflict, InvalidInput, JobSpec, Policy, Redrive
+from redrive.domain.delivery import Lease
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.identity import to_text
+from redrive.domain.outcome import Outcome
+from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.ledger.lifecycle import turns
+from redrive.ledger.stats.fleet import count_due
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.recovery.plans import Pacing
+from redrive.recovery.preview import Selection
+
+ROUTES = (("job", 1), ("other", 1), ("webhook", 1))
+
+
+class Rig:
+    """An application, and a worker whose steps the test performs."""
+
+    def __init__(self, harness: LedgerHarness, app: Redrive) -> None:
+        self.harness, self.app = harness, app
+        self.is_damaged = False
+
+    def enqueue(self, name: object, handler: str = "job", **options: Any) -> str:
+        return self.app.enqueue(handler, name, **{"key": UNIQUE, **options}).delivery_id
+
+    def advance(self) -> None:
+        while self.harness.ledger.transact_sync(turns.advance).reviewed:
+            pass
+
+    def claim(self, routes: Any = ROUTES) -> dict[str, Lease]:
+        """Advance the turns, and lease every claimable job. Return the leases by payload."""
+        self.advance()
+        leases = self.harness.reserve(50, routes=routes) + self.harness.reserve(50, routes=routes, solo=True)
+        return {bytes(lease.payload).decode().strip('"'): lease for lease in leases}
+
+    def run(self, outcome: Outcome = OK) -> list[str]:
+        """Run every claimable job once."""
+        leases = self.claim()
+        self.harness.pass_time(1000)
+        for lease in leases.values():
+            self.harness.end(lease, outcome)
+        return sorted(leases)
+
+    def drain(self) -> list[str]:
+        return [name for names in iter(self.run, []) for name in names]
+
+    def replay(self, *delivery_ids: str, **options: Any) -> str:
+        selection = Selection(deliveries=delivery_ids, doubts_settled=True)
+        plan = self.app.plans.create(selection, reason="fixed", start=True, attended=True, **options)
+        self.app.releases.step(plan.id)
+        return plan.id
+
+    def is_outstanding(self, handler: str) -> bool:
+        return bool(asyncio.run(self.harness.ledger.outstanding([(handler, 1)])))
+
+
+@pytest.fixture(params=LEDGERS)
+def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Rig]:
+    with (
+        opened(ledger_location(request, tmp_path)) as harness,
+        Redrive(harness.url, environment="test", clock=harness.clock) as app,
+    ):
+        for handler in ("job", "other"):
+            app.handler(handler, policy=POLICY)(lambda context, payload: None)
+        yield (instance := Rig(harness, app))
+        assert instance.is_damaged or app.operations.verify().problems == ()
+
+
+@pytest.mark.promise("lock-exclusive")
+def test_lock_covers_all_handlers_of_one_tenant_and_is_free_during_backoff(rig: Rig) -> None:
+    rig.enqueue("a", lock=7)
+    rig.enqueue("b", "other", lock="7", destination="crm")
+    rig.enqueue("c", lock=7, tenant="acme")
+    assert rig.run(BUSY) == ["a", "c"]
+    running = rig.claim()
+    assert list(running) == ["b"]
+    rig.harness.pass_time(10 * SECOND)
+    assert rig.run() == ["c"]
+    rig.harness.end(running["b"], OK)
+    assert rig.drain() == ["a"]
+
+
+def test_delayed_held_or_paused_job_does_not_keep_a_lock(rig: Rig) -> None:
+    pausing = rig.app.operations.pausing
+    rig.enqueue("delayed", lock=1, delay="10m")
+    assert rig.run() == []
+    held = rig.enqueue("held", lock=1)
+    rig.advance()
+    pausing.hold(held, reason="check")
+    pausing.pause(Gate(GateKind.HANDLER, "other"), reason="deploy")
+    for handler, name in (("other", "paused1"), ("other", "paused2"), ("job", "a"), ("job", "b")):
+        rig.enqueue(name, handler, lock=1)
+    assert rig.run() == []
+    assert rig.is_outstanding("job")
+    rig.harness.pass_time(turns.OFFER_US)
+    assert rig.drain() == ["a", "b"]
+    pausing.release(held, reason="checked")
+    pausing.resume(Gate(GateKind.HANDLER, "other"), reason="deployed")
+    rig.harness.pass_time(10 * MINUTE)
+    assert sorted(rig.drain()) == ["delayed", "held", "paused1", "paused2"]
+
+
+@pytest.mark.promise("sequence-order")
+def test_retry_blocks_only_its_own_sequence_and_why_names_it(rig: Rig) -> None:
+    first = rig.enqueue("a1", sequence="a")
+    second = rig.enqueue("a2", "other", sequence="a", priority=0)
+    assert rig.harness.ledger.read_sync(lambda tx: count_due(tx, rig.harness.now)).due.count == 1
+    assert rig.run(BUSY) == ["a1"]
+    rig.enqueue("b", sequence="b")
+    rig.enqueue("crm", sequence="a", destination="crm")
+    rig.enqueue("tenant", sequence="a", tenant="acme")
+    assert rig.drain() == ["b", "crm", "tenant"]
+    assert rig.is_outstanding("other")
+    rig.harness.register("w2", '[["other",1]]')
+    explanation = rig.app.insight.explain(second)
+    assert (explanation.code, first in str(explanation)) == ("sequence", True)
+    assert first in str(rig.app.insight.why(second))
+    assert "blocked" in str(rig.app.insight.why())
+    rig.harness.pass_time(10 * SECOND)
+    assert rig.drain() == ["a1", "a2"]
+
+
+@pytest.mark.promise("sequence-dead-letters")
+@pytest.mark.parametrize("resolution", ["replay", "discard", "correct"])
+@pytest.mark.full_except("sqlite-replay", "sqlite-correct", "postgres-discard")
+def test_followers_of_a_blocking_dead_letter_wait_without_ageing(rig: Rig, resolution: str) -> None:
+    dead = rig.enqueue("a", sequence=1, on_dead="block")
+    follower = rig.enqueue("b", sequence=1)
+    assert rig.run(REFUSED) == ["a"]
+    rig.harness.pass_time(DAY)
+    assert not asyncio.run(rig.harness.ledger.overdue())
+    assert (rig.run(), rig.is_outstanding("job")) == ([], False)
+    assert rig.app.operations.status().held_singly.count == 0
+    if resolution == "replay":
+        rig.replay(dead)
+    elif resolution == "discard":
+        rig.app.dead_letters.discard(Selection(deliveries=(dead,)), reason="obsolete")
+    else:
+        rig.app.dead_letters.correct(dead, "a", reason="typo")
+    assert rig.drain() == (["b"] if resolution == "discard" else ["a", "b"])
+    (attempt,) = rig.app.operations.attempts(follower)
+    assert rig.app.operations.show(follower).deadline_at == attempt.started_at + HOUR
+
+
+@pytest.mark.promise("sequence-dead-letters")
+def test_replay_keeps_the_order_although_the_first_delivery_failed_last(rig: Rig) -> None:
+    dead = [rig.enqueue(name, sequence=1) for name in "abc"]
+    assert [rig.run(REFUSED) for _ in dead] == [["a"], ["b"], ["c"]]
+    plan = rig.replay(dead[0])
+    assert rig.run(REFUSED) == ["a"]
+    rig.app.releases.step(plan)
+    rig.enqueue("d", sequence=1, delay="30m")
+    plan, order = rig.replay(*dead, pacing=Pacing(canary=1)), []
+    for _ in range(4):
+        order += rig.drain()
+        rig.harness.pass_time(MINUTE)
+        rig.app.releases.step(plan)
+    rig.harness.pass_time(30 * MINUTE)
+    assert order + rig.drain() == ["a", "b", "c", "d"]
+
+
+def test_expired_cancelled_and_lost_deliveries_pass_the_turn_on(rig: Rig) -> None:
+    held, cancelled, *_ = [rig.enqueue(name, sequence=1) for name in "abcd"]
+    rig.app.operations.pausing.hold(held, reason="check")
+    rig.app.operations.cancel(cancelled, reason="obsolete")
+    assert rig.run() == []
+    rig.harness.pass_time(HOUR)
+    rig.harness.reap()
+    lost = rig.claim()["c"]
+    rig.harness.pass_time(MINUTE)
+    assert rig.claim() == {}
+    rig.harness.reap()
+    assert rig.claim() == {}
+    rig.harness.end(lost, OK)
+    assert rig.drain() == ["d"]
+    rig.harness.pass_time(2 * DAY)
+    rig.app.operations.purge(RetentionRules.parse({"delivered": "1d", "cancelled": "1d"}), actor="ann")
+    counts = [rig.harness.ask(f"SELECT count(*) FROM @order_{name}")[0][0] for name in ("member", "queue", "turn")]
+    assert counts == [1, 0, 0]
+
+
+def test_merged_jobs_keep_the_order_of_the_call_and_their_age(rig: Rig) -> None:
+    dead = rig.enqueue("dead", sequence=1, on_dead="block")
+    rig.run(REFUSED)
+    rig.app.enqueue_many([JobSpec("job", name, name, if_pending="keep", sequence=1) for name in "abcde"])
+    rig.harness.pass_time(DAY)
+    rig.enqueue("a2", key="a", if_pending="replace", sequence=1)
+    rig.enqueue("b", key="b", if_pending="reschedule", delay="2h", sequence=1)
+    with pytest.raises(Conflict):
+        rig.app.enqueue_many([JobSpec("job", name, "same", sequence=1) for name in "xy"])
+    rig.app.dead_letters.discard(Selection(deliveries=(dead,)), reason="obsolete")
+    rig.harness.pass_time(2 * HOUR)
+    assert rig.drain() == ["b", "c", "d", "e", "a2"]
+
+
+def test_verify_reports_a_stuck_key_an_overlap_and_a_reordering(rig: Rig) -> None:
+    def rules() -> set[str]:
+        return {problem.rule for problem in rig.app.operations.verify().problems}
+
+    def swap_places() -> None:
+        rig.harness.change("UPDATE @order_queue SET place = -place")
+
+    rig.app.enqueue_many([JobSpec("job", name, name, sequence=1) for name in "ab"])
+    rig.harness.change("DELETE FROM @order_wakeup")
+    assert rules() == {"stuck"}
+    swap_places()
+    rig.harness.change("INSERT INTO @order_wakeup (key_id) SELECT key_id FROM @order_queue")
+    assert list(rig.claim()) == ["b"]
+    rig.harness.pass_time(SECOND)
+    swap_places()
+    rig.harness.change("DELETE FROM @order_turn")
+    rig.harness.change("INSERT INTO @order_wakeup (key_id) SELECT key_id FROM @order_queue")
+    assert list(rig.claim()) == ["a"]
+    assert rules() == {"overlap", "order"}
+    rig.harness.change("DELETE FROM @order_queue")
+    assert "queue" in rules()
+    rig.is_damaged = True
+
+
+@pytest.mark.parametrize(
+    ("options", "param"),
+    [
+        ({"lock": ""}, "lock"),
+        ({"lock": True}, "lock"),
+        ({"sequence": ("a", 1)}, "sequence"),
+        ({"lock": 1, "on_dead": "block"}, "on_dead"),
+        ({"sequence": 1, "on_dead": "stop"}, "on_dead"),
+    ],
+)
+def test_invalid_options_are_rejected(tmp_path: Path, options: dict[str, Any], param: str) -> None:
+    with Redrive(f"sqlite:///{tmp_path}/l.db") as app, pytest.raises(InvalidInput) as error:
+        app.enqueue("job", key=1, policy=POLICY, allow_unknown=True, **options)
+    assert error.value.param == param
+
+
+@dataclass
+class ModelJob:
+    id: str
+    lock: int | None
+    sequence: int | None
+    blocks: bool
+    state: str = "waiting"
+
+    @property
+    def is_in_line(self) -> bool:
+        return self.state in ("waiting", "held", "running") or (self.state == "dead" and self.blocks)
+
+
+class Model:
+    """Random operations, with the state that each should leave. Every claim is checked against that state."""
+
+    POLICY = Policy(max_attempts=1000, max_age=30 * DAY, base=SECOND, cap=4 * SECOND)
+
+    def __init__(self, rig: Rig, seed: int) -> None:
+        self.rig, self.random = rig, random.Random(seed)
+        self.jobs: dict[str, ModelJob] = {}
+        self.leases: dict[str, Lease] = {}
+
+    def pick(self, *states: str) -> ModelJob | None:
+        return self.random.choice([job for job in self.jobs.values() if job.state in states] or [None])
+
+    def enqueue(self) -> None:
+        choice = self.random.choice
+        lock, sequence = choice([None, 1, 2]), choice([None, 1, 2, 3])
+        blocks = sequence is not None and choice([True, False])
+        options = {"lock": lock, "sequence": sequence, "on_dead": "block" if blocks else "continue"}
+        handler, delay = choice(["job", "other"]), choice([0, 0, 3])
+        job_id = self.rig.enqueue(len(self.jobs), handler, delay=delay, policy=self.POLICY, **options)
+        self.jobs[job_id] = ModelJob(job_id, lock, sequence, blocks)
+
+    def claim(self, routes: Any = ROUTES) -> None:
+        for lease in self.rig.claim(routes).values():
+            job = self.jobs[to_text("dlv", lease.delivery_id)]
+            assert job.state == "waiting"
+            running = [other for other in self.jobs.values() if other.state == "running"]
+            assert job.lock is None or job.lock not in [other.lock for other in running]
+            if job.sequence is not None:
+                assert job.sequence not in [other.sequence for other in running]
+                assert job is next(o for o in self.jobs.values() if o.sequence == job.sequence and o.is_in_line)
+            job.state, self.leases[job.id] = "running", lease
+
+    def claim_one_handler(self) -> None:
+        self.claim(ROUTES[:1])
+
+    def finish(self) -> None:
+        if job := self.pick("running"):
+            outcome, job.state = self.random.choice([(OK, "done"), (OK, "done"), (BUSY, "waiting"), (REFUSED, "dead")])
+            self.rig.harness.end(self.leases.pop(job.id), outcome)
+
+    def lose_worker(self) -> None:
+        self.rig.harness.pass_time(MINUTE)
+        self.rig.harness.reap()
+        for job_id in self.leases:
+            self.jobs[job_id].state = "waiting"
+        self.leases.clear()
+
+    def cancel(self) -> None:
+        if job := self.pick("waiting", "held"):
+            self.rig.app.operations.cancel(job.id, reason="test")
+            job.state = "done"
+
+    def hold(self) -> None:
+        if job := self.pick("waiting"):
+            self.rig.app.operations.pausing.hold(job.id, reason="test")
+            job.state = "held"
+
+    def release(self) -> None:
+        if job := self.pick("held"):
+            self.rig.app.operations.pausing.release(job.id, reason="test")
+            job.state = "waiting"
+
+    def resolve(self) -> None:
+        if job := self.pick("dead"):
+            if self.random.random() < 0.5:
+                self.rig.app.dead_letters.discard(Selection(deliveries=(job.id,)), reason="test")
+                job.state = "done"
+            else:
+                (number,) = [n for n, job_id in enumerate(self.jobs) if job_id == job.id]
+                self.rig.harness.redrive(
+                    self.rig.harness.ask("SELECT seq FROM @delivery ORDER BY seq")[number][0], 1000
+                )
+                job.state = "waiting"
+
+    def step(self) -> None:
+        self.rig.harness.pass_time(self.random.choice([1, 1000, SECOND]))
+        common = [self.enqueue, self.claim, self.finish, self.finish]
+        rare = [self.claim_one_handler, self.cancel, self.hold, self.release, self.resolve, self.lose_worker]
+        self.random.choice(3 * common + rare)()
+
+
+@pytest.mark.promise("lock-exclusive")
+@pytest.mark.promise("sequence-order")
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 9))])
+def test_random_operations_cause_no_overlap_reordering_or_stuck_key(rig: Rig, seed: int) -> None:
+    model = Model(rig, seed)
+    for step in range(120 if seed == 1 else 400):
+        model.step()
+        if step % 50 == 0:
+            assert rig.app.operations.verify().problems == ()
+    for _ in range(500):
+        if not model.pick("waiting", "held", "running", "dead"):
+            break
+        rig.harness.pass_time(5 * SECOND)
+        model.release()
+        model.resolve()
+        model.claim()
+        while model.leases:
+            model.finish()
+    assert {job.state for job in model.jobs.values()} == {"done"}
+    rig.advance()
+    assert rig.harness.ask("SELECT count(*) FROM @order_queue UNION ALL SELECT count(*) FROM @order_turn") == [(0,)] * 2

@@ -1,0 +1,150 @@
+"""Locks and sequences with concurrent producers, killed workers and an older release, in real processes.
+
+Handlers record their effects in a file. They detect an overlap with ``flock``, which the kernel releases on a kill.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import subprocess
+import sys
+import time
+from collections import defaultdict
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from tests.compatibility.record import commits, extract
+from tests.support.cli_rig import environment, until
+
+from redrive import UNIQUE, JobSpec, Policy, Redrive
+
+WORKER = """
+import fcntl, json, os, random, sys, time
+from contextlib import ExitStack
+from redrive import Redrive, WorkerSettings
+
+url, folder, release = sys.argv[1:]
+app = Redrive(url, worker=WorkerSettings(slots=8, lease_s=3, reap_s=0.1, poll_s=0.1, solo_children=0))
+effects = os.open(f"{folder}/effects", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+
+def record(kind, job):
+    os.write(effects, json.dumps({"kind": kind, "release": release, **job}).encode() + b"\\n")
+
+def run(context, job):
+    with ExitStack() as stack:
+        for key in filter(None, (job["lock"], job["sequence"])):
+            try:
+                fcntl.flock(stack.enter_context(open(f"{folder}/{key}", "w")), fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                record("overlap", job)
+        record("started", job)
+        time.sleep(0.02)
+        if random.random() < 0.15:
+            raise ConnectionError
+        record("finished", job)
+
+app.handler("first")(run)
+app.handler("second")(run)
+open(f"{folder}/ready-{os.getpid()}", "w").close()
+app.run()
+"""
+POLICY = Policy(max_attempts=100, base="20ms", cap="100ms")
+PRODUCERS = 3
+KILLS = 8
+
+
+class Fleet:
+    """Worker processes, each of which runs the source tree named by its release."""
+
+    def __init__(self, url: str, folder: Path, sources: dict[str, str]) -> None:
+        self._url, self._folder, self._sources = url, folder, sources
+        self.workers: dict[subprocess.Popen[bytes], str] = {}
+
+    def start(self, release: str) -> None:
+        command = [sys.executable, "-P", "-c", WORKER, self._url, str(self._folder), release]
+        process = subprocess.Popen(
+            command, env=environment(PYTHONPATH=self._sources[release]), stderr=subprocess.DEVNULL
+        )
+        self.workers[process] = release
+        until((self._folder / f"ready-{process.pid}").exists)
+
+    def kill(self, process: subprocess.Popen[bytes]) -> str:
+        process.kill()
+        process.wait()
+        return self.workers.pop(process)
+
+    def effects(self) -> list[dict[str, Any]]:
+        return [json.loads(line) for line in (self._folder / "effects").read_text().splitlines()]
+
+
+def produce(app: Redrive, engine: sa.Engine, seed: int, round_number: int) -> set[str]:
+    """Enqueue jobs on keys that all producers share, and return the names of the committed ones."""
+    rng, committed, number = random.Random(f"{seed}:{round_number}"), set(), 100 * round_number
+    for _ in range(8):
+        time.sleep(0.05)
+        specs = []
+        for _ in range(rng.randrange(1, 4)):
+            lock = rng.choice([None, f"lock{rng.randrange(4)}"])
+            sequence = None if lock and rng.random() < 0.5 else f"sequence{rng.randrange(6)}"
+            job = {"producer": seed, "number": (number := number + 1), "lock": lock, "sequence": sequence}
+            handler = rng.choice(["first", "second"])
+            specs.append(JobSpec(handler, job, UNIQUE, policy=POLICY, lock=lock, sequence=sequence))
+        if seed % 2:
+            with engine.connect() as conn:
+                conn.begin()
+                app.enqueue_many(specs, connection=conn, allow_unknown=True)
+                time.sleep(0.02)
+                if rng.random() < 0.2:
+                    continue  # roll back
+                conn.commit()
+        else:
+            app.enqueue_many(specs, allow_unknown=True)
+        committed.update(f"{seed}:{spec.payload['number']}" for spec in specs)
+    return committed
+
+
+@pytest.mark.full
+@pytest.mark.alone
+@pytest.mark.parametrize("releases", [("new",) * 4, ("new", "old", "old", "old")], ids=["current", "rolling-deploy"])
+@pytest.mark.parametrize("kind", ["sqlite", "postgres"])
+def test_killed_workers_cause_no_overlap_reordering_or_stuck_key(
+    request: pytest.FixtureRequest, tmp_path: Path, kind: str, releases: tuple[str, ...]
+) -> None:
+    url = f"sqlite:///{tmp_path}/l.db" if kind == "sqlite" else request.getfixturevalue("database")
+    sources = {"new": environment()["PYTHONPATH"], "old": os.fspath(tmp_path / "old" / "src")}
+    if "old" in releases:
+        extract(commits()["0.6.0.dev0+1167db8"], tmp_path / "old")
+    fleet, committed, rng = Fleet(url, tmp_path, sources), set(), random.Random(1)
+    engine = sa.create_engine(url.replace("postgresql://", "postgresql+psycopg://"))
+    with Redrive(url) as app, ThreadPoolExecutor(PRODUCERS) as pool:
+        app.init()
+        try:
+            for release in releases:
+                fleet.start(release)
+            until(lambda: len(app.operations.status().workers) == len(releases))
+            for round_number in range(KILLS):
+                producers = [pool.submit(produce, app, engine, seed, round_number) for seed in range(PRODUCERS)]
+                time.sleep(0.3)
+                fleet.kill(rng.choice(list(fleet.workers)))
+                fleet.start("new")  # the ledger no longer admits the older release
+                committed.update(*(producer.result() for producer in producers))
+            until(lambda: app.operations.status().dispositions["delivered"].count == len(committed), 150)
+        finally:
+            for process in list(fleet.workers):
+                fleet.kill(process)
+            engine.dispose()
+        assert app.operations.verify().problems == ()
+    effects = fleet.effects()
+    assert [effect for effect in effects if effect["kind"] == "overlap"] == []
+    assert {f"{e['producer']}:{e['number']}" for e in effects if e["kind"] == "finished"} == committed
+    assert {effect["release"] for effect in effects} == set(releases)
+    numbers = defaultdict(list)
+    for effect in effects:
+        if effect["sequence"]:
+            numbers[effect["sequence"], effect["producer"]].append(effect["number"])
+    assert all(observed == sorted(observed) for observed in numbers.values())

@@ -1,0 +1,43 @@
+"""Helpers for tests of batches."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from tests.support.console_rig import HOUR, SECOND, ConsoleRig
+
+from redrive import Batch, JobSpec, Policy
+from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.recovery.plans import Pacing
+from redrive.recovery.preview import Selection
+from redrive.runtime.batch_watcher import settle_batches
+
+POLICY = Policy(max_attempts=2, max_age=HOUR, base=SECOND)
+
+
+def spec(key: Any, handler: str = "job", **options: Any) -> JobSpec:
+    return JobSpec(handler, **{"payload": {"n": str(key)}, "key": key, "policy": POLICY, **options})
+
+
+def create(rig: ConsoleRig, keys: Iterable[Any], name: str = "import", **options: Any) -> Batch:
+    """Create a batch whose callbacks have handlers that no process knows."""
+    callbacks = {"on_success": spec(name, "success"), "on_complete": spec(name, "complete")}
+    return rig.app.batch(map(spec, keys), **{"key": name, "allow_unknown": True, **callbacks, **options})
+
+
+def enqueued_callbacks(rig: ConsoleRig) -> list[str]:
+    """Do the workers' polling, and return the handlers of the callbacks in the ledger."""
+    assert settle_batches(rig.app.ledger)
+    views = rig.app.operations.search(DeliveryFilter(), limit=1000).items
+    return sorted(view.handler for view in views if view.handler != "job")
+
+
+def replay(rig: ConsoleRig, *deliveries: str) -> None:
+    """Make dead letters wait again."""
+    selection = Selection(deliveries=deliveries, doubts_settled=True)
+    plan = rig.app.plans.create(selection, reason="fixed", pacing=Pacing(canary=0))
+    rig.app.releases.start(plan.id, attended=True)
+    for _ in deliveries:
+        rig.desk.pass_time(SECOND)
+        rig.app.releases.step(plan.id)

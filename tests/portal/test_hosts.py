@@ -1,0 +1,45 @@
+"""The portal in real applications: the example, a Django project and the guide's code."""
+
+import re
+import shutil
+import signal
+import subprocess
+import sys
+
+import httpx2
+from starlette.testclient import TestClient
+from tests.support.cli_rig import environment
+from tests.support.django_rig import Project
+from tests.support.pages import ROOT, examples
+
+
+def test_portal_is_served_behind_djangos_login(tmp_path):
+    Project(shutil.copytree(ROOT / "tests/support/django_project", tmp_path / "project")).test("suites.portal")
+
+
+def test_example_prints_a_working_link_and_cleans_up(tmp_path):
+    command = [sys.executable, str(ROOT / "examples/portal/run.py")]
+    with subprocess.Popen(command, env=environment(TMPDIR=str(tmp_path)), stdout=subprocess.PIPE, text=True) as example:
+        try:
+            link = next(line.strip() for line in example.stdout if "/login?token=" in line)
+            with httpx2.Client(follow_redirects=True, trust_env=False) as browser:
+                assert len(re.findall(r'href="/webhooks/endpoints/dst_', browser.get(link).text)) == 2
+            example.send_signal(signal.SIGINT)
+            assert example.wait(60) == 0
+        finally:
+            example.kill()
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_guide_mounts_the_portal_and_creates_and_revokes_a_link(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    names = {}
+    mount, create_link, revoke, _ = examples("portal")
+    exec(mount, names)
+    with names["app"] as app:
+        app.init()
+        exec(create_link, names)
+        browser = TestClient(names["site"])
+        assert browser.get(names["link"]).status_code == 200
+        exec(revoke, names)
+        assert browser.get("/webhooks/").status_code == 403

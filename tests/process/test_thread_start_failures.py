@@ -1,0 +1,63 @@
+"""Threads that cannot be started: what needed one fails, and nothing waits for it afterwards."""
+
+from __future__ import annotations
+
+import threading
+import time
+
+import pytest
+from tests.support.services.threads import no_new_threads
+
+from redrive.console.background_queries import BackgroundQueries
+from redrive.process.threads import DaemonExecutor
+
+NO_THREAD = "can't start new thread"
+
+
+@pytest.mark.promise("no-thread-fails-alone")
+def test_executor_drops_a_call_whose_thread_failed_to_start_and_runs_the_next() -> None:
+    calls: list[str] = []
+    executor = DaemonExecutor(1, "test")
+    with no_new_threads(), pytest.raises(RuntimeError, match=NO_THREAD):
+        executor.submit(calls.append, "first")
+    executor.submit(calls.append, "second").result(10)
+    executor.shutdown(wait=True)
+    assert calls == ["second"]
+
+
+@pytest.mark.promise("no-thread-fails-alone")
+def test_executor_queues_a_call_for_an_existing_thread_if_no_new_one_can_start() -> None:
+    unblock = threading.Event()
+    executor = DaemonExecutor(2, "test")
+    first = executor.submit(unblock.wait, 10)
+    with no_new_threads():
+        second = executor.submit(threading.get_ident)
+        unblock.set()
+        assert first.result(10)
+        second.result(10)
+    executor.shutdown(wait=True)
+
+
+@pytest.mark.promise("no-thread-fails-alone")
+def test_executor_retries_a_failed_thread_start_on_the_next_submit() -> None:
+    unblock = threading.Event()
+    executor = DaemonExecutor(2, "test")
+    first = executor.submit(unblock.wait, 10)
+    with no_new_threads():
+        second = executor.submit(threading.get_ident)
+    assert executor.submit(threading.get_ident).result(10) == second.result(10)
+    assert not first.done()
+    unblock.set()
+    executor.shutdown(wait=True)
+
+
+@pytest.mark.promise("no-thread-fails-alone")
+def test_console_background_query_whose_thread_failed_to_start_runs_on_the_next_request() -> None:
+    background = BackgroundQueries()
+    with no_new_threads(), pytest.raises(RuntimeError, match=NO_THREAD):
+        background.begin(["look"], lambda: 1)
+    task, deadline = background.begin(["look"], lambda: 2), time.monotonic() + 10
+    while not task.done:
+        assert time.monotonic() < deadline, "it is taken for under way"
+        time.sleep(0.001)
+    assert task.result() == 2

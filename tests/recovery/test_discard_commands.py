@@ -1,0 +1,85 @@
+"""JSON output, dry runs and ID files of ``dead discard``, ``dead approve-discard`` and ``dead correct``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from tests.support.bulk_rig import CONFIRM, address, cli, testbed
+from tests.support.cli_rig import ok, run
+from tests.support.console_rig import INVALID, UNSURE, ConsoleRig
+
+from redrive.domain.actor import Role
+
+__all__ = ["address", "cli", "testbed"]
+pytestmark = pytest.mark.usefixtures("cli")
+
+
+def test_discard_reads_a_csv_file_and_prints_json(testbed: ConsoleRig) -> None:
+    dead = testbed.publish(3)
+    testbed.work(INVALID)
+    Path("ids.csv").write_text(f'"tenant","delivery"\n"acme","{dead[0]}"\n"acme","{dead[1][:-1]}"\n')
+    assert "ids.csv, line 3" in run("dead", "discard", "@ids.csv", *CONFIRM, "-o", "json").error["message"]
+    Path("ids.csv").write_text(f'"tenant","delivery"\n"acme","{dead[0]}"\n"acme","{dead[1]}"\n')
+    result = ok("dead", "discard", "@ids.csv", *CONFIRM, "-o", "json")
+    assert (result.json["closed"], result.json["dry_run"], result.err) == (2, False, "")
+    assert [letter.delivery for letter in testbed.app.operations.dead_letters().items] == dead[2:]
+    assert ok("dead", "discard", "--status", "418", *CONFIRM, "-o", "json").json["closed"] == 0
+
+
+def test_dry_runs_need_no_reason_and_change_nothing(testbed: ConsoleRig) -> None:
+    dead = testbed.publish(2)
+    testbed.work(INVALID)
+
+    def snapshot() -> list[object]:
+        tables = ("dead_letter", "transition", "delivery", "audit")
+        return [testbed.desk.ask(f"SELECT * FROM @{table}") for table in tables]
+
+    before, documents = snapshot(), []
+    for command in (("discard", *dead), ("approve-discard", *dead), ("correct", dead[0], "{}")):
+        assert "would" in ok("dead", *command, "--dry-run", "--reason", "checked").out
+        documents.append(ok("dead", *command, "--dry-run", "-o", "json").json)
+        assert run("dead", *command, "-o", "json").error["param"] == "reason"
+    discard, approval, correction = documents
+    assert (discard["count"], discard["closed"], discard["needs_approval"]) == (2, 0, False)
+    assert (approval["count"], approval["approver"]) == (2, None)
+    assert correction == {"delivery": None, "corrects": dead[0], "dry_run": True}
+    assert snapshot() == before
+
+
+@pytest.mark.promise("cli-dry-run")
+@pytest.mark.parametrize("remote", [True, False], ids=["api", "database"])
+def test_dry_run_of_a_discard_is_refused_until_another_user_approves(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch, remote: bool
+) -> None:
+    dead = testbed.publish(3)
+    testbed.work(INVALID)
+    operator = {"REDRIVE_TOKEN": testbed.token("eve", Role.OPERATOR)}
+    for extra in (["--dry-run"], CONFIRM):
+        assert run("dead", "approve-discard", *dead, *extra, env=operator).code == 4
+    if not remote:
+        monkeypatch.setenv("REDRIVE_LEDGER", testbed.desk.url)
+        monkeypatch.setenv("REDRIVE_ENVIRONMENT", "test")
+    monkeypatch.setenv("REDRIVE_ACTOR", "ann")
+    discard = ("dead", "discard", *dead, "-o", "json")
+    ok("dead", "approve-discard", *dead, "--dry-run", env={"REDRIVE_ACTOR": "bob"})
+    for is_self_approved in (False, True):
+        if is_self_approved:
+            ok("dead", "approve-discard", *dead, *CONFIRM)
+        dry, real = (run(*discard, *extra) for extra in (["--dry-run"], CONFIRM))
+        assert (dry.code, dry.error["param"], dry) == (6, "approval", real)
+    ok("dead", "approve-discard", *dead, *CONFIRM, env={"REDRIVE_ACTOR": "bob", "REDRIVE_TOKEN": testbed.token("bob")})
+    assert ok(*discard, "--dry-run").json["approver"].startswith("bob")
+    assert ok(*discard, *CONFIRM).json["closed"] == 3
+
+
+def test_dry_run_of_a_correction_is_refused_like_the_correction(testbed: ConsoleRig) -> None:
+    (delivery,) = testbed.publish()
+
+    def exit_codes() -> set[int]:
+        return {run("dead", "correct", delivery, "{}", *extra).code for extra in (["--dry-run"], ["--reason", "typo"])}
+
+    assert exit_codes() == {1}
+    testbed.desk.kill([UNSURE] * 3)
+    assert exit_codes() == {6}
+    ok("dead", "correct", delivery, "{}", "--dry-run", "--allow-in-doubt")

@@ -1,0 +1,177 @@
+"""Bursts: workers that end when nothing is due, and say when the next delivery is."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import Any
+
+import pytest
+from tests.support.engine_support import (
+    DEADLINE_S,
+    ONCE,
+    assert_verified,
+    attempt_outcomes,
+    inject_faulty_ledger,
+    show_delivery,
+    until,
+)
+from tests.support.fleet_support import (
+    HOUR_BACKOFF,
+    POLICY,
+    burst,
+    claim_count,
+    make_fleet_app,
+    register_handler,
+    register_worker,
+)
+
+from redrive import Context, Retry
+from redrive.app import JobSpec
+from redrive.errors import InvalidInput
+from redrive.runtime.runner import BurstResult
+from redrive.scheduling.scheduler import Scheduler
+
+
+@pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
+def test_burst_worker_runs_due_jobs_and_reports_the_next_due_time(url: str) -> None:
+    payloads: list[Any] = []
+    with make_fleet_app(url) as app:
+        register_handler(app, payloads)
+        assert burst(app) == BurstResult(None, None), "nothing waits"
+        app.enqueue_many([JobSpec("job", n, n) for n in range(30)])
+        later = app.enqueue("job", "later", key="later", delay=600).delivery_id
+        app.enqueue("other", key=1, policy=POLICY, allow_unknown=True, delay=1)  # not this application's
+        result = burst(app)
+        assert result is not None
+        assert sorted(payloads) == list(range(30))
+        assert result.next_due_at == show_delivery(app, later).available_at
+        assert result.next_due_us is not None
+        assert (600 - DEADLINE_S) * 1e6 < result.next_due_us <= 600 * 1e6
+        assert app.operations.workers() == ()
+        assert_verified(app)
+
+
+@pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
+def test_burst_worker_waits_for_running_jobs_but_not_for_retries(url: str) -> None:
+    with make_fleet_app(url, random=lambda: 0.5) as app:
+        release = asyncio.Event()
+
+        @app.handler("fails", policy=HOUR_BACKOFF)
+        async def fails(context: Context, payload: Any) -> None:
+            raise Retry
+
+        @app.handler("long", policy=POLICY)
+        async def long(context: Context, payload: Any) -> None:
+            await release.wait()
+
+        app.enqueue("fails", key=1)
+        app.enqueue("long", key=1)
+
+        async def main() -> BurstResult | None:
+            task = asyncio.create_task(app.work(burst=True))
+            await until(lambda: app.operations.status().dispositions["leased"].count == 1)
+            await asyncio.sleep(0.3)
+            assert not task.done()
+            release.set()
+            async with asyncio.timeout(DEADLINE_S):
+                return await task
+
+        result = asyncio.run(main())
+        assert result is not None
+        assert result.next_due_us is not None
+        assert result.next_due_us > 600 * 1e6, "the retry is due in some half an hour, and kept nobody"
+        assert app.operations.status().dispositions["delivered"].count == 1
+
+
+@pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
+def test_worker_that_exits_when_idle_restarts_its_idle_timeout_after_each_job(url: str) -> None:
+    payloads: list[Any] = []
+    with make_fleet_app(url) as app:
+        register_handler(app, payloads)
+
+        async def main() -> float:
+            started_at = time.monotonic()
+            task = asyncio.create_task(app.work(burst=True, linger="600ms"))
+            await asyncio.sleep(0.3)
+            assert not task.done()
+            await app.enqueue_async("job", 1, key=1)
+            await until(lambda: payloads)
+            last_job_at = time.monotonic()
+            async with asyncio.timeout(DEADLINE_S):
+                assert await task == BurstResult(None, None)
+            assert time.monotonic() - last_job_at >= 0.55, "it stayed that long after the work"
+            return time.monotonic() - started_at
+
+        assert asyncio.run(main()) >= 0.85
+
+
+@pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
+def test_burst_worker_retries_the_job_of_a_crashed_worker(url: str) -> None:
+    payloads: list[Any] = []
+    with make_fleet_app(url) as app:
+        register_handler(app, payloads)
+        delivery_id = app.enqueue("job", 1, key=1).delivery_id
+        assert claim_count(app, register_worker(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
+        assert app.operations.due().expired_leases == 1
+        burst(app, linger=0.1)
+        assert attempt_outcomes(app, delivery_id) == [("unknown", "worker_lost"), ("delivered", "ok")]
+
+
+@pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
+def test_burst_worker_does_not_busy_poll_while_waiting_to_recover_an_expired_lease(url: str) -> None:
+    """It waits for as long as a live worker may need to extend that. Each claim is a write."""
+    with make_fleet_app(url) as app:
+        register_handler(app, policy=ONCE)
+        delivery_id = app.enqueue("job", 1, key=1).delivery_id
+        assert claim_count(app, register_worker(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
+        ledger = inject_faulty_ledger(app)
+        burst(app)
+        assert attempt_outcomes(app, delivery_id) == [("unknown", "worker_lost")]
+        assert ledger.calls.count("claim") < 10
+
+
+@pytest.mark.promise("worker-burst")
+def test_burst_worker_returns_none_when_it_is_stopped_early(url: str) -> None:
+    with make_fleet_app(url) as app:
+        register_handler(app)
+
+        async def main() -> BurstResult | None:
+            stop = asyncio.Event()
+            task = asyncio.create_task(app.work(burst=True, linger=60, stop=stop))
+            await until(app.operations.workers)
+            stop.set()
+            async with asyncio.timeout(DEADLINE_S):
+                return await task
+
+        assert asyncio.run(main()) is None
+        for options in ({"burst": True, "until_idle": True}, {"linger": 1}, {"burst": True, "linger": -1}):
+            with pytest.raises(InvalidInput):
+                asyncio.run(app.work(**options))  # type: ignore[arg-type]
+
+
+@pytest.mark.promise("worker-burst")
+@pytest.mark.parametrize("mode", ["burst", "until_idle"])
+def test_worker_runs_a_job_that_the_background_scheduler_enqueues_during_the_exit_check(
+    url: str, mode: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    requests, runs = ["report"], []
+    tick_now = Scheduler.tick_now
+
+    def tick_after_the_background_task(scheduler: Scheduler) -> bool:
+        tick_now(scheduler)  # stores the schedule
+        if requests:
+            app.schedules.run(requests.pop())
+            tick_now(scheduler)
+        return tick_now(scheduler)
+
+    monkeypatch.setattr(Scheduler, "tick_now", tick_after_the_background_task)
+    with make_fleet_app(url) as app:
+        app.schedule("report", every="365d")(lambda context, payload: runs.append(context.attempt))
+        asyncio.run(asyncio.wait_for(app.work(**{mode: True}), DEADLINE_S))
+    assert runs == [1]

@@ -1,0 +1,57 @@
+"""Runs a copy of the Django project in ``django_project``."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+import sys
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.support.cli_rig import environment
+from tests.support.services.django6 import django6_python
+
+
+@dataclass
+class Project:
+    folder: Path
+    python: str = sys.executable
+    database: dict[str, object] = field(default_factory=dict)
+    settings: dict[str, object] = field(default_factory=dict)
+
+    def start(self, *arguments: str, **options: Any) -> subprocess.Popen[str]:
+        """Start manage.py from another directory."""
+        (elsewhere := self.folder / "tmp").mkdir(exist_ok=True)
+        variables = {"SHOP_DATABASE": json.dumps(self.database), "SHOP_REDRIVE": json.dumps(self.settings)}
+        return subprocess.Popen(
+            [self.python, str(self.folder / "manage.py"), *arguments],
+            cwd=elsewhere,
+            env=environment(TMPDIR=str(elsewhere), **variables),
+            text=True,
+            **options,
+        )
+
+    def manage(self, *arguments: str, status: int = 0) -> str:
+        """Run manage.py, and return its output."""
+        with self.start(*arguments, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+            try:
+                output = "".join(process.communicate(timeout=300))
+            finally:
+                process.kill()
+        assert process.returncode == status, output
+        assert not list((self.folder / "tmp").iterdir()), "temporary files were left behind"
+        return output
+
+    def shell(self, code: str) -> str:
+        return self.manage("shell", "-v0", "-c", code).strip()
+
+    def test(self, *arguments: str) -> None:
+        assert re.search(r"Ran [1-9]\d* tests? .*\n\nOK\n", self.manage("test", "--noinput", *arguments))
+
+
+@pytest.fixture(scope="module")
+def django6() -> str:
+    return django6_python()

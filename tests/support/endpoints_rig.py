@@ -1,0 +1,112 @@
+"""An application whose customers manage their endpoints, with a loopback receiver and a clock that tests move."""
+
+import contextlib
+import itertools
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.support.cli_rig import receiver
+
+from redrive import AddressPolicy, Redrive, RedriveError
+from redrive.domain.actor import Actor, Role
+from redrive.testing import Clock
+
+KEY = "any text of 32 characters or more"
+CUSTOMER = Actor("customer", Role.CUSTOMER, tenants=frozenset({"acme"}))
+
+
+class Saas:
+    """``acme`` and ``zenith`` are two tenants' ``Endpoints``. ``hooks`` is the server that receives their webhooks."""
+
+    def __init__(self, url, hooks):
+        self.url, self.hooks, self.clock = url, hooks, Clock()
+        self.app = self.application()
+        self.app.init()
+        self._numbers = itertools.count(1)
+
+    def application(self, **options):
+        """Return another process's view of the same ledger. Close it after use."""
+        policy = AddressPolicy.build(["127.0.0.0/8"], [self.hooks.port], allow_http=True)
+        defaults = {"secret_keys": ["env:REDRIVE_SECRET_KEY"], "address_policy": policy, "clock": self.clock}
+        return Redrive(self.url, **{**defaults, **options})
+
+    @property
+    def acme(self):
+        return self.app.endpoints("acme")
+
+    @property
+    def zenith(self):
+        return self.app.endpoints("zenith")
+
+    def publish(self, event_type="order.paid", tenant="acme", **options):
+        number = next(self._numbers)
+        return self.app.publish(event_type, {"order": number}, event_id=number, tenant=tenant, **options)
+
+    def work(self, after=0):
+        """Move the clock, then run a worker until nothing is due."""
+        self.clock.advance(after)
+        self.app.run(burst=True)
+
+    def configure(self, **template):
+        self.app.configure_webhooks(endpoint_template=template)
+
+    def received(self, path=None):
+        """Return the ``webhook-id`` of each request, or of those to one path."""
+        return [headers["webhook-id"] for seen_path, headers, _ in self.hooks.seen if path in (None, seen_path)]
+
+    def audited(self, action):
+        """Return the audit entries with this action, oldest first."""
+        return [entry for entry in self.app.audit.export() if entry.action == action]
+
+
+class ReusedDatabase:
+    """A PostgreSQL database whose ledger is emptied for each test, which is much faster than creating one."""
+
+    def __init__(self, url):
+        from tests.support.postgres_schemas import Schemas
+
+        self._url, self._schemas = url, Schemas(url, "test", url)
+        self._shape = self._emptying = None
+
+    def reset(self):
+        """Return the URL of a new ledger in the default schema, beside an empty public schema."""
+        run, shape = self._schemas._run, self._schemas._shape
+        run("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+        if self._shape is not None and shape("redrive") == self._shape:
+            run(self._emptying)
+            return self._url
+        run("DROP SCHEMA IF EXISTS redrive CASCADE")
+        with Redrive(self._url) as app:
+            app.init()
+        self._shape, self._emptying = shape("redrive"), self._schemas.rows_of("redrive")
+        return self._url
+
+    def close(self):
+        self._schemas.close()
+
+
+@contextlib.contextmanager
+def saas_rig(url, monkeypatch):
+    monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
+    with receiver() as hooks:
+        rig = Saas(url, hooks)
+        with rig.app:
+            yield rig
+            rig.clock.advance(1)  # PostgreSQL dates a claim after the previous one, even if the clock stands still
+            problems = rig.app.operations.verify().problems
+            assert not problems, problems
+
+
+def concurrently(*calls):
+    """Start the calls at the same moment, and return the result or error of each."""
+    barrier = threading.Barrier(len(calls))
+
+    def run(call):
+        barrier.wait()
+        try:
+            return call()
+        except RedriveError as error:
+            return error
+
+    with ThreadPoolExecutor(len(calls)) as pool:
+        return list(pool.map(run, calls))

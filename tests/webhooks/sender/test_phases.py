@@ -1,0 +1,339 @@
+"""Where an exchange ended, and exactly how many requests the receiver saw: raw sockets, every point."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+
+import pytest
+from tests.support.scripted_server import (
+    OK,
+    Drip,
+    Fin,
+    Flood,
+    HalfClose,
+    ReadBytes,
+    ReadRequest,
+    Rst,
+    ScriptedServer,
+    Send,
+    StopReading,
+    Wait,
+)
+from tests.support.sender_rig import (
+    BODY,
+    LATE_S,
+    SHORT,
+    Fault,
+    Phase,
+    Response,
+    Timeouts,
+    TransportFailure,
+    both_loops,
+    endpoint,
+    request,
+    send_once,
+)
+
+from redrive.webhooks.sender import Sender, dial
+from redrive.webhooks.sender.protocol import SenderConnection
+
+HEAD = b"HTTP/1.1 200 OK\r\n"
+
+
+@both_loops
+def test_receiver_gets_the_exact_request_bytes(run):
+    with ScriptedServer([ReadRequest(), Send(OK)]) as server:
+        outgoing = request(endpoint(server.port))
+        result = run(send_once(outgoing))
+    assert result == Response(200, ((b"content-length", b"2"),), b"ok")
+    assert server.requests == [
+        b"POST /hook?x=1 HTTP/1.1\r\nHost: 127.0.0.1:%d\r\nAccept-Encoding: identity\r\n"
+        b"Content-Type: application/json\r\nwebhook-id: dlv_1\r\nUser-Agent: redrive\r\n"
+        b"Content-Length: %d\r\n\r\n%b" % (server.port, len(BODY), BODY)
+    ]
+
+
+COMPLETE_HEAD_CASES = [
+    # name, steps after the request was read, status, body, truncated
+    (
+        "interim",
+        [Send(b"HTTP/1.1 100 C\r\n\r\n"), Send(b"HTTP/1.1 103 E\r\nA: b\r\n\r\n"), Send(OK)],
+        200,
+        b"ok",
+        False,
+    ),
+    (
+        "chunked",
+        [Send(HEAD + b"Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\n"), Send(b"0\r\n\r\n")],
+        200,
+        b"ok",
+        False,
+    ),
+    ("close-delimited, FIN", [Send(HEAD + b"\r\nok"), Fin()], 200, b"ok", False),
+    ("close-delimited, half-close", [Send(HEAD + b"\r\nok"), HalfClose()], 200, b"ok", False),
+    ("redirect", [Send(b"HTTP/1.1 307 T\r\nLocation: /other\r\nContent-Length: 0\r\n\r\n")], 307, b"", False),
+    (
+        "gzip",
+        [Send(HEAD + b"Content-Encoding: gzip\r\nContent-Length: 3\r\n\r\n\x1f\x8bX")],
+        200,
+        b"\x1f\x8bX",
+        False,
+    ),
+    ("204, chunked", [Send(b"HTTP/1.1 204 N\r\nTransfer-Encoding: chunked\r\n\r\n")], 204, b"", False),
+    (
+        "length and chunked",
+        [Send(HEAD + b"Content-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n")],
+        200,
+        b"",
+        True,
+    ),
+    ("FIN mid-body", [Send(HEAD + b"Content-Length: 20\r\n\r\nhello"), Fin()], 200, b"hello", True),
+    ("FIN after head", [Send(HEAD + b"Content-Length: 20\r\n\r\n"), Fin()], 200, b"", True),
+    (
+        "FIN mid-chunk",
+        [Send(HEAD + b"Transfer-Encoding: chunked\r\n\r\n9\r\nhello"), Fin()],
+        200,
+        b"hello",
+        True,
+    ),
+    ("RST after head", [Send(HEAD + b"Content-Length: 20\r\n\r\n"), Rst()], 200, b"", True),
+    ("body over the cap", [Send(HEAD + b"Content-Length: 99\r\n\r\n" + b"a" * 99)], 200, b"a" * 50, True),
+    ("endless body", [Send(HEAD + b"\r\n"), Flood(b"a" * 4096)], 200, b"a" * 50, True),
+    (
+        "endless chunks",
+        [Send(HEAD + b"Transfer-Encoding: chunked\r\n\r\n"), Flood(b"3\r\naaa\r\n" * 500)],
+        200,
+        b"a" * 50,
+        True,
+    ),
+    ("drip body", [Send(HEAD + b"Content-Length: 9000\r\n\r\n"), Drip(b"a" * 9000, 0.05)], 200, None, True),
+    ("silent body", [Send(HEAD + b"Content-Length: 9\r\n\r\nab"), StopReading()], 200, b"ab", True),
+    ("surplus", [Send(OK + OK)], 200, b"ok", False),
+]
+
+
+@pytest.mark.promise("outcome-on-headers", "deadlines-each", "reset-everywhere", "body-cap")
+@both_loops
+@pytest.mark.parametrize(
+    ("steps", "status", "body", "truncated"),
+    [case[1:] for case in COMPLETE_HEAD_CASES],
+    ids=[case[0] for case in COMPLETE_HEAD_CASES],
+)
+def test_response_status_decides_the_result_despite_errors_in_the_body(run, steps, status, body, truncated):
+    with ScriptedServer([ReadRequest(), *steps]) as server:
+        started = time.monotonic()
+        result = run(send_once(request(endpoint(server.port), timeouts=SHORT, max_response_body=50)))
+        assert time.monotonic() - started < SHORT.total + LATE_S
+    assert isinstance(result, Response)
+    assert (result.status, result.truncated) == (status, truncated)
+    assert result.body == body or (body is None and set(result.body) == {97})
+    assert len(server.requests) == 1
+    assert server.connections == 1
+
+
+@pytest.mark.promise("outcome-on-headers", "reset-everywhere")
+@both_loops
+def test_reset_during_the_body_returns_a_truncated_response(run):
+    # A reset may overtake the bytes before it, so it waits until the head has been parsed.
+    async def main(server: ScriptedServer) -> object:
+        return await send_once(request(endpoint(server.port), on_head=parsed.set))
+
+    parsed = threading.Event()
+    steps = [ReadRequest(), Send(HEAD + b"Content-Length: 20\r\n\r\nhello"), Wait(parsed), Rst()]
+    with ScriptedServer(steps) as server:
+        assert run(main(server)) == Response(200, ((b"content-length", b"20"),), b"hello", truncated=True)
+    assert len(server.requests) == 1
+
+
+MISSING_HEAD_CASES = [
+    # name, steps, phase, fault, details, requests seen
+    ("FIN after the request", [ReadRequest(), Fin()], Phase.SEND, Fault.LOST, {"eof", "ECONNRESET"}, 1),
+    ("RST after the request", [ReadRequest(), Rst()], Phase.SEND, Fault.LOST, {"ECONNRESET"}, 1),
+    ("half-close after the request", [ReadRequest(), HalfClose()], Phase.SEND, Fault.LOST, {"eof"}, 1),
+    (
+        "FIN after an interim",
+        [ReadRequest(), Send(b"HTTP/1.1 100 C\r\n\r\n"), Fin()],
+        Phase.SEND,
+        Fault.LOST,
+        {"eof"},
+        1,
+    ),
+    ("FIN mid-head", [ReadRequest(), Send(HEAD + b"X: y"), Fin()], Phase.HEAD, Fault.LOST, {"eof"}, 1),
+    ("FIN mid-status", [ReadRequest(), Send(b"HTT"), Fin()], Phase.HEAD, Fault.LOST, {"eof"}, 1),
+    ("never answers", [ReadRequest(), StopReading()], Phase.SEND, Fault.TIMEOUT, {"first_byte"}, 1),
+    ("stops mid-head", [ReadRequest(), Send(HEAD), StopReading()], Phase.HEAD, Fault.TIMEOUT, {"total"}, 1),
+    (
+        "drips its head",
+        [ReadRequest(), Drip(HEAD + b"X" * 500, 0.05)],
+        Phase.HEAD,
+        Fault.TIMEOUT,
+        {"total"},
+        1,
+    ),
+    (
+        "interim for ever",
+        [ReadRequest(), Send(b"HTTP/1.1 102 P\r\n\r\n"), StopReading()],
+        Phase.SEND,
+        Fault.TIMEOUT,
+        {"total"},
+        1,
+    ),
+    (
+        "interim flood",
+        [ReadRequest(), Flood(b"HTTP/1.1 102 P\r\n\r\n" * 9)],
+        Phase.HEAD,
+        Fault.MALFORMED,
+        {"interim_limit"},
+        1,
+    ),
+    (
+        "header flood",
+        [ReadRequest(), Send(HEAD), Flood(b"X: y\r\n" * 999)],
+        Phase.HEAD,
+        Fault.MALFORMED,
+        {"head_too_large"},
+        1,
+    ),
+    ("SSH", [ReadRequest(), Send(b"SSH-2.0-x\r\n")], Phase.HEAD, Fault.MALFORMED, {"not_http_1"}, 1),
+    (
+        "switching",
+        [ReadRequest(), Send(b"HTTP/1.1 101 S\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n")],
+        Phase.HEAD,
+        Fault.MALFORMED,
+        {"upgrade"},
+        1,
+    ),
+]
+
+
+@pytest.mark.promise(
+    "unknown-after-write", "one-attempt-one-request", "deadlines-each", "sender-on-either-loop", "reset-everywhere"
+)
+@both_loops
+@pytest.mark.parametrize(
+    ("steps", "phase", "fault", "details", "count"),
+    [case[1:] for case in MISSING_HEAD_CASES],
+    ids=[case[0] for case in MISSING_HEAD_CASES],
+)
+def test_failure_before_response_headers_arrive_is_reported_as_possibly_delivered(
+    run, steps, phase, fault, details, count
+):
+    with ScriptedServer(steps) as server:
+        started = time.monotonic()
+        result = run(send_once(request(endpoint(server.port), timeouts=SHORT)))
+        elapsed_s = time.monotonic() - started
+    assert isinstance(result, TransportFailure)
+    assert (result.phase, result.fault, result.sent) == (phase, fault, True)
+    assert details is None or result.detail in details
+    assert len(server.requests) == count
+    assert server.connections == 1
+    if fault is Fault.TIMEOUT:
+        timeout_s = SHORT.total if result.detail == "total" else SHORT.first_byte
+        assert timeout_s <= elapsed_s + 0.01
+        assert elapsed_s < timeout_s + LATE_S
+
+
+@pytest.mark.promise("unknown-after-write", "deadlines-each")
+@both_loops
+def test_request_to_a_server_that_never_reads_the_body_fails_at_the_total_timeout(run):
+    deaf = StopReading()
+    with ScriptedServer([deaf]) as server:
+        started = time.monotonic()
+        outgoing = request(endpoint(server.port), b"x" * 16_000_000, timeouts=Timeouts(first_byte=5.0, total=0.3))
+        result = run(send_once(outgoing))
+        assert time.monotonic() - started < 0.3 + LATE_S
+    assert result == TransportFailure(Phase.SEND, Fault.TIMEOUT, True, "total")
+
+
+@both_loops
+def test_early_response_during_upload_is_returned(run):
+    raw_response = b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n"
+    with ScriptedServer([ReadBytes(1000), Send(raw_response), StopReading()]) as server:
+        result = run(send_once(request(endpoint(server.port), b"x" * 16_000_000)))
+    assert result == Response(413, ((b"content-length", b"0"),))
+    assert server.connections == 1
+
+
+@pytest.mark.promise("unsent-exact", "one-attempt-one-request", "reset-everywhere")
+@both_loops
+@pytest.mark.parametrize("steps", [[Fin()], [Rst()], [ReadBytes(10), Fin()], [ReadBytes(10), Rst()]])
+def test_disconnect_is_reported_as_sent_only_if_the_write_began(run, steps):
+    calls: list[str] = []
+    with ScriptedServer(steps) as server:
+        result = run(send_once(request(endpoint(server.port), b"x" * 500_000, on_send=lambda: calls.append("send"))))
+    assert isinstance(result, TransportFailure)
+    assert result.fault is Fault.LOST
+    assert result.sent == bool(calls)
+    assert result.phase is (Phase.SEND if calls else Phase.CONNECT)
+    assert server.connections == 1
+
+
+def test_no_request_is_sent_to_a_server_that_sends_data_first():
+    banner = b"220 mail.example ESMTP\r\n"
+
+    async def main(server: ScriptedServer) -> object:
+        # The banner is in the kernel before the sender looks: its connection is held back until then.
+        outgoing = request(endpoint(server.port), on_send=lambda: calls.append("send"))
+        real = dial.Dialler._start_transport
+
+        async def slow(self, *args):  # type: ignore[no-untyped-def]
+            connection: SenderConnection = await real(self, *args)
+            while connection.broken is None:
+                await asyncio.sleep(0)
+            return connection
+
+        dial.Dialler._start_transport = slow  # type: ignore[method-assign]
+        try:
+            return await send_once(outgoing)
+        finally:
+            dial.Dialler._start_transport = real  # type: ignore[method-assign]
+
+    calls: list[str] = []
+    with ScriptedServer([Send(banner)]) as server:
+        result = asyncio.run(main(server))
+    assert result == TransportFailure(Phase.CONNECT, Fault.MALFORMED, False, "unsolicited")
+    assert calls == []
+    assert server.requests == []
+
+
+@both_loops
+def test_exception_in_the_on_send_hook_sends_nothing_and_frees_the_connection(run):
+    class Refused(Exception):
+        pass
+
+    def refuse() -> None:
+        raise Refused
+
+    async def main(port: int) -> tuple[object, int]:
+        sender = Sender()
+        try:
+            with pytest.raises(Refused):
+                await sender.send(request(endpoint(port), b"never", on_send=refuse))
+            open_connections = sender.connections
+            return await sender.send(request(endpoint(port), b"second")), open_connections
+        finally:
+            await sender.close()
+
+    # The first connection waits for a request that never comes: it ends when the sender closes it.
+    with ScriptedServer([ReadRequest()], [ReadRequest(), Send(OK)]) as server:
+        result, open_connections = run(main(server.port))
+    assert isinstance(result, Response)
+    assert open_connections == 0
+    assert [sent.rpartition(b"\r\n\r\n")[2] for sent in server.requests] == [b"second"]
+
+
+@pytest.mark.promise("one-attempt-one-request")
+@both_loops
+def test_send_and_response_hooks_are_each_called_once_in_order(run):
+    calls: list[str] = []
+    with ScriptedServer([ReadRequest(), Send(b"HTTP/1.1 100 C\r\n\r\n"), Send(OK), ReadRequest(), Send(OK)]) as server:
+        outgoing = request(
+            endpoint(server.port),
+            on_send=lambda: calls.append("send"),
+            on_head=lambda: calls.append("head"),
+        )
+        run(send_once(outgoing))
+    assert calls == ["send", "head"]
+    assert len(server.requests) == 1
