@@ -830,7 +830,6 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "closing_in": "completion_operation",
         "current": "is_current_lease",
         "end_waiting": "finish_waiting",
-        "note": "record_transition",
         "state_of": "lock_state",
     },
     "redrive.ledger.lifecycle.dead_letter_feed": {
@@ -852,6 +851,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "unattempted": "find_unattempted_replay",
     },
     "redrive.ledger.lifecycle.round_robin": {"Rota": "RoundRobin", "RoundRobin.served": "record_served"},
+    "redrive.ledger.lifecycle.transitions": {"note": "record_transition"},
     "redrive.ledger.lifecycle.worker_report": {"KEPT_US": "RETENTION_US", "report": "store_report"},
     "redrive.ledger.limits.adaptive_rate": {
         "Change": "RateChange",

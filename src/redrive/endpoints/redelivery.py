@@ -19,7 +19,10 @@ from redrive.endpoints.records import RecoveryResult
 from redrive.endpoints.store import StoredEndpoint, find_endpoint, list_endpoints
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle import event_copies
+from redrive.ledger.lifecycle.dead_letters import requeue
 from redrive.ledger.lifecycle.reschedule import reschedule
+from redrive.ledger.lifecycle.transitions import record_transitions
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import prefer_index_scans, sql
@@ -30,7 +33,6 @@ from redrive.ledger.tables.resends import ResendCause, ResendItem
 from redrive.ledger.tx import Row, Tx, int_array
 from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
 from redrive.recovery.plans import find_skip_reason
-from redrive.recovery.steps import requeue
 from redrive.webhooks.removal import cancel_deliveries
 
 MAX_RECOVERED: Final = 10_000
@@ -122,7 +124,7 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> 
         dead_letter is not None and dead_letter.succeeded_late
     ):
         cause = ResendCause(None, str(actor), _RESENT, DEFAULT_REPLAY_ATTEMPTS)
-        seq = resends.insert(tx, now, cause, event, endpoint.row, view.id)
+        seq = event_copies.insert(tx, now, cause, event, endpoint.row, view.id)
     elif dead_letter is not None:
         requeue(tx, now, [dead_letter], DEFAULT_REPLAY_ATTEMPTS, None)
         reschedule(tx, now, {seq: now}, actor=actor, reason=_RESENT)
@@ -267,10 +269,8 @@ def erase_payload(tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *,
     reason = "payload erased"
     cancel_deliveries(tx, now, [state.seq for state in unfinished], actor, reason)
     close_dead_letters(tx, _open_dead_letters(states), (DISCARDED, now, None, str(actor), reason))
-    history = [
-        (state.seq, now, "payload_erased", state.generation, state.fence, None, str(actor), None) for state in states
-    ]
-    tx.many(sql("transition_insert"), history)
+    erased = [(state.seq, state.generation, state.fence) for state in states]
+    record_transitions(tx, now, erased, "payload_erased", actor, None)
     tx.run(sql("purge_begin"))
     tx.run(sql("erasure_payload"), (event_seq, now, b""))
     tx.run(sql("purge_end"))

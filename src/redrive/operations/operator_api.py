@@ -19,6 +19,7 @@ from redrive.domain.results import JobProgress
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.limits import admission, gate_names
 from redrive.ledger.queries import legacy_cursors
 from redrive.ledger.queries import timeline as timelines
@@ -379,30 +380,23 @@ class Operations:
         target = to_text("dlv", from_text("dlv", delivery_id))
 
         def write(tx: Tx, now: int) -> bool:
-            seq = lookup.resolve_delivery(tx, actor, delivery_id)
-            state_rows = tx.rows(sql("standing"), (seq,))
-            if not state_rows:
+            states = lock_deliveries(tx, [lookup.resolve_delivery(tx, actor, delivery_id)])
+            if not states:
                 raise NotFound(
                     f"delivery {delivery_id} is no longer on the ledger", param="id", hint=timelines.PURGED_HINT
                 )
-            disposition, generation, fence = state_rows[0]
-            if tx.run(sql("cancel_waiting"), (seq,)):
-                entry = (seq, now, "cancelled", generation, fence, None, actor, reason)
-                tx.run(sql("transition_insert"), entry)
+            if (disposition := Disposition(states[0].disposition)) > Disposition.LEASED:
+                raise Conflict(
+                    f"delivery {delivery_id} has already ended as {disposition.label}",
+                    param="id",
+                    hint="only a waiting or running delivery can be cancelled; nothing was changed",
+                )
+            cancelled, requested = cancel(tx, now, states, actor, reason)
+            if cancelled:
                 append_audit(tx, now, actor, "delivery.cancelled", target, reason, "waiting", "cancelled")
-                return True
-            if tx.run(sql("cancel_request"), (seq,)):
-                entry = (seq, now, "cancel_requested", generation, fence, None, actor, reason)
-                tx.run(sql("transition_insert"), entry)
+            elif requested:
                 append_audit(tx, now, actor, "delivery.cancel_requested", target, reason, "leased", None)
-                return False
-            if disposition == Disposition.LEASED:
-                return False  # cancellation was already requested
-            raise Conflict(
-                f"delivery {delivery_id} has already ended as {Disposition(disposition).label}",
-                param="id",
-                hint="only a waiting or running delivery can be cancelled; nothing was changed",
-            )
+            return bool(cancelled)
 
         return self._ledger.transact_sync(write, "operator")
 

@@ -17,7 +17,10 @@ from redrive.domain.identity import from_text, to_text
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.close import StateRow, lock_state, record_transition
+from redrive.ledger.lifecycle import deadlines
+from redrive.ledger.lifecycle.close import StateRow, lock_state
+from redrive.ledger.lifecycle.holds import hold_waiting, set_hold
+from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries import timeline as timelines
@@ -106,7 +109,7 @@ class Pausing:
         chunks = 0
         while ended_pause.age == "stop":
             extension = self._ledger.transact_sync(
-                lambda tx, now: pauses.credit_ended_pause(tx, now, ended_pause.number), "reap"
+                lambda tx, now: deadlines.credit_ended_pause(tx, now, ended_pause.number), "reap"
             )
             chunks += 1
             if progress is not None:
@@ -182,8 +185,7 @@ class Pausing:
                 raise Conflict(
                     f"delivery {delivery_id} is already held{_describe_hold(tx, seq, BY_OPERATOR)}", param="id"
                 )
-            tx.run(sql("hold_one"), (seq, int(HoldReason.OPERATOR)))
-            record_transition(tx, now, seq, "held", row.generation, row.fence, BY_OPERATOR, actor, reason)
+            set_hold(tx, now, (seq, row.generation, row.fence), HoldReason.OPERATOR, BY_OPERATOR, actor, reason)
             append_audit(tx, now, actor, "delivery.held", target, reason, "waiting", "held")
             return True
 
@@ -235,13 +237,13 @@ class Pausing:
                 )
             if row.hold != HoldReason.OPERATOR:
                 raise Conflict(f"delivery {delivery_id} is not held", param="id")
-            disabled = _is_destination_disabled(tx, row)
-            tx.run(sql("hold_one"), (seq, int(HoldReason.DESTINATION_DISABLED if disabled else HoldReason.NONE)))
-            record_transition(tx, now, seq, "released", row.generation, row.fence, BY_OPERATOR, actor, reason)
-            if disabled:
-                record_transition(
-                    tx, now, seq, "held", row.generation, row.fence, None, "redrive", "its destination is disabled"
-                )
+            delivery = (seq, row.generation, row.fence)
+            if disabled := _is_destination_disabled(tx, row):
+                record_transition(tx, now, seq, "released", row.generation, row.fence, BY_OPERATOR, actor, reason)
+                hold = HoldReason.DESTINATION_DISABLED
+                set_hold(tx, now, delivery, hold, None, "redrive", "its destination is disabled")
+            else:
+                set_hold(tx, now, delivery, HoldReason.NONE, BY_OPERATOR, actor, reason)
             after = "held: its destination is disabled" if disabled else "waiting"
             append_audit(tx, now, actor, "delivery.released", target, reason, "held", after)
             return seq, row, disabled
@@ -254,7 +256,7 @@ class Pausing:
             """Release the delivery if its destination has just been enabled, since enabling may have missed it."""
             if _is_destination_disabled(tx, row):
                 return False
-            destinations.hold_waiting(
+            hold_waiting(
                 tx, now, row.destination, seq - 1, 1, hold=False, actor="redrive", reason="destination enabled"
             )
             return True

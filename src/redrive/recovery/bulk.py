@@ -21,6 +21,7 @@ from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits import gate_names, gates
 from redrive.ledger.queries.ambiguity import assess_effects
@@ -273,24 +274,15 @@ class _BulkRun:
             reschedule(tx, now, batch.due_times, actor=self._actor, reason=self._reason)
             action, details["rate"] = "deliveries.retried", str(self._rate)
         else:
-            self._cancel(tx, now, batch.changed)
+            states = [
+                LockedDelivery(row.seq, row.disposition, row.generation, row.fence, row.cancel_requested)
+                for row in batch.changed
+            ]
+            cancel(tx, now, states, self._actor, self._reason)
             action = "deliveries.cancelled"
         target = batch.changed[0].id if len(batch.changed) == 1 else "deliveries"
         append_audit(tx, now, self._actor, action, target, self._reason, None, json.dumps(details))
         return batch
-
-    def _cancel(self, tx: Tx, now: int, rows: Sequence[BulkCandidate]) -> None:
-        for state, statement, kind in (
-            (Disposition.WAITING, "cancel_waiting", "cancelled"),
-            (Disposition.LEASED, "cancel_request", "cancel_requested"),
-        ):
-            if matching_rows := [row for row in rows if row.disposition == state]:
-                tx.many(sql(statement), [(row.seq,) for row in matching_rows])
-                audit_columns = (None, str(self._actor), self._reason)
-                tx.many(
-                    sql("transition_insert"),
-                    [(row.seq, now, kind, row.generation, row.fence, *audit_columns) for row in matching_rows],
-                )
 
     def _plan_batch(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
         """Decide which deliveries the bulk retry or cancellation changes, and count the reasons for skips.

@@ -10,10 +10,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from redrive.domain.delivery import DeadLetterState, Disposition
-from redrive.domain.identity import from_text, to_text
+from redrive.domain.identity import to_text
 from redrive.domain.recovery import ExclusionReason
 from redrive.ledger.base import EnqueueRequest, Ledger
+from redrive.ledger.lifecycle.dead_letters import discard
 from redrive.ledger.lifecycle.enrolment import accept_ordered, load_ordering
+from redrive.ledger.lifecycle.transitions import record_resent, record_transition
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import foreign_letters, message_copies, redrives
@@ -30,7 +32,7 @@ def enqueue_copy(tx: Tx, now: int, ledger: Ledger, copy: PreparedCopy) -> int:
     request = EnqueueRequest(ENGINES_PATH, ENGINES_PATH, items)
     (result,) = accept_ordered(tx, request, lambda _: ledger.accept_own(tx, now, items))
     message_copies.record_lineage(tx, result.seq, copy)
-    tx.post(sql("transition_insert"), (result.seq, now, COPY_OF, 0, 0, copy.original_id, None, None))
+    record_transition(tx, now, result.seq, COPY_OF, 0, 0, copy.original_id)
     return result.seq
 
 
@@ -58,8 +60,8 @@ def release(tx: Tx, now: int, ledger: Ledger, view: RedriveView, items: Sequence
         # The lowest priority keeps new messages ahead of the plan's.
         seq = enqueue_copy(tx, now, ledger, copy._replace(delivery=copy.delivery._replace(policy=policy, priority=3)))
         cause, copy_id = (view.author, view.reason), to_text("dlv", copy.delivery.delivery_id)
-        tx.post(sql("transition_insert"), (seq, now, RESEND, 0, 0, view.id, *cause))
-        tx.post(sql("resend_note"), (from_text("dlv", original.id), now, copy_id, *cause))
+        record_transition(tx, now, seq, RESEND, 0, 0, view.id, *cause)
+        record_resent(tx, now, original.id, copy_id, *cause)
         tx.post(sql("resend_item_set"), (view.number, item.number, "under_way", None, at, seq))
         created += 1
     return created
@@ -79,14 +81,12 @@ def find_skip_reason(view: RedriveView, original: Original | None) -> str | None
 
 def close_originals(tx: Tx, now: int, view: RedriveView, positions: Iterable[int]) -> None:
     """Close the open dead letters of the items at ``positions``, whose copies were delivered or failed."""
-    notes = {}
+    entries = {}
     for position in positions:
         ((_, queue, original_id, copy_id, *_),) = tx.rows(sql("resend_items"), (view.number, position - 1, 1))
         original = message_copies.find_original(tx, original_id)
         if original is not None and original.open_dead_letter is not None:
             sent_as = f" as {to_text('dlv', bytes(copy_id))}" if copy_id else ""
-            notes[original.open_dead_letter] = f"sent to queue {queue}{sent_as} in {view.id}"
-    for status in redrives.lock_dead_letters(tx, notes) if notes else ():
-        if status.letter_state == DeadLetterState.OPEN:
-            tx.run(sql("letters_close"), (status.letter,))
-            tx.run(sql("letters_note"), (status.letter, "discarded", now, None, view.author, notes[status.letter]))
+            reason = f"sent to queue {queue}{sent_as} in {view.id}"
+            entries[original.open_dead_letter] = ("discarded", now, None, view.author, reason)
+    discard(tx, entries)

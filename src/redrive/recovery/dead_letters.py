@@ -13,7 +13,7 @@ from typing import Any, Final
 from redrive.access.declaration import BY_EVENT_TYPE, operation
 from redrive.access.messages import require_message_permission
 from redrive.domain.actor import Role, require_work_permission
-from redrive.domain.delivery import AcceptResult, DeadLetterState, EnqueueResult
+from redrive.domain.delivery import AcceptResult, EnqueueResult
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
@@ -24,6 +24,7 @@ from redrive.domain.recovery_rules import RecoveryRules, is_same_person
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
+from redrive.ledger.lifecycle.dead_letters import discard
 from redrive.ledger.lifecycle.enrolment import with_ordering_of
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
@@ -353,7 +354,4 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
 
 def close_dead_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:
     """Close the dead letters that are still open, add ``entry`` to their timelines, and return the count."""
-    still_open = [row.letter for row in lock_dead_letters(tx, letters) if row.letter_state == DeadLetterState.OPEN]
-    tx.many(sql("letters_close"), [(number,) for number in still_open])
-    tx.many(sql("letters_note"), [(number, *entry) for number in still_open])
-    return len(still_open)
+    return discard(tx, dict.fromkeys(letters, entry))

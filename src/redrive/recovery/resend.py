@@ -20,6 +20,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.units import warn_of_unix_seconds
 from redrive.errors import InvalidInput
+from redrive.ledger.lifecycle import event_copies
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter, refuse_empty
@@ -340,7 +341,7 @@ def release(tx: Tx, now: int, view: RedriveView, items: Sequence[ReleaseCandidat
         if isinstance(result, ExclusionReason):
             tx.post(sql("resend_item_set"), (view.number, item.number, "skipped", result.value, at, 0))
             continue
-        seq = resends.insert(tx, now, view, result, targets.rows[item.destination], item.original)
+        seq = event_copies.insert(tx, now, view, result, targets.rows[item.destination], item.original)
         tx.post(sql("resend_item_set"), (view.number, item.number, "under_way", None, at, seq))
         created += 1
     return created

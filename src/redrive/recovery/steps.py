@@ -7,23 +7,20 @@ twice.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import partial
 from typing import Final, NamedTuple
 
-from redrive import tracing
 from redrive.domain import gates
-from redrive.domain.delivery import DeadLetterState
 from redrive.domain.gates import GateKind, Rate
 from redrive.domain.handlers import QUEUE_PREFIX
-from redrive.domain.identity import replay_id, to_text
-from redrive.domain.recovery import ExclusionReason, replay_budget
+from redrive.domain.identity import to_text
+from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayProgress, ReplayState, exceeds_halt_threshold, releasable_count
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
+from redrive.ledger.lifecycle.dead_letters import requeue
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations, message_copies, redrives
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery import copy_release, obstacles, resend
@@ -225,33 +222,6 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate
         state = "under_way" if skip_reason is None else "skipped"
         tx.run(sql("redrive_items_set"), (view.number, int_array(tx, letter_numbers), state, skip_reason, at))
     return len(eligible)
-
-
-def requeue(
-    tx: Tx, now: int, dead_letters: Sequence[DeadLetterStatus], max_attempts: int, replay_number: int | None
-) -> None:
-    """Give locked, open dead letters a new generation and retry budget. A customer's resend has no replay number."""
-    generations = []
-    replays: list[tuple[bytes, int, str]] = []
-    seqs_by_budget: dict[tuple[int, int, int], list[int]] = {}
-    policies = {version: load_policy(tx, version) for version in {row.policy_version for row in dead_letters}}
-    for dead_letter in dead_letters:
-        seq, delivery_id, version = dead_letter.seq, bytes(dead_letter.delivery_id), dead_letter.policy_version
-        attempts, deadline = replay_budget(policies[version], now, max_attempts)
-        generation = dead_letter.generation
-        next_generation = generation + 1
-        replay = replay_id(delivery_id, next_generation)
-        replays.append((delivery_id, next_generation, dead_letter.handler))
-        generations.append((seq, next_generation, replay, generation, attempts, deadline, version, now, replay_number))
-        seqs_by_budget.setdefault((attempts, deadline, int(bool(dead_letter.ambiguous))), []).append(seq)
-    if dead_letters:
-        numbers = int_array(tx, (dead_letter.letter for dead_letter in dead_letters))
-        tx.run(sql("redrive_letters"), (numbers, DeadLetterState.REDRIVEN.value))
-        tx.many(sql("redrive_generation"), sorted(generations))
-        if tracing.active is not None:
-            tx.after_commit.append(partial(tracing.active.replayed, replays))
-    for (attempts, deadline, in_doubt), seqs in seqs_by_budget.items():
-        tx.run(sql("redrive_reopen"), (int_array(tx, seqs), attempts, deadline, now, in_doubt))
 
 
 def _count_unstarted(tx: Tx, view: RedriveView) -> tuple[int, int]:

@@ -14,12 +14,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
+from redrive.domain.delivery import HoldReason
 from redrive.domain.event_filter import matches_any
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.values import duration_us
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.close import record_transition
+from redrive.ledger.lifecycle.holds import set_hold
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.destination_state import FIRST_PROBE_US
 from redrive.ledger.records import format_iso, format_span
@@ -147,17 +148,8 @@ class AutoDisabler:
             seq, generation, fence = probe_rows[0]
             tx.run(sql("destination_probe"), (row.destination_id, now + wait_us, seq))
             destinations_table.bump_revision(tx)
-            tx.run(sql("hold_one"), (seq, 0))
-            record_transition(
-                tx,
-                now,
-                seq,
-                "released",
-                generation,
-                fence,
-                actor=SYSTEM_ACTOR,
-                reason="trial of a disabled destination",
-            )
+            reason = "trial of a disabled destination"
+            set_hold(tx, now, (seq, generation, fence), HoldReason.NONE, None, SYSTEM_ACTOR, reason)
             gates.record_event(
                 tx,
                 now,

@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from redrive.domain.delivery import Disposition
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import DAY
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.limits import destination_state, pauses
 from redrive.ledger.records import Record
 from redrive.ledger.statements import prefer_index_scans, sql
@@ -58,18 +58,7 @@ def mark_removed(tx: Tx, now: int, row: DestinationRow, actor: str, reason: str)
 
 def cancel_deliveries(tx: Tx, now: int, seqs: Iterable[int], actor: str, reason: str) -> tuple[int, int]:
     """Cancel those deliveries that are waiting, and request it of the running ones. Return both counts."""
-    cancelled = requested = 0
-    cause = (None, str(actor), reason)
-    for seq in seqs:
-        for disposition, generation, fence in tx.rows(sql("standing"), (seq,)):
-            if disposition == Disposition.WAITING:
-                tx.post(sql("cancel_waiting"), (seq,))
-                tx.post(sql("transition_insert"), (seq, now, "cancelled", generation, fence, *cause))
-                cancelled += 1
-            elif tx.run(sql("cancel_request"), (seq,)):
-                tx.post(sql("transition_insert"), (seq, now, "cancel_requested", generation, fence, *cause))
-                requested += 1
-    return cancelled, requested
+    return cancel(tx, now, lock_deliveries(tx, seqs), actor, reason)
 
 
 def cancel_pending(
@@ -83,8 +72,8 @@ def cancel_pending(
         return [row[0] for row in tx.rows(sql("removal_pending"), (destination_id, last_seq, _BATCH))]
 
     while seqs := ledger.read_sync(read_pending_batch):
-        cancel = partial(cancel_deliveries, seqs=seqs, actor=actor, reason=f"destination removed: {reason}")
-        cancelled, requested = ledger.transact_sync(cancel, "operator")
+        cancel_batch = partial(cancel_deliveries, seqs=seqs, actor=actor, reason=f"destination removed: {reason}")
+        cancelled, requested = ledger.transact_sync(cancel_batch, "operator")
         last_seq, waiting, running = seqs[-1], waiting + cancelled, running + requested
         if stop is not None and stop.is_set():
             return waiting, running

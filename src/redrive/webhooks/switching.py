@@ -9,6 +9,7 @@ from typing import Final
 
 from redrive.domain.units import DAY
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.holds import hold_waiting
 from redrive.ledger.limits import destination_state
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
@@ -146,9 +147,7 @@ def set_holds(
         row = destinations.find(tx, destination_id)
         if row is None or bool(row.enabled) is hold:
             return 0, last_seq
-        return destinations.hold_waiting(
-            tx, now, destination_id, last_seq, CHUNK_SIZE, hold=hold, actor=actor, reason=reason
-        )
+        return hold_waiting(tx, now, destination_id, last_seq, CHUNK_SIZE, hold=hold, actor=actor, reason=reason)
 
     while True:
         changed, last_seq = ledger.transact_sync(process_chunk, "operator")

@@ -20,8 +20,9 @@ from redrive.domain.outcome import Category
 from redrive.domain.stack import stack_id
 from redrive.errors import Conflict
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.close import finish_waiting, insert_dead_letter, lock_state, record_transition
+from redrive.ledger.lifecycle.close import finish_waiting, insert_dead_letter, lock_state
 from redrive.ledger.lifecycle.enrolment import enrol_deliveries, load_ordering
+from redrive.ledger.lifecycle.transitions import record_consumer_failure, record_transition
 from redrive.ledger.queries.ambiguity import IMPORTED
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import foreign_letters
@@ -215,7 +216,7 @@ def _record_dead_letter(tx: Tx, now: int, seq: int, entry: _PendingImport, linea
     insert_dead_letter(tx, now, seq, state, DeadLetterCause.IMPORTED, category, ambiguous=True, failed_at=failed_at)
     if failed_at is not None:
         details = (failure.error, failure.location, message, stack_id(failure.stack))
-        tx.post(sql("foreign_failure_insert"), (seq, failed_at, category, *details))
+        record_consumer_failure(tx, seq, failed_at, category, details)
 
 
 def _record_import(tx: Tx, seq: int, entry: _PendingImport, lineage: _Lineage) -> None:

@@ -27,7 +27,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.stack import ExceptionTrace, Stack, StackFrame
 from redrive.domain.trace_text import location_in, parse_python, short_path
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.close import record_transition
+from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.foreign_letters import CAPTURED, TASK_SUCCEEDED
 from redrive.ledger.tx import Tx

@@ -16,9 +16,10 @@ from functools import partial
 from typing import Final
 
 from redrive.domain import identity
-from redrive.domain.delivery import AcceptResult, Disposition, EnqueueResult
+from redrive.domain.delivery import AcceptResult, EnqueueResult
 from redrive.errors import Conflict
 from redrive.ledger.base import EnqueueRequest, Ledger
+from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.batches import ON_COMPLETE, ON_SUCCESS, PREFIX, count_members, summarize
@@ -138,15 +139,7 @@ def _cancel_chunk(batch: int, after: int, tx: Tx, now: int) -> int | None:
     if not members:
         return None
     states = tx.rows(sql("batch_states_lock"), (int_array(tx, (seq for _, seq in members)),))
-    waiting = [row for row in states if row[1] == Disposition.WAITING]
-    running = [row for row in states if row[1] == Disposition.LEASED and not row[4]]
-    for rows, statement, kind in (
-        (waiting, "cancel_waiting", "cancelled"),
-        (running, "cancel_request", "cancel_requested"),
-    ):
-        tx.many(sql(statement), [row[:1] for row in rows])
-        entries = [(seq, now, kind, generation, fence, None, *cancellation[0]) for seq, _, generation, fence, _ in rows]
-        tx.many(sql("transition_insert"), entries)
+    cancel(tx, now, [LockedDelivery._make(row) for row in states], *cancellation[0])
     return int(members[-1][0])
 
 

@@ -29,10 +29,12 @@ from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Policy
 from redrive.domain.stack import stack_id
+from redrive.ledger.lifecycle import deadlines, holds
 from redrive.ledger.lifecycle import halt as halt
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, notify_subscribers
 from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
-from redrive.ledger.limits import adaptive_rate, gates, pauses
+from redrive.ledger.lifecycle.transitions import record_transition
+from redrive.ledger.limits import adaptive_rate, gates
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.policies import load_policy
@@ -130,7 +132,7 @@ def close_one(
         decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)
         extension_us = 0
         if decision.cause is DeadLetterCause.AGE_EXHAUSTED and (
-            extension_us := pauses.owed_extension_us(tx, now, c.seq)
+            extension_us := deadlines.owed_extension_us(tx, now, c.seq)
         ):
             # The delivery was claimed before its deadline had been extended for a pause.
             retry_state = retry_state._replace(deadline_at=row.deadline_at + extension_us)
@@ -144,7 +146,7 @@ def close_one(
             return CompletionStatus.APPLIED
         _apply_decision(tx, now, worker, c, row, decision, policy)
         if extension_us and decision.disposition is Disposition.WAITING:
-            pauses.extend_deadline(tx, now, c.seq, extension_us)
+            deadlines.extend_deadline(tx, now, c.seq, extension_us)
         return CompletionStatus.APPLIED
     return _handle_late_outcome(tx, now, c, row)
 
@@ -316,7 +318,7 @@ def _release_if_enabled(tx: Tx, now: int, seq: int, destination: str) -> None:
     """
     row = destinations.find(tx, destination)
     if row is not None and row.enabled:
-        destinations.hold_waiting(tx, now, destination, seq - 1, 1, hold=False, actor="redrive", reason="enabled")
+        holds.hold_waiting(tx, now, destination, seq - 1, 1, hold=False, actor="redrive", reason="enabled")
 
 
 def insert_dead_letter(
@@ -379,21 +381,6 @@ def finish_waiting(
         row.deferrals,
     )
     tx.post(sql("state_close"), (*params, int(ambiguous), category, row.own_faults))
-
-
-def record_transition(
-    tx: Tx,
-    now: int,
-    seq: int,
-    kind: str,
-    generation: int,
-    fence: int,
-    category: str | None = None,
-    actor: str | None = None,
-    reason: str | None = None,
-) -> None:
-    """Append a state change to a delivery's history, with its replay number and fencing token."""
-    tx.post(sql("transition_insert"), (seq, now, kind, generation, fence, category, actor, reason))
 
 
 def recorded_outcome(tx: Tx, lease: LeaseKey) -> str | None:

@@ -11,6 +11,8 @@ from typing import Final, NamedTuple
 
 from redrive.domain.delivery import DeadLetterState, Disposition, HoldReason
 from redrive.domain.release import ReplayState
+from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
+from redrive.ledger.lifecycle.transitions import record_transition, record_transitions
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.redrives import RedriveView
@@ -60,7 +62,7 @@ def reopen_dead_letter(tx: Tx, now: int, opened: RequeuedGeneration, seq: int, g
     if opened.stopped:
         entry = (None, opened.decided_by, f"{opened.redrive} is {opened.state}: {opened.decided_why}"[:1000])
     tx.run(sql("redrive_letters"), (int_array(tx, [opened.letter]), DeadLetterState.OPEN.value))
-    tx.post(sql("transition_insert"), (seq, now, WITHDRAWN, generation, fence, *entry))
+    record_transition(tx, now, seq, WITHDRAWN, generation, fence, *entry)
 
 
 def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: str, reason: str) -> set[int]:
@@ -81,16 +83,16 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     contended_seqs = {item.seq for item in unstarted if item.seq not in locked_seqs}
     if not withdrawn:
         return contended_seqs
+    reason = f"{redrive.id} is {state}: {reason}"[:1000]
     if redrive.creates_deliveries:
-        tx.many(sql("cancel_waiting"), [(item.seq,) for item in withdrawn])
+        copies = [LockedDelivery(item.seq, item.disposition, item.generation, item.fence) for item in withdrawn]
+        cancel(tx, now, copies, actor, reason)
     else:
         tx.run(sql("redrive_withdraw"), (int_array(tx, sorted(item.seq for item in withdrawn)),))
         dead_letter_ids = int_array(tx, (item.letter for item in withdrawn))
         tx.run(sql("redrive_letters"), (dead_letter_ids, DeadLetterState.OPEN.value))
-    kind = "cancelled" if redrive.creates_deliveries else WITHDRAWN
-    entry = (None, str(actor), f"{redrive.id} is {state}: {reason}"[:1000])
-    history = [(item.seq, now, kind, item.generation, item.fence, *entry) for item in withdrawn]
-    tx.many(sql("transition_insert"), history)
+        deliveries = [(item.seq, item.generation, item.fence) for item in withdrawn]
+        record_transitions(tx, now, deliveries, WITHDRAWN, actor, reason)
     held_ids = [item.letter for item in withdrawn if item.hold == HoldReason.OPERATOR]
     pending_ids = [item.letter for item in withdrawn if item.hold != HoldReason.OPERATOR]
     _set_item_states(tx, now, redrive, pending_ids, "to_go", None)

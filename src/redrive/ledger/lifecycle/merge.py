@@ -18,6 +18,7 @@ from redrive.domain.ordering import Ordering
 from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming
 from redrive.errors import Conflict
 from redrive.ledger.base import EnqueueRequest
+from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.enrolment import load_ordering
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits.admission import queue_full_error
@@ -161,9 +162,9 @@ class _Merger:
     def _replace(self, job: _PendingJob, item: NewDelivery, timing: PendingTiming, now: int) -> EnqueueResult:
         """Cancel a job, whose payload is immutable, and pass its remaining budget and its hold to a new one."""
         tx, old_id = self.tx, bytes(job.delivery_id)
-        tx.run(sql("cancel_waiting"), (job.seq,))  # first, to make room under a queue depth limit
         reason = f"replaced by {to_text('dlv', item.delivery_id)}"
-        tx.run(sql("transition_insert"), (job.seq, now, "cancelled", 0, job.fence, None, self.order.producer, reason))
+        # Cancel first, to make room under a queue depth limit.
+        cancel(tx, now, [LockedDelivery(job.seq, job.disposition, 0, job.fence)], self.order.producer, reason)
         budget = min(job.attempts_left, item.policy.max_attempts), timing.deadline_at
         hold = HoldReason.NONE if job.hold == HoldReason.BLOCKED else HoldReason(job.hold)
         (result,) = self.store(item._replace(available_at=timing.due_at, hold=hold, budget=budget))

@@ -10,6 +10,7 @@ from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import WORKER_LOST, Category
 from redrive.domain.ports import ReapResult, no_grace_period
 from redrive.errors import RedriveError
+from redrive.ledger.lifecycle import deadlines
 from redrive.ledger.lifecycle import halt as halt
 from redrive.ledger.lifecycle.close import (
     StateRow,
@@ -17,8 +18,8 @@ from redrive.ledger.lifecycle.close import (
     finish_waiting,
     insert_dead_letter,
     lock_state,
-    record_transition,
 )
+from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import pauses
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Row, Tx, int_array
@@ -54,7 +55,7 @@ def reap(
     def expire_aged(_: int, waiting: Row) -> None:
         nonlocal extended_count
         seq, envelope_version = waiting
-        if age_stopping_pauses and pauses.credit_paused_time(tx, now, seq, age_stopping_pauses):
+        if age_stopping_pauses and deadlines.credit_paused_time(tx, now, seq, age_stopping_pauses):
             extended_count += 1
             return
         _expire(tx, now, seq, envelope_version, handlers, known)

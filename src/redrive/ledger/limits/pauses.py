@@ -12,17 +12,17 @@ once. A delivery keeps aging while an attempt is running.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from redrive.domain.delivery import Disposition
+from redrive._compat import lazy_names
 from redrive.domain.gates import FOREVER, Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.limits import gate_names, gates
 from redrive.ledger.records import PauseView, format_iso
-from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Row, Tx
 
@@ -147,10 +147,10 @@ def create_pause(
                 param="gate",
                 hint="use --replace to replace the existing pause, or end it with: redrive resume",
             )
-        _end_pause(tx, now, existing, now, actor, f"replaced: {reason}"[:1000])
+        end_pause(tx, now, existing, now, actor, f"replaced: {reason}"[:1000])
         old_json = _pause_json(existing, placed_by=existing.actor)
     elif existing is not None:
-        _end_pause(tx, now, existing, existing.over_at or now, SYSTEM_ACTOR, EXPIRED_REASON)
+        end_pause(tx, now, existing, existing.over_at or now, SYSTEM_ACTOR, EXPIRED_REASON)
     until_at = None if for_us is None else now + for_us
     key = (int(gate.kind), gate.name)
     number = tx.rows(sql("pause_insert"), (*key, int(stop_age), now, until_at, actor, reason))[0][0]
@@ -170,7 +170,7 @@ def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseVie
     """
     tx.rows(sql("gates_lock"))
     pause = find(tx, now, gate)
-    _end_pause(tx, now, pause, now, actor, reason)
+    end_pause(tx, now, pause, now, actor, reason)
     append_audit(tx, now, actor, "gate.resumed", str(gate), reason, _pause_json(pause, placed_by=pause.actor))
     gates.delete_unused(tx, now)
     row = (pause.number, pause.kind, pause.name, pause.actor, pause.reason, pause.age)
@@ -200,7 +200,8 @@ def _pause_of_scope(tx: Tx, gate: Gate) -> PauseView | None:
     return build_view(rows[0]) if rows else None
 
 
-def _end_pause(tx: Tx, now: int, pause: PauseView, ended_at: int, actor: str, reason: str) -> None:
+def end_pause(tx: Tx, now: int, pause: PauseView, ended_at: int, actor: str, reason: str) -> None:
+    """End a pause at the time ``ended_at``, and let its scope's deliveries start."""
     if not tx.run(sql("pause_end"), (pause.number, ended_at, actor, reason, now)):
         return  # another transaction already ended it
     gate = gate_of(pause)
@@ -269,96 +270,14 @@ def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int)
     return total_us
 
 
-def owed_extension_us(tx: Tx, now: int, seq: int) -> int:
-    """Return the deadline extension, in microseconds, owed to a delivery that the caller has locked."""
-    pauses = age_stopping_pauses(tx)
-    rows = _read_deadline_rows(tx, [seq]) if pauses else {}
-    return uncredited_pause_us(rows[seq], pauses, now) if seq in rows else 0
-
-
-def credit_paused_time(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView]) -> bool:
-    """Extend a waiting delivery's deadline by its paused time. Return False if it would still be expired."""
-    row = _read_deadline_rows(tx, [seq])[seq]
-    extension_us = uncredited_pause_us(row, pauses, now)
-    if not extension_us or row.deadline_at + extension_us <= now:
-        return False
-    extend_deadlines(tx, now, {row: extension_us})
-    return True
-
-
-def extend_deadlines(tx: Tx, now: int, amounts: Mapping[DeadlineRow, int]) -> None:
-    """Extend each waiting delivery's deadline by the given microseconds and record that in its history."""
-    if amounts:
-        rows_json = json.dumps([[row.seq, amount, row.generation, row.fence] for row, amount in amounts.items()])
-        updated_count = len(tx.rows(sql("age_extend"), (rows_json,)))
-        if updated_count != len(amounts):
-            raise AssertionError(f"only {updated_count} of {len(amounts)} deadlines were extended")
-        tx.run(sql("age_note"), (rows_json, now))
-
-
-def extend_deadline(tx: Tx, now: int, seq: int, amount: int) -> None:
-    """Extend the deadline of one waiting delivery, which the caller has locked."""
-    extend_deadlines(tx, now, {_read_deadline_rows(tx, [seq])[seq]: amount})
-
-
-def run_maintenance(tx: Tx, now: int) -> bool:
-    """End one expired pause, or extend one batch of deadlines for an ended pause.
-
-    Returns True if it made progress and should be called again.
-    """
-    rows = tx.rows(sql("pause_next"), (now,))
-    if not rows:
-        return False
-    pause = build_view(rows[0])
-    if pause.ended_at is None:
-        assert pause.until_at is not None  # only a timed pause can expire
-        _end_pause(tx, now, pause, pause.until_at, SYSTEM_ACTOR, EXPIRED_REASON)
-        gates.delete_unused(tx, now)
-        return True
-    return _extend_deadlines(tx, now, rows[0]).moved
-
-
-def credit_ended_pause(tx: Tx, now: int, number: int) -> DeadlineExtension:
-    """Extend the next batch of deadlines for an ended pause."""
-    rows = tx.rows(sql("pause_lock"), (number,))
-    return _extend_deadlines(tx, now, rows[0]) if rows else DeadlineExtension(done=True, moved=False)
-
-
-def _extend_deadlines(tx: Tx, now: int, pause_row: Row) -> DeadlineExtension:
-    """Extend the deadlines of the next batch of deliveries affected by a pause, in seq order.
-
-    If a delivery is locked, or is running and owed an extension, the next call starts from that delivery.
-    """
-    pause, after_seq = build_view(pause_row), pause_row[-1]
-    prefer_index_scans(tx, sort=False)
-    pauses = age_stopping_pauses(tx)
-    queries = {"tenant": "age_seqs_tenant", "destination": "age_seqs_destination"}
-    params: tuple[Any, ...] = (after_seq, SCAN_LIMIT)
-    if pause.kind in queries:
-        count, last_seq, unfinished_json = tx.rows(sql(queries[pause.kind]), (*params, pause.name))[0]
-    else:
-        count, last_seq, unfinished_json = tx.rows(sql("age_seqs_all"), params)[0]
-    seqs: list[int] = json.loads(unfinished_json)
-    chunk = seqs[:CHUNK_SIZE]
-    rows = _read_deadline_rows(tx, chunk)
-    extensions: dict[DeadlineRow, int] = {}
-    blocked_seq: int | None = None
-    for seq in chunk:
-        row = rows.get(seq)
-        extension_us = 0 if row is None else uncredited_pause_us(row, pauses, now)
-        if row is None or (extension_us and row.disposition == Disposition.LEASED):
-            blocked_seq = seq if blocked_seq is None else blocked_seq
-        elif extension_us and row.disposition == Disposition.WAITING:
-            extensions[row] = extension_us
-    extend_deadlines(tx, now, extensions)
-    cursor = chunk[-1] if len(seqs) > CHUNK_SIZE else last_seq if last_seq is not None else after_seq
-    is_done = blocked_seq is None and len(seqs) <= CHUNK_SIZE and count < SCAN_LIMIT
-    cursor = cursor if blocked_seq is None else max(after_seq, blocked_seq - 1)
-    if is_done or cursor > after_seq:
-        tx.run(sql("pause_swept"), (pause.number, cursor, now if is_done else None))
-    return DeadlineExtension(is_done, moved=is_done or bool(extensions) or cursor > after_seq)
-
-
-def _read_deadline_rows(tx: Tx, seqs: Sequence[int]) -> dict[int, DeadlineRow]:
-    rows = [DeadlineRow._make(row) for row in tx.rows(sql("age_rows"), (json.dumps(list(seqs)),))] if seqs else []
-    return {row.seq: row for row in rows}
+if not TYPE_CHECKING:  # a visible __getattr__ would make every misspelled name type-check
+    __getattr__ = lazy_names(
+        __name__,
+        "redrive.ledger.lifecycle.deadlines",
+        "credit_ended_pause",
+        "credit_paused_time",
+        "extend_deadline",
+        "extend_deadlines",
+        "owed_extension_us",
+        "run_maintenance",
+    )

@@ -7,7 +7,8 @@ from typing import Final
 
 from redrive.domain.units import DAY
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import gates, pauses
+from redrive.ledger.lifecycle import deadlines
+from redrive.ledger.limits import gates
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
@@ -34,7 +35,7 @@ def clean_up(ledger: Ledger, stop: threading.Event | None = None) -> bool:
 
 def _clean_up_step(tx: Tx, now: int) -> bool:
     """Run one cleanup step and return whether more work may remain."""
-    if pauses.run_maintenance(tx, now):
+    if deadlines.run_maintenance(tx, now):
         return True
     gates.delete_unused(tx, now)
     tx.run(sql("rejections_fold"))

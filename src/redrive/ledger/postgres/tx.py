@@ -127,8 +127,8 @@ class PsycopgTx(PostgresTx):
 
     def many(self, sql: str, params: Sequence[Params]) -> int:
         """Execute a statement for each parameter set, in one round trip."""
-        if not params:
-            return 0
+        if len(params) <= 1:  # executemany would open a pipeline and prepare the statement
+            return super().many(sql, params)
         cursor = self._cursor(self.conn)
         cursor.executemany(self._text(sql).dollar, params)
         return int(cursor.rowcount)

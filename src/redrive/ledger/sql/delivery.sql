@@ -160,6 +160,17 @@ SELECT max_attempts, deadline_at, first_hold, policy_version FROM {schema}.deliv
 -- Lock and read a delivery's state before changing it. $1 seq
 SELECT disposition, generation, fence FROM {schema}.delivery_state WHERE seq = $1::bigint FOR UPDATE
 
+-- name: states_lock (postgres)
+-- Lock and read deliveries in the given order, as cancel.LockedDelivery. A locking subquery is never flattened into a
+-- join, so each is a primary key lookup. $1 seqs
+SELECT s.seq, s.disposition, s.generation, s.fence, s.cancel_requested
+FROM unnest($1::text::bigint[]) AS j (seq)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq FOR UPDATE) AS s
+
+-- name: states_lock (sqlite)
+SELECT s.seq, s.disposition, s.generation, s.fence, s.cancel_requested
+FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value
+
 -- name: stands
 -- Read a delivery's state without locking it. $1 seq
 SELECT disposition, generation FROM {schema}.delivery_state WHERE seq = $1::bigint

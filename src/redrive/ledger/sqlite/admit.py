@@ -10,6 +10,7 @@ from redrive.domain import identity
 from redrive.domain.delivery import DepthLimitRejection, NewDelivery
 from redrive.domain.gates import Gate, GateKind, WhenFull
 from redrive.errors import TooMuchWaiting
+from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import admission
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import Tx
@@ -57,7 +58,7 @@ def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> DepthLim
                     (seq, admission.flag_reason(queue.gate, scope_name, max_waiting, waiting_before + index))
                 )
     for seq, reason in sorted(over_limit):
-        tx.run(sql("transition_insert"), (seq, now, admission.OVER_CEILING, 0, 0, None, None, reason))
+        record_transition(tx, now, seq, admission.OVER_CEILING, 0, 0, reason=reason)
     if over_limit:
         tx.run(sql("rejection_count"), (admission.OVER_CEILING, len(over_limit)))
     return None

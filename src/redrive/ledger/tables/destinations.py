@@ -9,9 +9,9 @@ from __future__ import annotations
 import json
 import secrets
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from redrive.domain.delivery import HoldReason
+from redrive._compat import lazy_names
 from redrive.domain.policy import Policy
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
@@ -148,38 +148,6 @@ def set_enabled(tx: Tx, destination_id: str, enabled: bool, now: int, why: str |
     return True
 
 
-def hold_waiting(
-    tx: Tx, now: int, destination_id: str, after: int, limit: int, *, hold: bool, actor: str, reason: str
-) -> tuple[int, int]:
-    """Add or remove the hold on up to ``limit`` of a destination's waiting deliveries with a seq above ``after``.
-
-    Returns the number changed and the last seq. A number below ``limit`` means that none remain.
-    """
-    prefer_index_scans(tx, sort=False)
-    no_hold, disabled_hold = int(HoldReason.NONE), int(HoldReason.DESTINATION_DISABLED)
-    changed = tx.rows(
-        sql("hold_destination"),
-        (destination_id, limit, disabled_hold if hold else no_hold, no_hold if hold else disabled_hold, after),
-    )
-    count, last_seq = len(changed), max((row[0] for row in changed), default=after)
-    probe_seq = _probe_seq(tx, destination_id) if hold else None
-    if any(row[0] == probe_seq for row in changed):
-        tx.run(sql("hold_one"), (probe_seq, no_hold))  # the trial delivery must still be sent
-        changed = [row for row in changed if row[0] != probe_seq]
-    kind = "held" if hold else "released"
-    tx.many(
-        sql("transition_insert"),
-        [(seq, now, kind, generation, fence, None, actor, reason) for seq, generation, fence in changed],
-    )
-    return count, last_seq
-
-
-def _probe_seq(tx: Tx, destination_id: str) -> int | None:
-    """Return the seq of a disabled destination's trial delivery, if any."""
-    destination = find(tx, destination_id)
-    return None if destination is None else destination.probe_seq
-
-
 def has_waiting(tx: Tx, destination_id: str) -> bool:
     """Return whether a destination has waiting deliveries that are not held."""
     prefer_index_scans(tx, sort=False)
@@ -240,3 +208,7 @@ def set_schema(tx: Tx, event_type: str, schema: str | None, now: int) -> None:
     else:
         tx.run(sql("event_schema_set"), (event_type, schema, now))
     bump_revision(tx)
+
+
+if not TYPE_CHECKING:  # a visible __getattr__ would make every misspelled name type-check
+    __getattr__ = lazy_names(__name__, "redrive.ledger.lifecycle.holds", "hold_waiting")

@@ -1,0 +1,42 @@
+"""Append entries to deliveries' history, in the caller's transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from redrive.domain.identity import from_text
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Params, Tx
+
+
+def record_transition(
+    tx: Tx,
+    now: int,
+    seq: int,
+    kind: str,
+    generation: int,
+    fence: int,
+    category: str | None = None,
+    actor: str | None = None,
+    reason: str | None = None,
+) -> None:
+    """Append a state change to a delivery's history, with its replay number and fencing token."""
+    tx.post(sql("transition_insert"), (seq, now, kind, generation, fence, category, actor, reason))
+
+
+def record_transitions(
+    tx: Tx, now: int, deliveries: Iterable[tuple[int, int, int]], kind: str, actor: str, reason: str | None
+) -> None:
+    """Append the same entry to the history of several deliveries, given as (seq, generation, fence)."""
+    entries = [(seq, now, kind, generation, fence, None, str(actor), reason) for seq, generation, fence in deliveries]
+    tx.many(sql("transition_insert"), entries)
+
+
+def record_resent(tx: Tx, now: int, original_id: str, copy_id: str, actor: str, reason: str) -> None:
+    """Link a delivery to its copy, unless ledger retention has deleted the delivery."""
+    tx.post(sql("resend_note"), (from_text("dlv", original_id), now, copy_id, actor, reason))
+
+
+def record_consumer_failure(tx: Tx, seq: int, failed_at: int, category: str, details: Params) -> None:
+    """Record an imported message's failure as an attempt. ``details`` is (error, location, message, stack ID)."""
+    tx.post(sql("foreign_failure_insert"), (seq, failed_at, category, *details))
