@@ -56,6 +56,21 @@ def test_every_released_route_name_resolves_to_one_object() -> None:
     assert not hasattr(fleet, "show_delivery")
 
 
+@pytest.mark.parametrize(
+    ("released_module", "name", "module"),
+    [
+        ("ledger.lifecycle.close", "record_transition", "transitions"),
+        ("ledger.limits.pauses", "extend_deadlines", "deadlines"),
+        ("ledger.tables.destinations", "hold_waiting", "holds"),
+        ("ledger.tables.resends", "insert", "event_copies"),
+        ("recovery.steps", "requeue", "dead_letters"),
+    ],
+)
+def test_state_changes_keep_their_released_import_paths(released_module: str, name: str, module: str) -> None:
+    function = getattr(import_module(f"redrive.ledger.lifecycle.{module}"), name)
+    assert getattr(import_module(f"redrive.{released_module}"), name) is function
+
+
 def test_released_request_classes_keep_their_arguments() -> None:
     request = schedules.SweepResumption("notes:1")
     assert (request.sweep, request.reason) == ("notes:1", None)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from tests.support.cli_rig import LOCAL, ok, receiver, run
@@ -23,6 +24,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
+from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery import obstacles
@@ -201,6 +203,22 @@ def test_removing_a_destination_stops_fan_out_cancels_pending_deliveries_and_kee
     registry.remove(scenario.destination("crm"), reason="left again")
     assert len(registry.list(removed=True)) == 2
     assert len(scenario.app.audit.list(AuditFilter(action="destination.remove")).items) == 2
+
+
+@pytest.mark.parametrize("scenario", ["postgres"], indirect=True)
+def test_round_trips_of_a_removal_do_not_grow_with_the_backlog(scenario: ConsoleRig) -> None:
+    def count_round_trips(destination_id: str, backlog: int) -> int:
+        scenario.publish(backlog)
+        with (
+            mock.patch.object(PsycopgTx, "_execute", autospec=True, side_effect=PsycopgTx._execute) as execute,
+            mock.patch.object(PsycopgTx, "many", autospec=True, side_effect=PsycopgTx.many) as many,
+        ):
+            assert scenario.app.destinations.remove(destination_id, reason="left").waiting == backlog
+        return execute.call_count + many.call_count
+
+    small_backlog = count_round_trips(scenario.ids["crm"], 2)
+    assert count_round_trips(scenario.destination("erp"), 10) <= small_backlog
+    assert states(scenario) == ["cancelled"] * 12
 
 
 def test_reconcile_cancels_deliveries_left_pending_when_removing_a_destination_was_interrupted(

@@ -173,6 +173,39 @@ def test_sql_function_defined_twice_or_in_a_migration_is_refused(
     assert expected in output
 
 
+STATE_SQL = """
+-- name: finish (sqlite)
+UPDATE delivery_state SET disposition = 5
+-- name: note
+WITH new AS (INSERT INTO {schema}.transition (seq) VALUES (1) RETURNING seq) SELECT seq FROM new
+-- name: through_functions (postgres)
+SELECT {schema}.outer_1($1)
+-- name: lock
+-- Run this before UPDATE delivery_state.
+SELECT generation FROM {schema}.delivery_state FOR UPDATE
+"""
+STATE_FUNCTIONS = """
+CREATE OR REPLACE FUNCTION {schema}.outer_1(a int) RETURNS int AS $$ SELECT {schema}.inner_1(a) $$;
+CREATE OR REPLACE FUNCTION {schema}.inner_1(a int) RETURNS int AS $$ DELETE FROM {schema}.attempt $$;
+"""
+
+
+@pytest.mark.promise("state-writes-in-lifecycle", "tooling-can-fail")
+def test_statements_that_write_delivery_state_are_refused_outside_lifecycle(tmp_path: Path) -> None:
+    write(tmp_path, "src/redrive/ledger/sql/a.sql", STATE_SQL)
+    write(tmp_path, "src/redrive/ledger/postgres/functions/a.sql", STATE_FUNCTIONS)
+    caller = 'sql("lock")\nsql("finish")\nname = "note"\nstatements.sql("through_functions")\n'
+    write(tmp_path, "src/redrive/ledger/lifecycle/allowed.py", caller)
+    write(tmp_path, "src/redrive/domain/unrelated.py", 'MODE = "finish"\n')
+    code, output = run("check_sql.py", tmp_path)
+    assert code == 0, output
+    write(tmp_path, "src/redrive/recovery/refused.py", caller)
+    code, output = run("check_sql.py", tmp_path)
+    assert code == 1, output
+    problems = set(re.findall(r"(\w+)\.py:(\d+): (\w+)", output))
+    assert problems == {("refused", "2", "finish"), ("refused", "3", "note"), ("refused", "4", "through_functions")}
+
+
 # --- import contracts
 
 

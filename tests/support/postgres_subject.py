@@ -22,6 +22,8 @@ from tests.support.postgres_schemas import Schemas
 from redrive.domain.delivery import Disposition, EnqueueResult, EventToInsert, NewDelivery, PublishResult
 from redrive.errors import LedgerCorrupt
 from redrive.ledger.base import PublishRequest
+from redrive.ledger.lifecycle import holds
+from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.ledger import PostgresLedger
 from redrive.ledger.sqlite.clock import LedgerClock
@@ -88,19 +90,11 @@ class PostgresSubject(PostgresLedger):
 
     async def hold(self, destination: str, on: bool) -> None:
         await self.transact(
-            lambda tx, now: destinations.hold_waiting(
-                tx, now, destination, 0, 1000, hold=on, actor="tests", reason="tests"
-            )
+            lambda tx, now: holds.hold_waiting(tx, now, destination, 0, 1000, hold=on, actor="tests", reason="tests")
         )
 
     async def cancel(self, seq: int) -> None:
-        def operation(tx: Tx, now: int) -> None:
-            if tx.run(sql("cancel_waiting"), (seq,)):
-                tx.run(sql("transition_insert"), (seq, now, "cancelled", 0, 0, None, "tests", None))
-            elif tx.run(sql("cancel_request"), (seq,)):
-                tx.run(sql("transition_insert"), (seq, now, "cancel_requested", 0, 0, None, "tests", None))
-
-        await self.transact(operation)
+        await self.transact(lambda tx, now: cancel(tx, now, lock_deliveries(tx, [seq]), "tests", None))
 
     async def state(self, seq: int) -> State:
         (row,) = await self._records(State, "delivery_state", seq, "seq")

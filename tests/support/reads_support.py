@@ -31,6 +31,8 @@ from redrive.domain.policy import Jitter, Policy
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR, SECOND
 from redrive.ledger.base import EnqueueRequest, PublishRequest
+from redrive.ledger.lifecycle import holds
+from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.opening import create, open_ledger
 from redrive.ledger.sqlite import reserve
 from redrive.ledger.sqlite.fair import SqliteRotation
@@ -248,19 +250,11 @@ class LedgerHarness:
     # -- operators
 
     def cancel(self, seq: int) -> None:
-        def operation(tx: Tx, now: int) -> None:
-            cancelled = tx.run(sql("cancel_waiting"), (seq,))
-            kind = "cancelled" if cancelled else "cancel_requested"
-            if cancelled or tx.run(sql("cancel_request"), (seq,)):
-                _, generation, fence = tx.rows(sql("standing"), (seq,))[0]
-                row = (seq, now, kind, generation, fence, None, "ada", "not needed")
-                tx.run(sql("transition_insert"), row)
-
-        self.ledger.transact_sync(operation)
+        self.ledger.transact_sync(lambda tx, now: cancel(tx, now, lock_deliveries(tx, [seq]), "ada", "not needed"))
 
     def hold(self, destination: str, hold: bool) -> int:
         changed: int = self.ledger.transact_sync(
-            lambda tx, now: destination_table.hold_waiting(
+            lambda tx, now: holds.hold_waiting(
                 tx, now, destination, 0, 1000, hold=hold, actor="ada", reason="maintenance"
             )
         )[0]

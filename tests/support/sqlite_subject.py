@@ -35,12 +35,13 @@ from redrive.domain.delivery import (
 )
 from redrive.domain.outcome import Outcome
 from redrive.domain.ports import LaneDemand
+from redrive.ledger.lifecycle import holds
+from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.sqlite.ledger import SqliteLedger
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx, Row, Tx
-from redrive.ledger.tables import destinations
 
 ENVIRONMENT = "test"
 R = TypeVar("R", bound=NamedTuple)
@@ -83,19 +84,11 @@ class SqliteSubject(SqliteLedger):
 
     async def hold(self, destination: str, on: bool) -> None:
         await self.transact(
-            lambda tx, now: destinations.hold_waiting(
-                tx, now, destination, 0, 1000, hold=on, actor="tests", reason="tests"
-            )
+            lambda tx, now: holds.hold_waiting(tx, now, destination, 0, 1000, hold=on, actor="tests", reason="tests")
         )
 
     async def cancel(self, seq: int) -> None:
-        def operation(tx: RawTx, now: int) -> None:
-            if tx.run(sql("cancel_waiting"), (seq,)):
-                tx.run(sql("transition_insert"), (seq, now, "cancelled", 0, 0, None, "tests", None))
-            elif tx.run(sql("cancel_request"), (seq,)):
-                tx.run(sql("transition_insert"), (seq, now, "cancel_requested", 0, 0, None, "tests", None))
-
-        await self.transact(operation)
+        await self.transact(lambda tx, now: cancel(tx, now, lock_deliveries(tx, [seq]), "tests", None))
 
     async def state(self, seq: int) -> State:
         (row,) = await self._rows(State, "delivery_state", seq)

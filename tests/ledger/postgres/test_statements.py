@@ -206,6 +206,7 @@ KEYED: dict[str, list[Any]] = {
     "state_close": [5, 1, 0, 1, NOW, None, 0, 0, 0, "ok", 0],
     "state_find": [5],
     "states_find": ["{5,6,7}"],
+    "states_lock": ["{5,6,7}"],
     "transition_known": [5, "held", 0, None],
     "transitions": [5],
     "verify_attempt": [5, 2000],
