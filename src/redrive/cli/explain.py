@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from rich.text import Text
 
@@ -46,6 +46,13 @@ _STYLES: Final = {
 }
 
 
+class _Diagnosis(NamedTuple):
+    """The ledger's condition, and the action that it requires, if any."""
+
+    cause: str
+    next_step: str | None = None
+
+
 def explain(known: ExplanationInput) -> str:
     """Explain a delivery's state as ``cause | next step``."""
     reasons = [StateReason("paused", pause_text(pause, known.names, known.now)) for pause in known.paused]
@@ -76,74 +83,114 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     ``names`` maps destination IDs to names. ``closed`` has one description per blocked scope in ``view.closed``.
     """
     names = names or {}
-    due, dead = view.due, view.dead_letters_open
-    oldest = f", the oldest for {format_span(_whole_seconds(view.oldest_due_us))}" if view.oldest_due_us else ""
-    dead_letters_text = f"{dead} open dead {'letter' if dead.count == 1 and not dead.more else 'letters'}"
-    dead_suffix = f"; {dead_letters_text}" if dead.count else ""
-    dead_next_step = "see why: redrive dead count" if dead.count else "nothing to do"
-    global_pauses = [pause for pause in view.pauses if pause.kind == "all"]
-    pause_summary, pause_suffix, resume_command, start_hint = "", "", "", "start one: redrive up"
-    for pause in [*global_pauses, *view.pauses][:1]:
-        more_text = f", and {plural(len(view.pauses) - 1, 'more pause')}" if len(view.pauses) > 1 else ""
-        pause_summary = f"{pause_text(pause, names, view.now_at)}{more_text}"
-        resume_command = f"redrive resume {gate_options(pause.kind, pause.name, names)} --reason over"
-        pause_suffix, start_hint = f"; {pause_summary}", f"{start_hint}, and end the pause: {resume_command}"
-    if view.expired_leases and not view.workers:
-        lost = plural(view.expired_leases, "attempt")
-        return f"stopped: {lost} lost their worker, and none is running{pause_suffix}{dead_suffix} | {start_hint}"
-    if due.count and not view.workers:
-        return f"stopped: {due} due{oldest}, and no worker is running{pause_suffix}{dead_suffix} | {start_hint}"
-    unclaimed = [
+    diagnosis = (
+        _diagnose_no_worker(view, names)
+        or _diagnose_unclaimed(view)
+        or _diagnose_pause(view, names)
+        or _diagnose_capacity(view)
+        or _diagnose_held(view)
+        or _diagnose_blocked(view, names, closed)
+        or _diagnose_progress(view)
+    )
+    dead_letters = format_count(view.dead_letters_open, "open dead letter") if view.dead_letters_open.count else ""
+    if diagnosis is None and not dead_letters:
+        if view.accepted.count:
+            return "idle: all deliveries have finished | nothing to do"
+        return "empty: no deliveries yet | add one with redrive publish or redrive enqueue"
+    cause, next_step = diagnosis or _Diagnosis("idle: no pending deliveries")
+    if dead_letters:
+        return f"{cause}; {dead_letters} | {next_step or 'see why: redrive dead count'}"
+    return f"{cause} | {next_step or 'nothing to do'}"
+
+
+def _diagnose_no_worker(view: StatusView, names: Mapping[str, str]) -> _Diagnosis | None:
+    if view.workers or not (view.expired_leases or view.due.count):
+        return None
+    if view.expired_leases:
+        cause = f"stopped: {plural(view.expired_leases, 'attempt')} lost their worker, and none is running"
+    else:
+        cause = f"stopped: {_due_text(view)}, and no worker is running"
+    if not view.pauses:
+        return _Diagnosis(cause, "start one: redrive up")
+    summary, resume_command = _summarize_pauses(view, names)
+    return _Diagnosis(f"{cause}; {summary}", f"start one: redrive up, and end the pause: {resume_command}")
+
+
+def _diagnose_unclaimed(view: StatusView) -> _Diagnosis | None:
+    if not (view.unclaimed and view.workers):
+        return None
+    unclaimed = ", ".join(
         f"{item.handler} (envelope {item.envelope_version}){f' in pool {item.pool}' if item.pool else ''}, "
         f"for which {_waiting_text(item.waiting)}"
         for item in view.unclaimed
-    ]
-    if unclaimed and view.workers:
-        unclaimed_text, pools = ", ".join(unclaimed), [item.pool for item in view.unclaimed if item.pool]
-        command = f": {worker_command(pools)}" if pools else ""
-        return (
-            f"partly stopped: no running worker executes {unclaimed_text}{dead_suffix} | start one that does{command}"
-        )
-    if pause_summary:
-        severity = "stopped" if global_pauses else "partly stopped"
-        return f"{severity}: {pause_summary}{dead_suffix} | end it with: {resume_command}"
+    )
+    pools = [item.pool for item in view.unclaimed if item.pool]
+    command = f": {worker_command(pools)}" if pools else ""
+    return _Diagnosis(f"partly stopped: no running worker executes {unclaimed}", f"start one that does{command}")
+
+
+def _diagnose_pause(view: StatusView, names: Mapping[str, str]) -> _Diagnosis | None:
+    if not view.pauses:
+        return None
+    summary, resume_command = _summarize_pauses(view, names)
+    severity = "stopped" if any(pause.kind == "all" for pause in view.pauses) else "partly stopped"
+    return _Diagnosis(f"{severity}: {summary}", f"end it with: {resume_command}")
+
+
+def _diagnose_capacity(view: StatusView) -> _Diagnosis | None:
     if view.stuck_handlers:
         stuck = ", ".join(f"{name} ({plural(count, 'attempt')})" for name, count in view.stuck_handlers.items())
-        return f"partly stopped: stuck past the timeout: {stuck}{dead_suffix} | restart the worker if this persists"
-    for load in view.overloads[:1]:
-        return f"{capacity.describe_overload(load)}{dead_suffix} | {capacity.format_remedies(load)}"
-    held_by_operator, blocked = view.held_singly, view.held_in_order
-    held_by_destination = Count(
-        view.held.count - held_by_operator.count - blocked.count, view.held.more or held_by_operator.more
-    )
+        return _Diagnosis(f"partly stopped: stuck past the timeout: {stuck}", "restart the worker if this persists")
+    if view.overloads:
+        return _Diagnosis(capacity.describe_overload(view.overloads[0]), capacity.format_remedies(view.overloads[0]))
+    return None
+
+
+def _diagnose_held(view: StatusView) -> _Diagnosis | None:
+    by_operator, blocked = view.held_singly, view.held_in_order
+    by_destination = Count(view.held.count - by_operator.count - blocked.count, view.held.more or by_operator.more)
     if blocked.more and blocked.count and not view.disabled:
-        held_by_destination = Count(0)  # the rest are blocked too, but were not counted
-    if held_by_operator.count or held_by_destination.count:
-        parts = []
-        if held_by_destination.count:
-            parts.append(f"{held_by_destination} waiting for a disabled destination")
-        if held_by_operator.count:
-            parts.append(f"{held_by_operator} {'is' if held_by_operator == Count(1) else 'are'} held by an operator")
-        list_command = "redrive destination list" if held_by_destination.count else "redrive delivery list --held"
-        return f"partly held: {', '.join(parts)}{dead_suffix} | {list_command}"
-    if due.count and closed:
-        more_text = f", and {view.closed_total - 1:,} more blocked" if view.closed_total > 1 else ""
-        severity = "stopped" if view.closed[0].kind == "all" else "partly stopped"
-        return f"{severity}: {closed[0]}{more_text}{dead_suffix} | {_diagnostic_command(view.closed[0], names)}"
-    if due.count:
-        return f"working: {due} due{oldest}, {plural(len(view.workers), 'worker')}{dead_suffix} | {dead_next_step}"
-    unfinished_count = view.dispositions["waiting"].count + view.dispositions["leased"].count
-    if unfinished_count:
-        pending_text = f"{view.dispositions['waiting']} scheduled for later, {view.dispositions['leased']} running"
-        if blocked.count:
-            pending_text = f"{view.dispositions['waiting']} waiting, of which {blocked} for a lock or sequence"
-        next_step = dead_next_step if view.workers else "no worker is running; start one: redrive up"
-        return f"on time: {pending_text}{dead_suffix} | {next_step}"
-    if dead.count:
-        return f"idle: no pending deliveries; {dead_letters_text} | {dead_next_step}"
-    if not view.accepted.count:
-        return "empty: no deliveries yet | add one with redrive publish or redrive enqueue"
-    return "idle: all deliveries have finished | nothing to do"
+        by_destination = Count(0)  # the rest are blocked too, but were not counted
+    parts = []
+    if by_destination.count:
+        parts.append(f"{by_destination} waiting for a disabled destination")
+    if by_operator.count:
+        parts.append(f"{by_operator} {'is' if by_operator == Count(1) else 'are'} held by an operator")
+    list_command = "redrive destination list" if by_destination.count else "redrive delivery list --held"
+    return _Diagnosis(f"partly held: {', '.join(parts)}", list_command) if parts else None
+
+
+def _diagnose_blocked(view: StatusView, names: Mapping[str, str], closed: Sequence[str]) -> _Diagnosis | None:
+    if not (view.due.count and closed):
+        return None
+    more_text = f", and {view.closed_total - 1:,} more blocked" if view.closed_total > 1 else ""
+    severity = "stopped" if view.closed[0].kind == "all" else "partly stopped"
+    return _Diagnosis(f"{severity}: {closed[0]}{more_text}", _diagnostic_command(view.closed[0], names))
+
+
+def _diagnose_progress(view: StatusView) -> _Diagnosis | None:
+    if view.due.count:
+        return _Diagnosis(f"working: {_due_text(view)}, {plural(len(view.workers), 'worker')}")
+    waiting, running = view.dispositions["waiting"], view.dispositions["leased"]
+    if not (waiting.count or running.count):
+        return None
+    pending = f"{waiting} scheduled for later, {running} running"
+    if view.held_in_order.count:
+        pending = f"{waiting} waiting, of which {view.held_in_order} for a lock or sequence"
+    return _Diagnosis(f"on time: {pending}", None if view.workers else "no worker is running; start one: redrive up")
+
+
+def _summarize_pauses(view: StatusView, names: Mapping[str, str]) -> tuple[str, str]:
+    """Describe the global pause, or else the oldest. Also return the command that ends it."""
+    pause = next((pause for pause in view.pauses if pause.kind == "all"), view.pauses[0])
+    more_text = f", and {plural(len(view.pauses) - 1, 'more pause')}" if len(view.pauses) > 1 else ""
+    resume_command = f"redrive resume {gate_options(pause.kind, pause.name, names)} --reason over"
+    return f"{pause_text(pause, names, view.now_at)}{more_text}", resume_command
+
+
+def _due_text(view: StatusView) -> str:
+    oldest = f", the oldest for {format_span(_whole_seconds(view.oldest_due_us))}" if view.oldest_due_us else ""
+    return f"{view.due} due{oldest}"
 
 
 def explain_failures(report: FailureReport, view: StatusView) -> str:
