@@ -173,80 +173,106 @@ def _plan_search(
     tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Start | None = None
 ) -> _SearchPlan | None:
     """Translate search filters to WHERE clauses and an access path. Return None if nothing can match."""
-    d, s = delivery.c, state.c
-    states, events = equality_clauses(s, filters, ("generation",)), list[Clause]()
-    if filters.status is not None:
-        states.append(last_attempt(s.seq, attempt.c.status == filters.status))
-    states += error_clauses(s, filters)
-    if filters.ambiguous is not None:
-        outcome_unknown = in_doubt(s.seq)
-        states.append(outcome_unknown if filters.ambiguous else ~outcome_unknown)
-    if filters.category is not None:
-        states.append(s.last_category == filters.category)
-    events += event_type_clauses(tx, event.c.event_type, filters)
-    dispositions = set(Disposition) if filters.dispositions is None else set(filters.dispositions)
-    # Hide hold and disposition from the planner, so that their partial indexes do not replace the chosen access path.
-    hold = unindexed(tx, s.hold)
-    if filters.held is not None:
-        states.append(hold != int(HoldReason.NONE) if filters.held else hold == int(HoldReason.NONE))
-    if filters.hold is not None:
-        states.append(hold == int(filters.hold))
-    if filters.due_at is not None:
-        states += [s.available_at <= filters.due_at, hold == int(HoldReason.NONE)]
-    if filters.held or filters.hold or filters.due_at is not None:
-        dispositions &= {Disposition.WAITING}
-    dead = dead_letter.c
-    if dead_clauses := equality_clauses(dead, filters, ("cause",)) + time_range_clauses(
-        failure_time(dead), filters.dead_since, filters.dead_until
-    ):
-        states.append(
-            exists(dead_letter, dead.seq == s.seq, dead.state != DeadLetterState.REDRIVEN.value, *dead_clauses)
-        )
-        dispositions &= {Disposition.DEAD}
+    d = delivery.c
+    events = event_type_clauses(tx, event.c.event_type, filters)
+    dispositions, disposition_clauses = _narrow_dispositions(tx, filters)
     if not dispositions:
         return None
-    if len(dispositions) < len(Disposition):
-        states.append(unindexed(tx, s.disposition).in_([int(member) for member in sorted(dispositions)]))
-    deliveries: list[Clause] = []
+    states = _state_clauses(tx, filters) + disposition_clauses
+    deliveries = equality_clauses(d, filters, ("key",))
     access_path: Start | None = None
-    if filters.key is not None:
-        deliveries.append(d.key == filters.key)
-        if filters.handler is not None and filters.tenant is not None and filters.key:
-            raw_id = identity.delivery_id(filters.handler, filters.tenant, filters.key)
-            rows = tx.rows(
-                *compile_statement(tx, sa.select(identities.c.seq).where(identities.c.delivery_id == raw_id))
-            )
-            deliveries += [d.seq == row[0] for row in rows]
-            access_path = "seq" if rows else None
-    if filters.event_key is not None:
-        rows = []
-        if filters.tenant is not None and filters.event_key:
-            raw_id = identity.event_id(filters.tenant, filters.event_key)
-            rows = tx.rows(*compile_statement(tx, sa.select(event.c.event_seq).where(event.c.event_id == raw_id)))
-        if rows:
-            deliveries.append(d.event_seq == rows[0][0])
-            access_path = access_path or "event"
-        else:
-            events.append(event.c.event_key == filters.event_key)
+    if (seq := _find_delivery_seq(tx, filters)) is not None:
+        deliveries.append(d.seq == seq)
+        access_path = "seq"
+    if (event_seq := _find_event_seq(tx, filters)) is not None:
+        deliveries.append(d.event_seq == event_seq)
+        access_path = access_path or "event"
+    elif filters.event_key is not None:
+        events.append(event.c.event_key == filters.event_key)
     access_path = access_path or preferred or _choose_access_path(tx, filters, dispositions)
     if access_path == "live" and filters.handler is not None:
         routes = [route for (route,) in tx.rows(sql("routes_unfinished"), (filters.handler,))]
         if not routes:
             return None
-        states.append(unindexed(tx, s.route).in_(routes))  # skips the lookups for other handlers' deliveries
+        states.append(unindexed(tx, state.c.route).in_(routes))  # skips the lookups for other handlers' deliveries
+    accepted = intersect_ranges((filters.since, filters.until), (filters.accepted_since, filters.accepted_until))
+    low, high = keys_between(tx, d.seq, d.first_queued_at, *accepted)
+    deliveries += _delivery_clauses(tx, filters, access_path) + time_range_clauses(d.first_queued_at, *accepted)
+    high = min((bound for bound in (before, high) if bound is not None), default=None)
+    return _SearchPlan(access_path, deliveries, states, events, filters.tenant, filters.destination, low, high)
+
+
+def _state_clauses(tx: Tx, filters: DeliveryFilter) -> list[Clause]:
+    """Translate the filters on a delivery's generation, last attempt, hold and due time."""
+    s = state.c
+    clauses = equality_clauses(s, filters, ("generation",))
+    if filters.status is not None:
+        clauses.append(last_attempt(s.seq, attempt.c.status == filters.status))
+    clauses += error_clauses(s, filters)
+    if filters.ambiguous is not None:
+        outcome_unknown = in_doubt(s.seq)
+        clauses.append(outcome_unknown if filters.ambiguous else ~outcome_unknown)
+    if filters.category is not None:
+        clauses.append(s.last_category == filters.category)
+    # Hide hold and disposition from the planner, so that their partial indexes do not replace the chosen access path.
+    hold = unindexed(tx, s.hold)
+    if filters.held is not None:
+        clauses.append(hold != int(HoldReason.NONE) if filters.held else hold == int(HoldReason.NONE))
+    if filters.hold is not None:
+        clauses.append(hold == int(filters.hold))
+    if filters.due_at is not None:
+        clauses += [s.available_at <= filters.due_at, hold == int(HoldReason.NONE)]
+    return clauses
+
+
+def _narrow_dispositions(tx: Tx, filters: DeliveryFilter) -> tuple[set[Disposition], list[Clause]]:
+    """Return the dispositions that can match the filters, and the clauses on the disposition and the dead letter."""
+    s, dead = state.c, dead_letter.c
+    clauses: list[Clause] = []
+    dispositions = set(Disposition) if filters.dispositions is None else set(filters.dispositions)
+    if filters.held or filters.hold or filters.due_at is not None:
+        dispositions &= {Disposition.WAITING}
+    dead_clauses = equality_clauses(dead, filters, ("cause",))
+    dead_clauses += time_range_clauses(failure_time(dead), filters.dead_since, filters.dead_until)
+    if dead_clauses:
+        is_current = dead.state != DeadLetterState.REDRIVEN.value
+        clauses.append(exists(dead_letter, dead.seq == s.seq, is_current, *dead_clauses))
+        dispositions &= {Disposition.DEAD}
+    if len(dispositions) < len(Disposition):
+        clauses.append(unindexed(tx, s.disposition).in_([int(member) for member in sorted(dispositions)]))
+    return dispositions, clauses
+
+
+def _delivery_clauses(tx: Tx, filters: DeliveryFilter, access_path: Start) -> list[Clause]:
+    """Translate the filters on a delivery's names and replay, except one that the access path applies."""
+    d = delivery.c
+    clauses: list[Clause] = []
     for name in ("tenant", "scope", "destination", "handler"):
         value = getattr(filters, name)
         if value is not None and name != access_path:
             column = d[name] if name in ("scope", "handler") else unindexed(tx, d[name])
-            deliveries.append(column == value)
+            clauses.append(column == value)
     if filters.redrive is not None:
-        deliveries.append(was_replayed(filters.redrive, d.seq))
-    accepted = intersect_ranges((filters.since, filters.until), (filters.accepted_since, filters.accepted_until))
-    low, high = keys_between(tx, d.seq, d.first_queued_at, *accepted)
-    deliveries += time_range_clauses(d.first_queued_at, *accepted)
-    bounds = [bound for bound in (before, high) if bound is not None]
-    high = min(bounds) if bounds else None
-    return _SearchPlan(access_path, deliveries, states, events, filters.tenant, filters.destination, low, high)
+        clauses.append(was_replayed(filters.redrive, d.seq))
+    return clauses
+
+
+def _find_delivery_seq(tx: Tx, filters: DeliveryFilter) -> int | None:
+    """Look up the delivery whose ID derives from the filters' handler, tenant and key, if all three are set."""
+    if filters.handler is None or filters.tenant is None or not filters.key:
+        return None
+    raw_id = identity.delivery_id(filters.handler, filters.tenant, filters.key)
+    rows = tx.rows(*compile_statement(tx, sa.select(identities.c.seq).where(identities.c.delivery_id == raw_id)))
+    return rows[0][0] if rows else None
+
+
+def _find_event_seq(tx: Tx, filters: DeliveryFilter) -> int | None:
+    """Look up the event whose ID derives from the filters' tenant and event key, if both are set."""
+    if filters.tenant is None or not filters.event_key:
+        return None
+    raw_id = identity.event_id(filters.tenant, filters.event_key)
+    rows = tx.rows(*compile_statement(tx, sa.select(event.c.event_seq).where(event.c.event_id == raw_id)))
+    return rows[0][0] if rows else None
 
 
 def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start:
