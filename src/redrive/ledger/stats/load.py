@@ -194,6 +194,12 @@ def merge_backlogs(parts: Iterable[Live]) -> Live:
     return merged
 
 
+def total_due(backlog: Live) -> Count:
+    """Count a backlog's due deliveries, including those that wait for an isolated process."""
+    counts = [backlog[condition].count for condition in (WaitCondition.DUE, WaitCondition.SOLO) if condition in backlog]
+    return Count(sum(count.count for count in counts), any(count.more for count in counts))
+
+
 def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> WaitGroup | None:
     """Count a tenant's due deliveries for one destination as a lower bound, using the index that workers claim from.
 
@@ -294,33 +300,22 @@ class LoadMeter:
         deliveries, and is queried if it is not given.
         """
         scopes, handler = self.enclosing_scopes(gate)
-        worker_slots = [slots for handlers, slots in self.fleet if handler is None or handler in handlers]
         if waiting is None:
             waiting = self.count_due(gate)
-        # Workers can have separate slots for webhooks. Use those for the webhook handler, or for a scope with several
-        # handlers while webhooks have the largest backlog. One destination is limited by the regular slots.
-        is_mixed = handler is None and gate.kind is not GateKind.DESTINATION
-        is_webhooks = gate == _WEBHOOKS or (is_mixed and waiting.count > 0 and self._busiest_handler == _WEBHOOKS)
-        separate_slots = webhook_slots(self.tx, self.now) if is_webhooks else []
-        worker_slots = separate_slots or worker_slots
+        separate_slots = webhook_slots(self.tx, self.now) if self._is_webhook_backlog(gate, handler, waiting) else []
+        worker_slots = separate_slots or self._regular_slots(handler)
         slots, attempt_us = sum(worker_slots), self.attempt_us
         if worker_slots and not slots:  # older releases do not report their slots
             slots, attempt_us = len(worker_slots), None
-        rate_gate, rate = _tightest_rate([self.gates[scope] for scope in scopes if scope in self.gates])
-        limited_views = [
-            self.gates[scope] for scope in scopes if scope in self.gates and self.gates[scope].concurrency is not None
-        ]
-        tightest_view = min(limited_views, key=lambda view: view.concurrency or 0, default=None)
-        max_concurrency = None if tightest_view is None else tightest_view.concurrency
+        views = [self.gates[scope] for scope in scopes if scope in self.gates]
+        rate_gate, rate = _tightest_rate(views)
+        concurrency_gate, max_concurrency = _tightest_concurrency(views)
         capacity = fairness.capacity(slots, attempt_us, None if rate is None else rate.per_second, max_concurrency)
         arrivals = self.arrival_rate(gate, self.window_us)
         recent_rate = self.arrival_rate(gate, MINUTE) * self.attempts_per_delivery
         offered_rate = arrivals * self.attempts_per_delivery
         is_overloaded = fairness.is_overloaded(capacity, offered_rate, recent_rate, waiting.count)
-        bottleneck = {
-            Bottleneck.RATE: rate_gate,
-            Bottleneck.CONCURRENCY: None if tightest_view is None else tightest_view.gate,
-        }.get(capacity.bound)
+        bottleneck = {Bottleneck.RATE: rate_gate, Bottleneck.CONCURRENCY: concurrency_gate}.get(capacity.bound)
         return Load(
             kind=gate.kind.label,
             name=gate.name,
@@ -331,11 +326,9 @@ class LoadMeter:
             rate=None if rate is None else str(rate),
             rate_of=None if rate_gate is None else self.names.gate(rate_gate),
             concurrency=max_concurrency,
-            concurrency_of=None if tightest_view is None else self.names.gate(tightest_view.gate),
+            concurrency_of=None if concurrency_gate is None else self.names.gate(concurrency_gate),
             permit_at=None if bottleneck is None else self.names.options(bottleneck),
-            admit_at=self.names.options(gate if gate.kind is not GateKind.ALL else self._busiest_handler)
-            if is_overloaded
-            else None,
+            admit_at=self.names.options(self._admission_scope(gate)) if is_overloaded else None,
             per_second=capacity.per_second,
             bound=capacity.bound.value,
             window_us=self.window_us,
@@ -347,6 +340,23 @@ class LoadMeter:
             over=is_overloaded,
             uses_webhook_slots=bool(separate_slots),
         )
+
+    def _regular_slots(self, handler: str | None) -> list[int]:
+        """Return the slots of each live worker that runs ``handler``, or of every live worker if it is None."""
+        return [slots for handlers, slots in self.fleet if handler is None or handler in handlers]
+
+    def _is_webhook_backlog(self, gate: Gate, handler: str | None, waiting: Count) -> bool:
+        """Return whether to measure a scope against the workers' separate webhook slots, if they have any.
+
+        This applies to the webhook handler, and to a scope with several handlers while webhooks have the largest
+        backlog. One destination is limited by the regular slots.
+        """
+        is_mixed = handler is None and gate.kind is not GateKind.DESTINATION
+        return gate == _WEBHOOKS or (is_mixed and waiting.count > 0 and self._busiest_handler == _WEBHOOKS)
+
+    def _admission_scope(self, gate: Gate) -> Gate:
+        """Return the scope in which a queue depth limit would relieve an overload of ``gate``."""
+        return self._busiest_handler if gate.kind is GateKind.ALL else gate
 
     @cached_property
     def _busiest_handler(self) -> Gate:
@@ -376,16 +386,18 @@ class LoadMeter:
         backlog = group_unfinished(
             self.tx, self.now, **{gate.kind.label: gate.name for gate in gates if gate.kind is not GateKind.ALL}
         )
-        counts = [
-            backlog[condition].count for condition in (WaitCondition.DUE, WaitCondition.SOLO) if condition in backlog
-        ]
-        return Count(sum(count.count for count in counts), any(count.more for count in counts))
+        return total_due(backlog)
 
 
 def _tightest_rate(views: Sequence[GateView]) -> tuple[Gate | None, Rate | None]:
     rates = [(Rate.parse(view.rate), view.gate) for view in views if view.rate is not None]
     rate, gate = min(rates, key=lambda pair: pair[0].per_second, default=(None, None))
     return gate, rate
+
+
+def _tightest_concurrency(views: Sequence[GateView]) -> tuple[Gate | None, int | None]:
+    limits = [(view.gate, view.concurrency) for view in views if view.concurrency is not None]
+    return min(limits, key=lambda pair: pair[1], default=(None, None))
 
 
 def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
