@@ -343,84 +343,78 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
 
     One unfinished delivery serves as the example. Blocks and overloads of the whole scope are added.
     """
-    load_meter = LoadMeter(tx, now)
-    names = load_meter.names
-    scope_name = "all tenants and destinations" if gate.kind is GateKind.ALL else names.gate(gate)
-    unfinished_by_state = _unfinished_groups(tx, now, gate)
-    main_state = next((kind for kind in _EXPLAIN_ORDER if kind in unfinished_by_state), None)
-    has_due = WaitCondition.DUE in unfinished_by_state or WaitCondition.SOLO in unfinished_by_state
-    scopes = load_meter.enclosing_scopes(gate)[0]
-    scope_keys = {str(scope) for scope in scopes}
-    scope_views = [load_meter.gates[scope] for scope in scopes if scope in load_meter.gates]
-    blockers = [
-        reason
-        for view in scope_views
-        for reason in explain_gate(tx, now, view, names)
-        if reason.code in _ALWAYS_REPORTED
-    ]
-    example_id: str | None = None
-    if main_state is None:
-        dead_reason = _dead_letter_reason(tx, now, gate, names)
-        truncation_note = f" among its newest {MAX_SCANNED:,} deliveries" if _is_truncated(tx, gate) else ""
-        idle_reason = StateReason("nothing", f"nothing is waiting for {scope_name}{truncation_note}")
-        reasons = [idle_reason, *([] if dead_reason is None else [dead_reason]), *blockers]
+    meter = LoadMeter(tx, now)
+    backlog = _unfinished_groups(tx, now, gate)
+    has_due = WaitCondition.DUE in backlog or WaitCondition.SOLO in backlog
+    scopes = meter.enclosing_scopes(gate)[0]
+    blockers = _scope_blockers(meter, scopes)
+    if backlog:
+        example_id, reasons = _backlog_reasons(meter, gate, scopes, backlog, blockers)
     else:
-        view, example_reasons = explain_delivery(tx, now, unfinished_by_state[main_state].seq, names)
-        example_id = view.id
-        example_reasons = [cause for cause in example_reasons if has_due or cause.code not in ("rate", "concurrency")]
-        # List reasons that block the whole target first. Attribute the others to the individual delivery.
-        scope_reasons = [cause for cause in example_reasons if cause.over in scope_keys]
-        delivery_reasons = [cause for cause in example_reasons if cause not in scope_reasons]
-        reasons = [*scope_reasons, *(_secondary_reason(cause, example_id) for cause in delivery_reasons)]
-        if not scope_reasons:
-            reasons[0] = replace(
-                delivery_reasons[0],
-                text=_group_text(delivery_reasons[0], main_state, unfinished_by_state, example_id, now),
-            )
-        reasons[0] = replace(
-            reasons[0], text=f"{reasons[0].text}; {_format_counts(unfinished_by_state)} for {scope_name}"
-        )
-        if main_state in (WaitCondition.RUNNING, WaitCondition.LOST):
-            reasons += blockers
+        example_id, reasons = None, [*_idle_reasons(tx, now, gate, meter.names), *blockers]
     if gate.kind is GateKind.ALL:
         reasons += [StateReason("no_worker", text) for text in describe_unserved_pools(tx, now)]
     main_reason, *other_reasons = reasons
-    scope_load = (
-        load_meter.load(gate, _due_count(unfinished_by_state))
-        if has_due and gate.kind is not GateKind.CREDENTIAL
-        else None
-    )
-    overloads = [] if scope_load is None else _overloads(load_meter, gate, scope_load)
-    other_reasons += [
-        StateReason("overload", f"{capacity.describe_overload(overload)}: {capacity.format_remedies(overload)}")
-        for overload in overloads
-    ]
+    is_measured = has_due and gate.kind is not GateKind.CREDENTIAL
+    scope_load = meter.load(gate, load.total_due(backlog)) if is_measured else None
+    overloads = [] if scope_load is None else _overload_reasons(meter, gate, scope_load)
     slot_holder = find_slot_holder(tx, now) if has_due else None
-    if slot_holder is not None:
-        other_reasons.insert(0, _hanging_reason(slot_holder, gate))
+    hanging = [] if slot_holder is None else [_hanging_reason(slot_holder, gate)]
     return StatusExplanation(
         kind=gate.kind.label,
         target=gate.name,
-        name=names.destination(gate.name) if gate.kind is GateKind.DESTINATION else gate.name,
+        name=meter.names.destination(gate.name) if gate.kind is GateKind.DESTINATION else gate.name,
         now_at=now,
         text=main_reason.text,
         code=main_reason.code,
         since_at=main_reason.since_at,
         until_at=main_reason.until_at,
-        also=tuple(other_reasons),
+        also=(*hanging, *other_reasons, *overloads),
         delivery=example_id,
-        live=tuple(
-            StateCount(kind.name.lower(), group.count, group.at) for kind, group in sorted(unfinished_by_state.items())
-        ),
+        live=tuple(StateCount(kind.name.lower(), group.count, group.at) for kind, group in sorted(backlog.items())),
         load=scope_load,
-        goes_on=has_due
-        and not overloads
-        and slot_holder is None
-        and main_reason.code in _PROGRESSING_CODES
-        and (main_reason.over is None or main_reason.over in scope_keys)
-        and not _partly_blocked(load_meter, gate, scopes),
+        goes_on=has_due and not (overloads or hanging) and _drains_evenly(meter, gate, scopes, main_reason),
         remedies=capacity.remedies(scope_load) if scope_load is not None and scope_load.over else (),
     )
+
+
+def _scope_name(gate: Gate, names: ScopeFormatter) -> str:
+    return "all tenants and destinations" if gate.kind is GateKind.ALL else names.gate(gate)
+
+
+def _scope_blockers(meter: LoadMeter, scopes: Sequence[Gate]) -> list[StateReason]:
+    """List the pauses, receiver rate limiting and tripped circuit breakers of the limit scopes."""
+    views = [meter.gates[scope] for scope in scopes if scope in meter.gates]
+    reasons = [reason for view in views for reason in explain_gate(meter.tx, meter.now, view, meter.names)]
+    return [reason for reason in reasons if reason.code in _ALWAYS_REPORTED]
+
+
+def _idle_reasons(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> list[StateReason]:
+    """Report that a limit scope (``gate``) has no unfinished deliveries, and summarize its dead letters."""
+    dead_reason = _dead_letter_reason(tx, now, gate, names)
+    truncation_note = f" among its newest {MAX_SCANNED:,} deliveries" if _is_truncated(tx, gate) else ""
+    idle_reason = StateReason("nothing", f"nothing is waiting for {_scope_name(gate, names)}{truncation_note}")
+    return [idle_reason] if dead_reason is None else [idle_reason, dead_reason]
+
+
+def _backlog_reasons(
+    meter: LoadMeter, gate: Gate, scopes: Sequence[Gate], backlog: Live, blockers: Sequence[StateReason]
+) -> tuple[str, list[StateReason]]:
+    """Choose an example from the backlog of ``gate``. Return its ID and its reasons for waiting, the main one first."""
+    state = min(backlog, key=_EXPLAIN_ORDER.index)
+    example, causes = explain_delivery(meter.tx, meter.now, backlog[state].seq, meter.names)
+    if state not in (WaitCondition.DUE, WaitCondition.SOLO):
+        causes = [cause for cause in causes if cause.code not in ("rate", "concurrency")]
+    # List reasons that block the whole target first. Attribute the others to the individual delivery.
+    scope_keys = {str(scope) for scope in scopes}
+    scope_reasons = [cause for cause in causes if cause.over in scope_keys]
+    delivery_reasons = [_secondary_reason(cause, example.id) for cause in causes if cause not in scope_reasons]
+    main_reason, *other_reasons = scope_reasons + delivery_reasons
+    text = main_reason.text if scope_reasons else _group_text(causes[0], state, backlog, example.id, meter.now)
+    if state in (WaitCondition.RUNNING, WaitCondition.LOST):
+        other_reasons += blockers
+    text += f"; {_format_counts(backlog)} for {_scope_name(gate, meter.names)}"
+    return example.id, [replace(main_reason, text=text), *other_reasons]
 
 
 def _hanging_reason(holder: StuckTenant, gate: Gate) -> StateReason:
@@ -473,16 +467,21 @@ def _unfinished_groups(tx: Tx, now: int, gate: Gate) -> Live:
     )
 
 
-def _partly_blocked(meter: LoadMeter, gate: Gate, scopes: Sequence[Gate]) -> bool:
-    """Return whether some deliveries of ``gate`` may be blocked by another scope, such as one paused destination."""
+def _drains_evenly(meter: LoadMeter, gate: Gate, scopes: Sequence[Gate], main_reason: StateReason) -> bool:
+    """Return whether only queueing and the limits of its enclosing ``scopes`` delay the deliveries of ``gate``.
+
+    Another closed scope, such as one paused destination, may block some of them.
+    """
+    if main_reason.code not in _PROGRESSING_CODES or main_reason.over not in (None, *map(str, scopes)):
+        return False
     other_scopes = (
         view for view in meter.gates.values() if view.gate not in scopes and view.gate.kind is not gate.kind
     )
-    return any(load.is_gate_closed(view, meter.now) for view in other_scopes)
+    return not any(load.is_gate_closed(view, meter.now) for view in other_scopes)
 
 
-def _overloads(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[Load]:
-    """List the sustained overloads that delay a limit scope (``gate``), such as a tenant.
+def _overload_reasons(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[StateReason]:
+    """Describe the sustained overloads that delay a limit scope (``gate``), such as a tenant.
 
     These are its own load (``scope_load``) if that exceeds its capacity, and overloaded scopes of other kinds that
     contain some of its due deliveries.
@@ -492,7 +491,10 @@ def _overloads(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[Load]:
         scope = Gate(GateKind[overload.kind.upper()], overload.name)
         if scope.kind is not gate.kind and (gate.kind is GateKind.ALL or meter.count_due(gate, scope).count):
             overloads.append(overload)
-    return overloads
+    return [
+        StateReason("overload", f"{capacity.describe_overload(overload)}: {capacity.format_remedies(overload)}")
+        for overload in overloads
+    ]
 
 
 def _group_text(reason: StateReason, kind: WaitCondition, groups: Live, delivery_id: str, now: int) -> str:
@@ -523,11 +525,6 @@ def _format_counts(groups: Live) -> str:
     """Format counts as ``12 due, 4 scheduled and 3 running``."""
     parts = [f"{groups[kind].count} {label}" for kind, label in _LABELS.items() if kind in groups]
     return parts[0] if len(parts) == 1 else f"{', '.join(parts[:-1])} and {parts[-1]}"
-
-
-def _due_count(groups: Live) -> Count:
-    parts = [groups[kind].count for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups]
-    return Count(sum(part.count for part in parts), any(part.more for part in parts))
 
 
 def _is_truncated(tx: Tx, gate: Gate) -> bool:
