@@ -17,7 +17,7 @@ from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
 from redrive.insight.destination_state import DestinationStatus, classify_status
 from redrive.insight.destination_survey import MAX_SAMPLED, DestinationSurvey
-from redrive.insight.failures.records import FailureState
+from redrive.insight.failures.records import FailureReport, FailureState
 from redrive.insight.situation import (
     DestinationSummary,
     FailingDestination,
@@ -26,7 +26,7 @@ from redrive.insight.situation import (
     SystemSummary,
     is_incident,
 )
-from redrive.insight.stuck import STUCK_AFTER_US, find_stuck_delivery, handlers_without_worker
+from redrive.insight.stuck import STUCK_AFTER_US, StuckDelivery, find_stuck_delivery, handlers_without_worker
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import NONE, Count, PauseView
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
@@ -55,6 +55,21 @@ class DestinationPage(NamedTuple):
     """Number of destinations with each status, whether or not they match."""
     match_counts: Counter[DestinationStatus]
     """The same for the destinations that match the words."""
+
+
+class _Workload(NamedTuple):
+    """The unfinished deliveries of all tenants, or of one."""
+
+    due: Count
+    oldest_due_us: int | None
+    running: Count
+    has_deliveries: bool
+    """Whether any delivery was ever accepted."""
+    has_blocked: bool = False
+    """Whether a limit or pause blocks a due delivery. This and the following fields are not set for one tenant."""
+    startable: Count | None = None
+    unserved: tuple[str, ...] = ()
+    """The handlers without a worker."""
 
 
 class Overview:
@@ -210,54 +225,59 @@ class _Snapshot(DestinationSurvey):
         # Healthy destinations fill the rest of the sample, which gives the time of the last success.
         sample_size = min(limit or MAX_SAMPLED, MAX_SAMPLED)
         destination_summaries = self.summarize(listed + others[: max(0, sample_size - len(listed))])
-        success_times = [
-            health.answers.succeeded_at
-            for health in destination_summaries
-            if health.answers and health.answers.succeeded_at
-        ]
         skipped = self.count_skipped()
-        if (skipped or len(ranked) > sample_size) and (success_at := latest_success_at(self.tx, self.tenant)):
-            success_times.append(success_at)
+        delivered_at = self._latest_success_time(
+            destination_summaries, is_sample=skipped > 0 or len(ranked) > sample_size
+        )
         live_workers = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.MAX_WORKERS))
         heartbeat_times = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.MAX_WORKERS))]
-        global_pause = next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None)
-        global_backlog = fleet.count_due(self.tx, self.now) if self.tenant is None else None
-        due, has_blocked, oldest_due_us, running, has_deliveries, unserved = self._summarize_work(global_backlog)
-        # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
-        may_be_stuck = due.count > 0 and (has_blocked or (oldest_due_us or 0) >= STUCK_AFTER_US)
-        stuck = find_stuck_delivery(self.tx, self.now, self.tenant) if may_be_stuck else None
+        workload = self._global_workload() if self.tenant is None else self._tenant_workload()
         failures = self.failures.report(_MAX_FAILURES)
-        stuck_tenants = [group.name for group in failures.groups if group.state is FailureState.STUCK]
-        if stuck is None and stuck_tenants:
-            stuck = find_stuck_delivery(self.tx, self.now, stuck_tenants[0], after_us=0)
         summary = SystemSummary(
             now_at=self.now,
             since_at=self.since,
             cause=OverallStatus.FINE,
-            due=due,
-            oldest_due_us=oldest_due_us,
-            startable=None if global_backlog is None else global_backlog.startable,
-            running=running,
+            due=workload.due,
+            oldest_due_us=workload.oldest_due_us,
+            startable=workload.startable,
+            running=workload.running,
             workers=len(live_workers),
             slots=sum(slots for _, slots in live_workers),
             seen_at=min(heartbeat_times, default=None),
-            pause=global_pause,
-            unserved=unserved,
+            pause=next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None),
+            unserved=workload.unserved,
             standings=tuple(destination_summaries[: len(listed)]),
             unlisted=len(ranked) - len(others) - len(listed),
             unlisted_dead=self.dead_count - sum(health.total for health in destination_summaries),
             others=skipped + sum(bool(standing.destination) for standing in others),
-            pauses=tuple(pause for pause in self.pauses if self._is_relevant(pause)),
-            stuck=stuck,
+            pauses=tuple(filter(self._is_relevant, self.pauses)),
+            stuck=self._find_stuck(workload, failures),
             failures=failures,
             accepted_at=self._latest_enqueue_time(),
-            delivered_at=max(success_times, default=None),
+            delivered_at=delivered_at,
             unreleased=not live_workers and self._replay_running(),
             dead_before=NONE
             if self.dead
             else search.count_bounded(self.tx, replace(self.dead_letter_filter, since=None), _MAX_COUNT),
         )
-        return replace(summary, cause=_main_cause(summary, has_deliveries=has_deliveries))
+        return replace(summary, cause=_main_cause(summary, has_deliveries=workload.has_deliveries))
+
+    def _latest_success_time(self, summaries: Sequence[DestinationSummary], *, is_sample: bool) -> int | None:
+        """Return the time of the last success. The ledger is queried if ``summaries`` omit some destinations."""
+        times = [summary.answers.succeeded_at for summary in summaries if summary.answers]
+        if is_sample:
+            times.append(latest_success_at(self.tx, self.tenant))
+        return max(filter(None, times), default=None)
+
+    def _find_stuck(self, workload: _Workload, failures: FailureReport) -> StuckDelivery | None:
+        """Find a delivery that is blocked or has waited too long, or else one of a tenant whose work is stuck."""
+        # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
+        is_delayed = workload.has_blocked or (workload.oldest_due_us or 0) >= STUCK_AFTER_US
+        stuck = find_stuck_delivery(self.tx, self.now, self.tenant) if workload.due.count and is_delayed else None
+        stuck_tenants = [group.name for group in failures.groups if group.state is FailureState.STUCK]
+        if stuck is None and stuck_tenants:
+            return find_stuck_delivery(self.tx, self.now, stuck_tenants[0], after_us=0)
+        return stuck
 
     def _replay_running(self) -> bool:
         """Return whether a replay is running. With a tenant, only replays limited to that tenant count."""
@@ -285,35 +305,27 @@ class _Snapshot(DestinationSurvey):
             or (pause.kind, pause.name) == (GateKind.TENANT.label, self.tenant)
         )
 
-    def _summarize_work(
-        self, global_backlog: fleet.DueView | None
-    ) -> tuple[Count, bool, int | None, Count, bool, tuple[str, ...]]:
-        """Summarize unfinished work from ``global_backlog``, or the tenant's work if that is None.
+    def _global_workload(self) -> _Workload:
+        backlog = fleet.count_due(self.tx, self.now)
+        return _Workload(
+            due=Count(backlog.due.count + backlog.kept_back.count, backlog.due.more or backlog.kept_back.more),
+            oldest_due_us=backlog.oldest_due_us,
+            running=Count(backlog.leased),
+            has_deliveries=self.tx.rows(sql("figures_span"))[0][0] is not None,
+            has_blocked=backlog.kept_back.count > 0,
+            startable=backlog.startable,
+            unserved=handlers_without_worker(self.tx, self.now),
+        )
 
-        Returns the due count, whether any due delivery is blocked, the longest wait, the running count, whether
-        anything was ever accepted, and the handlers without a worker.
-        """
-        if global_backlog is not None:
-            total_due = Count(
-                global_backlog.due.count + global_backlog.kept_back.count,
-                global_backlog.due.more or global_backlog.kept_back.more,
-            )
-            has_deliveries = self.tx.rows(sql("figures_span"))[0][0] is not None
-            return (
-                total_due,
-                global_backlog.kept_back.count > 0,
-                global_backlog.oldest_due_us,
-                Count(global_backlog.leased),
-                has_deliveries,
-                handlers_without_worker(self.tx, self.now),
-            )
+    def _tenant_workload(self) -> _Workload:
         groups = load.group_unfinished(self.tx, self.now, tenant=self.tenant)
-        due_groups = [groups[kind] for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups]
-        running = groups[WaitCondition.RUNNING].count if WaitCondition.RUNNING in groups else NONE
-        count = Count(sum(group.count.count for group in due_groups), any(group.count.more for group in due_groups))
-        oldest_at = min((group.at for group in due_groups), default=None)
-        has_deliveries = bool(self.tx.rows(sql("why_known"), (self.tenant,))[0][1])
-        return count, False, None if oldest_at is None else self.now - oldest_at, running, has_deliveries, ()
+        waits_us = [self.now - groups[kind].at for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups]
+        return _Workload(
+            due=load.total_due(groups),
+            oldest_due_us=max(waits_us, default=None),
+            running=groups[WaitCondition.RUNNING].count if WaitCondition.RUNNING in groups else NONE,
+            has_deliveries=bool(self.tx.rows(sql("why_known"), (self.tenant,))[0][1]),
+        )
 
 
 def _main_cause(summary: SystemSummary, *, has_deliveries: bool) -> OverallStatus:
