@@ -7,7 +7,7 @@ its ``generation``. A replay adds a generation and leaves earlier ones unchanged
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.effect import Ambiguity, EffectVerdict
@@ -25,8 +25,24 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.history import hold_reason
 from redrive.ledger.tx import Row, Tx
 
-_LINKS: Final = {"resend": "created in resend", "copy_of": "a copy of", "resent": "sent again as"}
-"""Wording of the history entries whose category is the ID of a resend or of a linked delivery."""
+_TRANSITION_TEXT: Final = {
+    "deferred": "deferred without using an attempt: {category}",
+    "interrupted": "requeued before it started, without using an attempt: {category}",
+    "expired": "reached its maximum age while waiting: {category}",
+    "cancel_requested": "cancel requested{by_actor}{reason_text}; the running attempt may still succeed",
+    "confirmed": "closed{by_actor}: it took effect{reason_text}",
+    "withdrawn": "returned to the dead-letter queue without an attempt{by_actor}{reason_text}",
+    "discarded": "closed{by_actor} without another attempt{reason_text}",
+    "corrected": "corrected{by_actor}{reason_text}; the new delivery is {category}",
+    "resend": "created in resend {category}{by_actor}{reason_text}",
+    "copy_of": "a copy of {category}{by_actor}{reason_text}",
+    "resent": "sent again as {category}{by_actor}{reason_text}",
+    OVER_CEILING: "accepted above the queue depth limit{reason_text}",
+    REPLACES: "replaces {reason} and continues its retry budget",
+}
+"""Wording of transitions by kind. For a correction, resend or copy, the category is the ID of the linked object."""
+_LATE_OUTCOME_TEXT: Final = {"late_": "accepted", "evidence_": "kept only as evidence"}
+"""The use made of an outcome that was reported late, by the prefix of the transition's kind."""
 PURGED_HINT: Final = "retention deleted it and kept only its ID, for deduplication"
 """The error hint for a purged delivery."""
 _FLAG_TEXT: Final = {
@@ -39,6 +55,21 @@ _FLAG_TEXT: Final = {
     "told_to_wait": "rate limited, does not count as an attempt",
     "snoozed": "snoozed, does not count as an attempt",
 }
+
+
+class _Transition(NamedTuple):
+    """A row of the statement ``transitions``."""
+
+    number: int
+    at: int
+    kind: str
+    generation: int
+    fence: int
+    category: str | None
+    actor: str | None
+    reason: str | None
+    amount: Any
+    """The new due time of a ``rescheduled`` delivery, or the microseconds by which its age was extended."""
 
 
 def resolve_seq(tx: Tx, text_id: str) -> int:
@@ -115,7 +146,7 @@ class _Timeline:
         self.first = tx.rows(sql("first_budget"), (seq,))[0]
         """The original attempt limit, deadline, hold and retry policy version."""
         self.generations = tx.rows(sql("generations"), (seq,))
-        self.transitions = tx.rows(sql("transitions"), (seq,))
+        self.transitions = [_Transition(*row) for row in tx.rows(sql("transitions"), (seq,))]
         self.dead = tx.rows(sql("dead_letters"), (seq,))
         self.repeats = tx.rows(sql("repeats"), (seq,))
         """The first few times that the delivery was enqueued again. ``totals`` counts all (duplicates, conflicts)."""
@@ -138,12 +169,14 @@ class _Timeline:
             self._add_attempt(attempt)
         self._add_running_attempt()
         deferral_counts = self._deferral_counts()
-        # Of the reschedules caused by debouncing, show only the last, with their count. row[0] is a row's number.
-        debounced = [row[0] for row in self.transitions if (row[2], row[7]) == ("rescheduled", MergeMode.DEBOUNCE)]
+        # Of the reschedules caused by debouncing, show only the last, with their count.
+        debounced = [
+            row.number for row in self.transitions if row.kind == "rescheduled" and row.reason == MergeMode.DEBOUNCE
+        ]
         counts, superseded = deferral_counts | dict.fromkeys(debounced[-1:], len(debounced)), set(debounced[:-1])
-        for row in self.transitions:
-            if row[0] not in superseded:
-                self._add_transition(row, counts)
+        for transition in self.transitions:
+            if transition.number not in superseded:
+                self._add_transition(transition, counts.get(transition.number))
         for dead_letter in self.dead:
             self._add_dead_letter(dead_letter)
         for generation in self.generations:
@@ -319,60 +352,16 @@ class _Timeline:
         Consecutive deferrals share one row. Every lease increments the fencing token (``fence``), so their count is the
         gap to the token of the next recorded deferral or attempt.
         """
-        deferrals = [(row[4], row[0]) for row in self.transitions if row[2] in ("deferred", "interrupted")]
+        deferrals = [(row.fence, row.number) for row in self.transitions if row.kind in ("deferred", "interrupted")]
         end_fences = sorted({fence for fence, _ in deferrals} | {attempt.fence for attempt in self.attempts})
         open_lease = self.view.disposition == Disposition.LEASED.label
         end_fences.append(self.view.fence + (0 if open_lease else 1))
         return {number: next(end for end in end_fences if end > fence) - fence for fence, number in deferrals}
 
-    def _add_transition(self, row: Row, counts: dict[int, int]) -> None:
-        number, at, kind, generation, fence, category, actor, reason, amount = row
-        count = counts.get(number)
-        reason_text = f": {reason}" if reason else ""
-        by_actor = f" by {actor}" if actor else ""
-        if kind == "deferred":
-            text = f"deferred without using an attempt: {category}"
-        elif kind == "interrupted":
-            text = f"requeued before it started, without using an attempt: {category}"
-        elif kind == "expired":
-            text = f"reached its maximum age while waiting: {category}"
-        elif kind == "cancel_requested":
-            text = f"cancel requested{by_actor}{reason_text}; the running attempt may still succeed"
-        elif kind == "cancelled":
-            text = f"cancelled{by_actor}{reason_text}"
-        elif kind == "held":
-            text = f"held{by_actor}{reason_text}"
-        elif kind == "released":
-            text = f"released{by_actor}{reason_text}"
-        elif kind == "confirmed":
-            text = f"closed{by_actor}: it took effect{reason_text}"
-        elif kind == "withdrawn":
-            text = f"returned to the dead-letter queue without an attempt{by_actor}{reason_text}"
-        elif kind == "discarded":
-            text = f"closed{by_actor} without another attempt{reason_text}"
-        elif kind == "corrected":
-            text = f"corrected{by_actor}{reason_text}; the new delivery is {category}"
-        elif kind == "resend" and category is None:
-            text = f"created{by_actor}{reason_text}"
-        elif kind in _LINKS:
-            text = f"{_LINKS[kind]} {category}{by_actor}{reason_text}"
-        elif kind == OVER_CEILING:
-            text = f"accepted above the queue depth limit{reason_text}"
-        elif kind == "rescheduled":
-            text = f"next attempt moved to {format_iso(amount)}{by_actor}{reason_text}"
-        elif kind == "age_extended":
-            text = (
-                f"deadline extended by {format_span(amount)} for "
-                f"{'the later start' if category else 'time spent paused'}"
-            )
-        elif kind == REPLACES:
-            text = f"replaces {reason} and continues its retry budget"
-        elif kind.startswith("late_"):
-            text = f"outcome reported after the lease ended, and accepted: {kind[5:]} ({category})"
-        elif kind.startswith("evidence_"):
-            text = f"outcome reported after the lease ended, and kept only as evidence: {kind[9:]} ({category})"
-        else:
-            text = f"{kind.replace('_', ' ')}{by_actor}{reason_text}"
+    def _add_transition(self, transition: _Transition, count: int | None) -> None:
+        """Add the entry for a transition. ``count`` is the number of deferrals or reschedules that it stands for."""
+        number, at, kind, generation, fence, category, actor, reason, amount = transition
+        text = _transition_text(transition)
         if count is not None and count > 1:
             text += f" ({count} times)"
         rank = 1 if kind == "cancel_requested" else 10 + number  # requested during the attempt
@@ -457,7 +446,7 @@ class _Timeline:
         events += [(dead_letter[6], 3, False) for dead_letter in self.dead]
         final_kinds = ("cancelled", "withdrawn")
         events += [
-            (row[1], 3, False) for row in self.transitions if row[2] in final_kinds or row[2].startswith("late_")
+            (row.at, 3, False) for row in self.transitions if row.kind in final_kinds or row.kind.startswith("late_")
         ]
         if self.view.started_at is not None:
             events.append((self.view.started_at, 3, False))
@@ -475,7 +464,9 @@ class _Timeline:
     def _add_dead_letter(self, row: Row) -> None:
         number, generation, state, cause, category, count, died_at, _ = row
         effect = effect_of([attempt for attempt in self.attempts if attempt.generation <= generation], ())
-        ambiguous = effect.verdict is EffectVerdict.IN_DOUBT or any(entry[2] == IMPORTED for entry in self.transitions)
+        ambiguous = effect.verdict is EffectVerdict.IN_DOUBT or any(
+            entry.kind == IMPORTED for entry in self.transitions
+        )
         ambiguous &= self.view.ambiguity != Ambiguity.IDEMPOTENT
         ambiguity_note = "; it may still have taken effect" if ambiguous else ""
         was_disabled = category == Category.GONE and bool(
@@ -563,6 +554,25 @@ class _Timeline:
             attempt.fence - attempt.deferrals for attempt in self.attempts if attempt.generation > generation
         ]
         return min(later_fences, default=self.view.fence + 1) - 1
+
+
+def _transition_text(transition: _Transition) -> str:
+    kind, category, reason = transition.kind, transition.category, transition.reason
+    by_actor = f" by {transition.actor}" if transition.actor else ""
+    reason_text = f": {reason}" if reason else ""
+    if kind == "resend" and category is None:
+        return f"created{by_actor}{reason_text}"
+    if template := _TRANSITION_TEXT.get(kind):
+        return template.format(category=category, reason=reason, by_actor=by_actor, reason_text=reason_text)
+    if kind == "rescheduled":
+        return f"next attempt moved to {format_iso(transition.amount)}{by_actor}{reason_text}"
+    if kind == "age_extended":
+        cause = "the later start" if category else "time spent paused"
+        return f"deadline extended by {format_span(transition.amount)} for {cause}"
+    for prefix, use in _LATE_OUTCOME_TEXT.items():
+        if kind.startswith(prefix):
+            return f"outcome reported after the lease ended, and {use}: {kind.removeprefix(prefix)} ({category})"
+    return f"{kind.replace('_', ' ')}{by_actor}{reason_text}"  # such as cancelled, held and released
 
 
 def _format_attempts(count: int) -> str:
