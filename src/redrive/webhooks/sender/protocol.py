@@ -284,12 +284,30 @@ class SenderConnection(asyncio.Protocol):
             if not (data.startswith(b"HTTP/1.") or b"HTTP/1.".startswith(data)):
                 self._is_nonstandard = True
         self._bytes_received += len(data)
-        had_head = self._head_done
-        if not had_head:
-            self._raw_head = self._raw_head + data if self._raw_head else data
-            if self._is_nonstandard:
-                self._parse_head_leniently()
-                return
+        if self._head_done:
+            self._feed_parser(data)
+            self._finish_if_ended(data, had_head=True)
+        else:
+            self._receive_head(data)
+
+    def _receive_head(self, data: bytes) -> None:
+        """Parse a read that continues the response's head, and may also contain the body."""
+        self._raw_head = self._raw_head + data if self._raw_head else data
+        if not self._is_nonstandard:
+            self._feed_parser(data)
+        request = self._request
+        limit = request.max_response_head
+        if self._is_nonstandard and not self._head_done:
+            self._parse_head_leniently()
+        elif self._bytes_received > limit and (not self._head_done or self._head_size() > limit):
+            self._fail(Fault.MALFORMED, "head_too_large")
+        elif self._head_done:
+            if request.on_head is not None:
+                request.on_head()
+            self._finish_if_ended(data, had_head=False)
+
+    def _feed_parser(self, data: bytes) -> None:
+        """Pass a read to llhttp, which calls the ``on_...`` methods."""
         self._body_bytes_in_read = 0
         try:
             self._parser.feed_data(data)
@@ -297,19 +315,13 @@ class SenderConnection(asyncio.Protocol):
             self._is_nonstandard = True
         except httptools.HttpParserError:
             self._is_nonstandard = self._has_extra_data = True
+
+    def _finish_if_ended(self, data: bytes, had_head: bool) -> None:
+        """Finish the request if the body is complete, too large or malformed after the read ``data``.
+
+        ``had_head`` means that the head was complete before this read.
+        """
         request = self._request
-        if not self._head_done:
-            if self._is_nonstandard:
-                self._parse_head_leniently()
-            elif self._bytes_received > request.max_response_head:
-                self._fail(Fault.MALFORMED, "head_too_large")
-            return
-        if not had_head:
-            if self._bytes_received > request.max_response_head and self._head_size() > request.max_response_head:
-                self._fail(Fault.MALFORMED, "head_too_large")
-                return
-            if request.on_head is not None:
-                request.on_head()
         if self._body_size > request.max_response_body:
             self._finish_response(truncated=True, reuse=False)
         elif self._complete:
