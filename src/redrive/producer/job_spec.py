@@ -99,14 +99,7 @@ def prepare_job(
     # Only plain strings use the cached check, because other values may be unhashable.
     are_strings = type(name) is type(tenant) is type(destination) is str and (scope is None or type(scope) is str)
     (_check_names_cached if are_strings else _check_names)(name, tenant, scope, destination)
-    if name == WEBHOOK:
-        raise InvalidInput("webhooks are published, not enqueued", param="handler", hint="use publish()")
-    if known is None and not allow_unknown:
-        raise UnknownHandler(
-            f"this application has no handler {name!r}",
-            param="handler",
-            hint="register it, or pass allow_unknown=True and a policy if another application executes it",
-        )
+    _check_handler(name, known, allow_unknown)
     policy = _resolve_policy(spec, known)
     if isinstance(spec.priority, bool) or spec.priority not in (0, 1, 2, 3):
         raise InvalidInput("priority must be 0, 1, 2 or 3", param="priority")
@@ -140,6 +133,24 @@ def prepare_job(
         _NOT_HELD,
         identity.key_text(key),
     )
+    delivery = _apply_options(spec, known, delivery)
+    # Built-in queue handlers have an admit hook, which validates and completes the delivery.
+    return delivery if known is None or known.admit is None else known.admit(delivery)
+
+
+def _check_handler(name: str, known: JobHandler | None, allow_unknown: bool) -> None:
+    if name == WEBHOOK:
+        raise InvalidInput("webhooks are published, not enqueued", param="handler", hint="use publish()")
+    if known is None and not allow_unknown:
+        raise UnknownHandler(
+            f"this application has no handler {name!r}",
+            param="handler",
+            hint="register it, or pass allow_unknown=True and a policy if another application executes it",
+        )
+
+
+def _apply_options(spec: JobSpec, known: JobHandler | None, delivery: NewDelivery) -> NewDelivery:
+    """Validate and add the job's execution, merge and ordering options, which most jobs do not have."""
     pool = known.pool if spec.pool is None and known is not None else spec.pool
     if pool is not None or spec.timeout is not None or spec.retry_on is not None or spec.metadata is not None:
         delivery = delivery.with_options(check_options(pool, spec.timeout, spec.retry_on, spec.metadata))
@@ -149,8 +160,7 @@ def prepare_job(
         delivery = delivery._replace(ordering=parse_ordering(spec.lock, spec.sequence, spec.on_dead))
         if spec.tenant is DEFAULT_TENANT:
             _check_omitted_tenant()
-    # Built-in queue handlers have an admit hook, which validates and completes the delivery.
-    return delivery if known is None or known.admit is None else known.admit(delivery)
+    return delivery
 
 
 def _check_omitted_tenant() -> None:
