@@ -121,23 +121,17 @@ def process_batch(
         return _postpone_partition(db, partition, now, versions)
     if not rows.graph.unique:
         raise ConfigError(f"the key of {policy.table} is not unique", param="key", hint="run: redrive sweep check")
-    # Ledger time may be ahead, so a row must also have expired by the clock of its own database.
-    as_of = min(sweep.due_at, own_time(db))
-    cutoff_at = min(sweep.cutoff_at, as_of - policy.keep_us)
+    admitted_scope, cutoff_at = _read_boundaries(db, rows, policy, sweep, partition)
     # The scope may shrink from the one authorised when the sweep began, but must never grow beyond it.
-    admitted_scope = replace(Scope.for_partition(partition.bounds, sweep.admitted_cutoff_at), as_of=as_of)
-    if policy.periods is not None:
-        tenant_cutoff_at = db.execute(*rows.tenant_cutoff(replace(admitted_scope, cutoff_at=cutoff_at))).scalar_one()
-        cutoff_at = min(tenant_cutoff_at, admitted_scope.cutoff_at)
     scope = replace(admitted_scope, cutoff_at=min(cutoff_at, admitted_scope.cutoff_at))
 
-    rejections = RejectedRows.from_bounds(partition.bounds)
-    if skip is None:
-        removal = remove(db, rows, policy, scope.starting_after(partition.cursor), size, sweep.secret, partition.sweep)
-        rejections = replace(rejections, consecutive=0) if removal.deleted else rejections
-    else:
-        removal = _skip_next_row(db, rows, scope.starting_after(partition.cursor))
-        rejections = rejections.with_rejection(skip) if removal.chosen else rejections
+    unvisited = scope.starting_after(partition.cursor)
+    removal = (
+        remove(db, rows, policy, unvisited, size, sweep.secret, partition.sweep)
+        if skip is None
+        else _skip_next_row(db, rows, unvisited)
+    )
+    rejections = _track_rejections(RejectedRows.from_bounds(partition.bounds), removal, skip)
     changes: dict[str, Any] = {
         "fence": fence,
         "cursor": removal.last,
@@ -151,40 +145,17 @@ def process_batch(
     result, rejection_message, bounds, deleted = None, None, partition.bounds, partition.deleted + removal.deleted
     pass_ended = removal.chosen < size or rejections.exhausted
     if pass_ended:
-        # The cursor has reached the end, but rows before it may have been freed since: count from the beginning.
-        if partition.cursor is None and removal.due is not None and removal.deleted == removal.chosen:
-            remaining = ExpiredRowCounts(
-                0, removal.due - removal.deleted, {}
-            )  # this batch began there and has counted them
-        else:
-            remaining = rows.count(db, scope)
         changes["cursor"] = None
+        remaining = _count_remaining(db, rows, scope, partition, removal)
         if remaining.free == 0:
-            extended_retention_count = (
-                0
-                if admitted_scope == scope
-                else db.execute(*rows.remaining_counts_query(admitted_scope)).one()[0] - remaining.due
-            )
-            result = _final_result(deleted, remaining, extended_retention_count)
-            if (
-                result is PartitionResult.EMPTY
-                and policy.tenants is not None
-                and not db.scalar(*rows.tenant_exists_query(scope))
-            ):
-                result = PartitionResult.GONE
-            changes |= {
-                "held": remaining.held,
-                "narrowed": extended_retention_count,
-                "result": result,
-                "ended_at": clock(),
-            }
+            narrowed = _count_narrowed(db, rows, admitted_scope, scope, remaining)
+            result = _final_result(deleted, remaining, narrowed) or _empty_result(db, rows, policy, scope)
+            changes |= {"held": remaining.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
             bounds, changes["problem"] = _with_blocked_counts(without_positions(bounds), remaining)
             rejections = RejectedRows()
-        elif rejections.exhausted or (rejections.count and not _has_untried_rows(rejections, remaining, deleted)):
-            rejection_message = changes["problem"] = rejections.describe(policy)
-            rejections = RejectedRows()  # a replay tries every row again
-        elif rejections.count:
-            rejections = RejectedRows(deleted_before=deleted)
+        else:
+            rejections, rejection_message = _plan_next_pass(rejections, policy, remaining, deleted)
+            changes["problem"] = rejection_message
     if (bounds := rejections.to_bounds(bounds)) != partition.bounds:
         changes["bounds"] = bounds
     changes["took_us"] = (partition.took_us or 0) + clock() - now
@@ -211,19 +182,60 @@ def count_pending(db: Connection, rows: Rows, delivery: str, limit: int) -> int:
     )
 
 
+def _read_boundaries(
+    db: Connection, rows: Rows, policy: RetentionPolicy, sweep: Any, partition: Any
+) -> tuple[Scope, int]:
+    """Return the partition's scope as authorised when the sweep began, and the cutoff under the current policy."""
+    # Ledger time may be ahead, so a row must also have expired by the clock of its own database.
+    as_of = min(sweep.due_at, own_time(db))
+    cutoff_at = min(sweep.cutoff_at, as_of - policy.keep_us)
+    admitted_scope = replace(Scope.for_partition(partition.bounds, sweep.admitted_cutoff_at), as_of=as_of)
+    if policy.periods is not None:
+        tenant_cutoff_at = db.execute(*rows.tenant_cutoff(replace(admitted_scope, cutoff_at=cutoff_at))).scalar_one()
+        cutoff_at = min(tenant_cutoff_at, admitted_scope.cutoff_at)
+    return admitted_scope, cutoff_at
+
+
 def _skip_next_row(db: Connection, rows: Rows, scope: Scope) -> RemovedRows:
     """Return the position of the next removable row, without removing it."""
     position = db.execute(*rows.next_positions_query(scope, limit=1)).first()
     return RemovedRows(0, None, 0, "") if position is None else RemovedRows(1, list(position), 0, "")
 
 
-def _has_untried_rows(rejections: RejectedRows, remaining: ExpiredRowCounts, deleted: int) -> bool:
-    """Return whether to scan the partition again after a pass in which the database rejected some rows.
+def _track_rejections(rejections: RejectedRows, removal: RemovedRows, skip: str | None) -> RejectedRows:
+    """Count a row that was skipped for the cause ``skip``. A deletion ends a run of consecutive rejections."""
+    if skip is None:
+        return replace(rejections, consecutive=0) if removal.deleted else rejections
+    return rejections.with_rejection(skip) if removal.chosen else rejections
 
-    That is worthwhile if the pass deleted rows, and more rows are deletable (``free``) than were rejected. For example,
-    deleting the leaves of a tree makes their parents deletable.
+
+def _count_remaining(
+    db: Connection, rows: Rows, scope: Scope, partition: Any, removal: RemovedRows
+) -> ExpiredRowCounts:
+    """Count the expired rows after a pass, from the beginning: rows before the cursor may have been freed since."""
+    if partition.cursor is None and removal.due is not None and removal.deleted == removal.chosen:
+        return ExpiredRowCounts(0, removal.due - removal.deleted, {})  # this batch began there and has counted them
+    return rows.count(db, scope)
+
+
+def _count_narrowed(db: Connection, rows: Rows, admitted: Scope, scope: Scope, remaining: ExpiredRowCounts) -> int:
+    """Count the rows that are kept because the retention period was lengthened during the sweep."""
+    return 0 if admitted == scope else db.execute(*rows.remaining_counts_query(admitted)).one()[0] - remaining.due
+
+
+def _plan_next_pass(
+    rejections: RejectedRows, policy: RetentionPolicy, remaining: ExpiredRowCounts, deleted: int
+) -> tuple[RejectedRows, str | None]:
+    """Return the rejections with which the next pass begins, and the partition's problem if it cannot continue.
+
+    After rejections, another pass is worthwhile if this one deleted rows, and more rows are deletable (``free``) than
+    were rejected. For example, deleting the leaves of a tree makes their parents deletable.
     """
-    return remaining.free > rejections.count and deleted > rejections.deleted_before
+    if not rejections.count:
+        return rejections, None
+    if not rejections.exhausted and remaining.free > rejections.count and deleted > rejections.deleted_before:
+        return RejectedRows(deleted_before=deleted), None
+    return RejectedRows(), rejections.describe(policy)  # a replay tries every row again
 
 
 def _lock_holds(db: Connection, rows: Rows, partition: Any) -> int | None:
@@ -322,16 +334,23 @@ def handover_delay_us(since: int, now: int) -> int | None:
     return max(MINUTE, min(now - since, remaining_us)) if remaining_us > 0 else None
 
 
-def _final_result(deleted: int, remaining: ExpiredRowCounts, narrowed: int) -> PartitionResult:
-    """Choose a finished partition's result: done if it deleted rows, or else the reason that it deleted none.
+def _final_result(deleted: int, remaining: ExpiredRowCounts, narrowed: int) -> PartitionResult | None:
+    """Choose a finished partition's result: done if it deleted rows, or else the reason that it kept expired rows.
 
-    ``narrowed`` counts the rows that were kept because the retention period was lengthened during the sweep.
+    ``narrowed`` counts the rows that were kept because the retention period was lengthened during the sweep. Returns
+    None if no row had expired.
     """
     if deleted:
         return PartitionResult.DONE
     if remaining.blocked:
         return PartitionResult.BLOCKED
-    return PartitionResult.HELD if remaining.held else PartitionResult.NARROWED if narrowed else PartitionResult.EMPTY
+    return PartitionResult.HELD if remaining.held else PartitionResult.NARROWED if narrowed else None
+
+
+def _empty_result(db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope) -> PartitionResult:
+    """Choose the result of a partition in which no row had expired."""
+    is_gone = policy.tenants is not None and not db.scalar(*rows.tenant_exists_query(scope))
+    return PartitionResult.GONE if is_gone else PartitionResult.EMPTY
 
 
 def chain_digest(before: str, receipt: dict[str, Any]) -> str:
