@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Callable, Sequence
-from typing import Annotated, Any, cast
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
@@ -33,6 +34,10 @@ from redrive.domain.policy import JOBS, Policy
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHandler
 from redrive.process.dry_run import stop_if_dry_run
+
+if TYPE_CHECKING:
+    from redrive.producer.results import Job
+    from redrive.worker.jobs import JobHandler
 
 Scope = Annotated[
     str | None,
@@ -167,30 +172,13 @@ def enqueue(
 
     Example: redrive enqueue send_receipt '{"order": 42}' --key order-42 --app shop.tasks:app
     """
-    key_options = [bool(key), key_json is not None, unique]
-    if sum(key_options) != 1:
-        raise InvalidInput(
-            "pass exactly one of --key, --key-json and --unique",
-            param="key",
-            hint="an idempotency key prevents duplicate jobs; --unique always creates a new job",
-        )
-    identity: Any = UNIQUE
-    if key:
-        identity = key[0] if len(key) == 1 else tuple(key)
-        _refuse_look_alike(
-            session, identity, "key", lambda candidate: delivery_identity(handler, session.tenant, candidate)
-        )
-    elif key_json is not None:
-        identity = _parse_json_key(key_json, "key_json")
+    identity = _read_job_key(session, handler, key, key_json, unique=unique)
     app = session.backend(handlers=not allow_unknown)
     max_bytes = app.max_payload_bytes
     body = app.rejections.count_error(
         lambda: parse_json_bytes(as_utf8(read_payload(payload, max_bytes)), unique_keys=True)
     )
-    job_handler = app.job_handlers.get(handler)
-    policy: Policy | None = JOBS if default_policy else None
-    if any(value is not None for value in options.values()):
-        policy = with_options(job_handler.policy if policy is None and job_handler is not None else JOBS, options)
+    policy = _override_policy(app.job_handlers.get(handler), options, use_default=default_policy)
     try:
         job = app.enqueue(
             handler,
@@ -230,12 +218,42 @@ def enqueue(
     if not changes:
         changes.append(f"return the existing job {job.delivery_id}")
     stop_if_dry_run(*changes, delivery=job.delivery_id, created=job.created)
+    _print_job(session, job)
+    return 0
+
+
+def _read_job_key(
+    session: CliSession, handler: str, key: list[str] | None, key_json: str | None, *, unique: bool
+) -> Any:
+    """Return the idempotency key that ``--key``, ``--key-json`` or ``--unique`` specifies."""
+    if sum((bool(key), key_json is not None, unique)) != 1:
+        raise InvalidInput(
+            "pass exactly one of --key, --key-json and --unique",
+            param="key",
+            hint="an idempotency key prevents duplicate jobs; --unique always creates a new job",
+        )
+    if not key:
+        return UNIQUE if key_json is None else _parse_json_key(key_json, "key_json")
+    identity = key[0] if len(key) == 1 else tuple(key)
+    _refuse_look_alike(session, identity, "key", partial(delivery_identity, handler, session.tenant))
+    return identity
+
+
+def _override_policy(handler: JobHandler | None, options: dict[str, Any], *, use_default: bool) -> Policy | None:
+    """Return the retry policy that the command's options specify, or None if they leave it to the handler."""
+    if all(value is None for value in options.values()):
+        return JOBS if use_default else None
+    return with_options(JOBS if use_default or handler is None else handler.policy, options)
+
+
+def _print_job(session: CliSession, job: Job) -> None:
+    """Report whether the job is new, and how to track it."""
     exceeded_limits = _exceeded_limits(session, [job.delivery_id]) if job.created else []
     if not session.out.is_table:
         document = {"delivery": job.delivery_id, "created": job.created, "over_ceiling": exceeded_limits}
         extra = {"state": None if job.created else job.state, "replaced": job.replaced}
         session.out.document(document | {name: value for name, value in extra.items() if value})
-        return 0
+        return
     if job.created:
         session.out.line(f"{job.delivery_id} accepted{_over_limit_suffix(exceeded_limits)}")
     else:
@@ -245,7 +263,6 @@ def enqueue(
     elif job.state and not job.created:
         session.out.note(f"the existing job is {job.state}")
     session.out.note(f"track it with: redrive show {job.delivery_id}")
-    return 0
 
 
 def _parse_metadata(text: str) -> Any:
