@@ -325,7 +325,8 @@ def _values(kind: Any) -> str:
         return " | ".join(repr(member.value) for member in kind)
     if get_args(kind) and get_origin(kind) is not list:
         return " | ".join(_values(alternative) for alternative in get_args(kind))
-    return "None" if kind in (None, type(None)) else inspect.formatannotation(kind)
+    text = "None" if kind in (None, type(None)) else inspect.formatannotation(kind)
+    return text.replace("pathlib._local.", "pathlib.")  # Python 3.13 defines Path in a private module
 
 
 if __name__ == "__main__":
