@@ -75,7 +75,7 @@ def test_files_saved_on_windows_are_read(folder: Path, encoding: str) -> None:
 def test_file_errors_report_their_location(folder: Path, arguments: list[str], expected: str) -> None:
     ok("init")
     (folder / "blank.json").write_bytes(windows_bytes("\n", "utf-8"))
-    (folder / "comma.json").write_text('{\n  "type": "object",\n}\n')
+    (folder / "comma.json").write_text('{\n  "type": "object"\n  "title": "no comma"\n}\n')
     (folder / "large.json").write_text('{"description": "' + 300_000 * "x" + '"}')
     result = run(*arguments, stdin="")
     assert (result.code, expected in result.err, "max_payload" in result.err) == (2, True, False), result.err

@@ -37,7 +37,9 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
 
 def run_fork_scenario(scenario: str, url: str, count: int, timeout_s: float = 120) -> None:
     """Run a scenario of ``fork_child.py``: whatever it was told is accepted must be on the ledger, and nothing else."""
-    command = [sys.executable, "-m", "tests.process.fork_child", scenario, url, str(count)]
+    # Python 3.12 and later warn about a fork beside other threads, which is what the scenarios test.
+    allow_threads = "-Wignore:This process:DeprecationWarning"
+    command = [sys.executable, allow_threads, "-m", "tests.process.fork_child", scenario, url, str(count)]
     result = subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=False)
     lines = result.stdout.splitlines()
     assert (result.returncode, result.stderr) == (0, ""), result.stdout[-3000:]

@@ -8,6 +8,7 @@ import resource
 import socket
 import threading
 import time
+from ipaddress import ip_address
 
 import pytest
 from tests.support.scripted_server import OK, Fin, ReadRequest, Rst, ScriptedServer, Send, StopReading, Tunnel
@@ -119,7 +120,7 @@ def test_ssrf_check_uses_the_parsed_form_of_an_ip_literal(host):
     with ScriptedServer(SERVE) as server:
         result = asyncio.run(send_once(request(endpoint(server.port, host, guard=guard))))
     assert result == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "no")
-    assert str(checked_addresses[0]) in ("127.0.0.1", "::1", "::ffff:7f00:1")
+    assert checked_addresses[0] in map(ip_address, ("127.0.0.1", "::1", "::ffff:127.0.0.1"))
     assert server.connections == 0
 
 
