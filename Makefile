@@ -2,6 +2,9 @@
 .DEFAULT_GOAL := help
 .PHONY: help setup demo portal sweep test test-quick test-full coverage check docs lock bench bench-saas bench-fairness bench-report bench-growth bench-recovery bench-api bench-console bench-portal bench-sweep bench-mechanisms bench-tuning pictures clean
 PY := .venv/bin/python
+# Only the command line sets these, not the environment.
+AREA :=
+STAGE :=
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -21,17 +24,17 @@ sweep: ## Demonstrate a cleanup sweep with legal holds, and write its report to 
 	@tools/setup
 	@$(PY) examples/cleanup/run.py
 
-test: ## Run the default tests, and list those that need a missing program
-	@tools/test
+test: ## Run the tests that are neither slow nor full (AREA=recovery runs every test of one package)
+	@tools/test $(if $(AREA),--area '$(AREA)')
 
-test-quick: ## Run the core tests on SQLite, without services (about two minutes)
-	@tools/test --quick
+test-quick: ## Run the core tests on SQLite, without services
+	@tools/test quick
 
-test-full: ## Run all tests, including long tests, every mutant and every installed Python
-	@tools/test --full
+test-full: ## Run all tests, every mutant and every installed Python (STAGE=mutants runs one stage)
+	@tools/test '$(or $(STAGE),--full)'
 
-coverage: ## Measure test coverage, and write the report to build/coverage
-	@tools/test --coverage
+coverage: ## Measure the coverage of CI's tests, and write the report to build/coverage
+	@tools/test coverage
 
 check: ## Check lint, formatting, types, imports, promises and documentation
 	@tools/check

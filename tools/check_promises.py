@@ -1,23 +1,23 @@
-"""Every promise has a test that shows it, and every planted fault can still be planted.
+"""Check that `make test` keeps a test of every promise and the tenancy tests, and that every mutant still applies.
 
-`docs/promises.toml` lists the promises: a table for each section, an ID and a sentence for each promise. A test says
-which of them it shows: ``@pytest.mark.promise("id")``. This fails on a promise that no test shows in `make test`, on a
-mark that names no promise, on a marked test that is skipped, and on a mutant that no longer fits its file or turns no
-test of a promise red.
-
-What this release does not do yet stands under ``["not in this release"]``, and no test may claim to show it.
+`docs/promises.toml` lists the promises: a table for each section, and an ID and a sentence for each promise. A test
+names the promises that it shows with ``@pytest.mark.promise("id")``. Promises under ``["not in this release"]`` must
+have no test. pytest collects the tests, so the check sees the same cases and marks as a test run.
 """
 
 from __future__ import annotations
 
+import io
+import os
 import sys
 import tomllib
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
-from known_tests import Marks, TestIndex
+import pytest
 from tree import report, root_argument
 
 from mutants import KEBAB, Mutant, load
@@ -25,6 +25,53 @@ from mutants import KEBAB, Mutant, load
 INDEX = Path("docs/promises.toml")
 LATER = "not in this release"
 NOT_SHOWING = {"skip": "is skipped", "skipif": "may be skipped", "xfail": "is expected to fail"}
+FULL_TENANCY_CASES = {
+    "test_calls_reach_only_the_tenants_own_endpoints": 6,
+    "test_staff_need_the_declared_role": 1,
+    "test_publishing_and_the_audit_log_do_not_reach_another_tenants_endpoint": 1,
+    "test_python_api_confines_a_restricted_user_to_the_data_they_may_access": 2,
+    "test_every_page_and_form_stays_inside_the_customers_endpoints": 1,
+    "test_only_the_selected_links_and_sessions_are_revoked": 2,
+    "test_links_and_sessions_of_the_previous_release_are_revoked": 1,
+}
+"""The only tenancy tests with cases outside `make test`, and the number of their cases that may be marked `full`."""
+
+
+class Collector:
+    """pytest plugin that keeps the collected cases."""
+
+    def __init__(self) -> None:
+        self.cases: list[pytest.Item] = []
+
+    def pytest_itemcollected(self, item: pytest.Item) -> None:
+        self.cases.append(item)
+
+
+def collect(root: Path) -> list[pytest.Item]:
+    """Return every test case of a tree. Exits with pytest's output if the collection fails."""
+    os.chdir(root)
+    os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
+    collector = Collector()
+    with redirect_stdout(io.StringIO()) as output:
+        status = pytest.main(["--collect-only", "-qqq", "-pno:cacheprovider", "tests"], plugins=[collector])
+    if status != pytest.ExitCode.OK:
+        raise SystemExit(f"promises: pytest could not collect the tests:\n{output.getvalue()}")
+    return collector.cases
+
+
+def function_id(case_id: str) -> str:
+    """Return a case's ID without its parameters."""
+    return case_id.partition("[")[0]
+
+
+def promises_of(case: pytest.Item) -> set[str]:
+    """Return the IDs of the promises that a case shows."""
+    return {name for mark in case.iter_markers("promise") for name in mark.args}
+
+
+def in_make_test(case: pytest.Item) -> bool:
+    """Return whether `make test` runs a case."""
+    return not (case.get_closest_marker("slow") or case.get_closest_marker("full"))
 
 
 def malformed(sections: dict[str, Any]) -> Iterator[str]:
@@ -44,43 +91,61 @@ def malformed(sections: dict[str, Any]) -> Iterator[str]:
     yield from (f"written twice: {sentence}" for sentence, n in sentences.items() if n > 1)
 
 
-def untested_promises(promised: set[str], later: set[str], marked: dict[str, Marks]) -> Iterator[str]:
-    """Promises without a test, and marks that show nothing."""
-    always = {name for marks in marked.values() if "full" not in marks.names for name in marks.promises}
-    sometimes = {name for marks in marked.values() for name in marks.promises}
+def promise_problems(promised: set[str], later: set[str], cases: list[pytest.Item]) -> Iterator[str]:
+    """Report promises without a test in `make test`, and marks that show nothing."""
+    always = {name for case in cases if in_make_test(case) for name in promises_of(case)}
+    sometimes = {name for case in cases for name in promises_of(case)}
     for name in sorted(promised - always):
-        yield f"{name}: " + ("only `make test-full` shows it" if name in sometimes else "no test shows it")
-    for test, marks in marked.items():
-        yield from (f"{test} {reason}" for mark, reason in NOT_SHOWING.items() if mark in marks.names)
-        for name in sorted(marks.promises - promised):
+        reason = "all its tests are `slow` or `full`; keep one in `make test`"
+        yield f"{name}: {reason if name in sometimes else 'no test shows it'}"
+    for case in filter(promises_of, cases):
+        test = function_id(case.nodeid)
+        yield from (f"{test} {reason}" for mark, reason in NOT_SHOWING.items() if case.get_closest_marker(mark))
+        for name in sorted(promises_of(case) - promised):
             yield f"{test} shows {name}, which is " + (LATER if name in later else f"no promise of {INDEX}")
 
 
-def lacks_promise_test(mutant: Mutant, marked: dict[str, Marks]) -> bool:
-    """Whether a planted fault turns no test of a promise red."""
-    return not any(test.split("[", 1)[0] in marked for test in mutant.tests)
+def tier_problems(cases: list[pytest.Item]) -> Iterator[str]:
+    """Report tenancy tests that have left `make test`, and `alone` tests that no stage would find."""
+    full_cases: Counter[str] = Counter()
+    for case in cases:
+        test = function_id(case.nodeid)
+        if test.startswith("tests/tenancy/") and not in_make_test(case):
+            full_cases[test] += 1
+            allowed = FULL_TENANCY_CASES.get(function_id(case.name), 0) if case.get_closest_marker("full") else 0
+            if full_cases[test] > allowed:
+                yield f"{test}: tenancy tests must stay in `make test`; remove the `slow` or `full` mark"
+        if case.get_closest_marker("alone") and "mark.alone" not in case.path.read_text(encoding="utf-8"):
+            yield f"{test}: write `pytest.mark.alone` in the test's own file, because tools/test searches for it"
+
+
+def mutant_problems(mutants: list[Mutant], cases: list[pytest.Item]) -> Iterator[str]:
+    """Report mutants that name an unknown test, or no test of a promise."""
+    known = {test for case in cases for test in (case.nodeid, function_id(case.nodeid))}
+    marked = {function_id(case.nodeid) for case in cases if promises_of(case)}
+    for mutant in mutants:
+        yield from (f"mutant {mutant.name}: no such test: {test}" for test in mutant.tests if test not in known)
+        if marked.isdisjoint(map(function_id, mutant.tests)):
+            yield f"mutant {mutant.name}: none of its tests shows a promise"
 
 
 def main() -> int:
-    """Exit status: 1 when a promise is not shown."""
+    """Return 1 if there is a problem."""
     root = root_argument(__doc__)
-    index = TestIndex(root)
-    mutants, problems = load(root, index)
+    mutants, problems = load(root)
     sections = tomllib.loads((root / INDEX).read_text(encoding="utf-8"))
-    marked = {test: marks for test, marks in index.all() if marks.promises}
     problems += malformed(sections)
-    if not problems:
-        later = set(sections.pop(LATER, {}))
-        promised = {name for promises in sections.values() for name in promises}
-        if not promised:
-            problems.append("no promises: nothing was checked")
-        problems += untested_promises(promised, later, marked)
-        problems += [
-            f"mutant {m.name}: none of its tests shows a promise" for m in mutants if lacks_promise_test(m, marked)
-        ]
-        summary = f"{len(promised)} promises shown by {len(marked)} tests and {len(mutants)} planted faults"
-        return report("promises", problems, f"{summary}; {len(later)} {LATER}")
-    return report("promises", problems, "")
+    if problems:
+        return report("promises", problems, "")
+    later = set(sections.pop(LATER, {}))
+    promised = {name for promises in sections.values() for name in promises}
+    if not promised:
+        return report("promises", ["no promises: nothing was checked"], "")
+    cases = collect(root)
+    problems = [*promise_problems(promised, later, cases), *tier_problems(cases), *mutant_problems(mutants, cases)]
+    summary = f"{len(promised)} promises, {len(mutants)} mutants and {len(later)} promises {LATER}"
+    summary += f"; `make test` runs {sum(map(in_make_test, cases))} of {len(cases)} cases"
+    return report("promises", list(dict.fromkeys(problems)), summary)
 
 
 if __name__ == "__main__":

@@ -17,10 +17,11 @@ import zipfile
 from collections.abc import Iterable
 from pathlib import Path
 
-from environment import ROOT, SetupFailed, clean_environ, fail, make_venv, quick_install, venv_python
-from tree import is_generated
+from tree import ROOT, clean_environ, is_generated
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+UV = str(ROOT / "tools/uv")
+LOCK = (ROOT / "tools/constraints.txt").as_uri()  # uv would split a path at its spaces
 BASELINE = "35eea32"  # the last released commit before modules were moved
 IMPORT_ALL = """
 import importlib, django.conf
@@ -41,6 +42,17 @@ def run(command: list[str], cwd: Path) -> str:
         command_line = " ".join([Path(command[0]).name, *command[1:]])
         raise SystemExit(f"wheel: `{command_line}` failed with {process.returncode}:\n{process.stdout}")
     return process.stdout
+
+
+def make_venv(python: Path, venv: Path) -> None:
+    """Create an empty virtual environment."""
+    run([str(python), "-I", "-m", "venv", "--clear", "--without-pip", str(venv)], venv.parent)
+
+
+def install(venv: Path, *arguments: str, locked: bool = True) -> None:
+    """Install packages into ``venv``, by default in their locked versions."""
+    constraints = ["--constraint", LOCK, "--build-constraint", LOCK] if locked else []
+    run([UV, "pip", "install", "--python", str(venv), *constraints, *arguments], venv.parent)
 
 
 def missing_and_extra(names: set[str], root: Path, stubs: Iterable[str] = ()) -> list[str]:
@@ -90,28 +102,29 @@ def build(work_dir: Path) -> Path:
 def smoke_test(venv: Path, source: str, *arguments: str) -> None:
     """Run the end-to-end test against the package installed in ``venv``."""
     script = shutil.copy(ROOT / "tests/repository/wheel_smoke.py", venv.parent)
-    print(f"{source}: {run([str(venv_python(venv)), '-I', str(script), *arguments], venv.parent).strip()}", flush=True)
+    output = run([str(venv / "bin/python"), "-I", str(script), *arguments], venv.parent)
+    print(f"{source}: {output.strip()}", flush=True)
 
 
 def check_imports(venv: Path) -> None:
     """Import every released module name."""
-    quick_install(venv, ["django", "pytest"], cwd=venv.parent)  # the integrations import them
+    install(venv, "django", "pytest")  # the integrations import them
     modules = released_modules()
     (venv.parent / "import_all.py").write_text(IMPORT_ALL.format(modules=modules), encoding="utf-8")
-    run([str(venv_python(venv)), "-I", "import_all.py"], venv.parent)
+    run([str(venv / "bin/python"), "-I", "import_all.py"], venv.parent)
     print(f"wheel: imported all {len(modules)} modules of {BASELINE}", flush=True)
 
 
 def check_locked(wheel: Path, venv: Path) -> None:
     """Check the wheel with locked dependencies, first without extras and then with all of them."""
-    python, work_dir = str(venv_python(venv)), venv.parent
-    quick_install(venv, [str(wheel)], cwd=work_dir)
+    python, work_dir = str(venv / "bin/python"), venv.parent
+    install(venv, str(wheel))
     version = run([str(venv / "bin/redrive"), "--version"], work_dir).strip()
     if PROJECT["version"] not in version:
         raise SystemExit(f"wheel: `redrive --version` printed {version!r}; expected {PROJECT['version']}")
     print(run([python, "-I", str(ROOT / "tools/check_slim.py")], work_dir).strip())
     smoke_test(venv, "wheel without extras", "--no-console")
-    quick_install(venv, [f"{wheel}[{','.join(PROJECT['optional-dependencies'])}]"], cwd=work_dir)
+    install(venv, f"{wheel}[{','.join(PROJECT['optional-dependencies'])}]")
     smoke_test(venv, "wheel")
     check_imports(venv)
     programs = ("api_0_3_0.py", "released_names.py")
@@ -123,9 +136,8 @@ def check_locked(wheel: Path, venv: Path) -> None:
 
 def check_lowest(wheel: Path, venv: Path) -> None:
     """Check the wheel with the lowest allowed version of each direct dependency, extras included."""
-    install = [sys.executable, "-m", "uv", "pip", "install", "--python", str(venv_python(venv))]
     lowest = ["--resolution", "lowest-direct", "--all-extras", "--requirements", str(ROOT / "pyproject.toml")]
-    run([*install, *lowest, str(wheel)], venv.parent)
+    install(venv, *lowest, str(wheel), locked=False)
     smoke_test(venv, "lowest dependencies")
     check_imports(venv)
 
@@ -133,7 +145,7 @@ def check_lowest(wheel: Path, venv: Path) -> None:
 def check_git(venv: Path) -> None:
     """Check an installation of the current commit from a git URL."""
     commit = run(["git", "rev-parse", "HEAD"], ROOT).strip()
-    quick_install(venv, [f"redrive[console] @ git+{ROOT.as_uri()}@{commit}"], cwd=venv.parent)
+    install(venv, f"redrive[console] @ git+{ROOT.as_uri()}@{commit}")
     smoke_test(venv, "git URL")
 
 
@@ -146,14 +158,11 @@ def main() -> int:
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="redrive-wheel-") as scratch:
         wheel, venv = build(Path(scratch)), Path(scratch, "venv")
-        try:
-            make_venv(options.python, venv)
-            (check_lowest if options.lowest else check_locked)(wheel, venv)
-            if options.git:
-                make_venv(options.python, venv)
-                check_git(venv)
-        except SetupFailed as error:
-            fail(str(error))
+        make_venv(options.python.absolute(), venv)
+        (check_lowest if options.lowest else check_locked)(wheel, venv)
+        if options.git:
+            make_venv(options.python.absolute(), venv)
+            check_git(venv)
     print(f"wheel: ok, {wheel.name}")
     return 0
 

@@ -8,7 +8,7 @@ Each ``[[mutant]]`` changes one place of one file, and names the tests that must
     find = "attempt = attempt + 1"          # exact text, exactly once in the file
     replace = "attempt = attempt"
     tests = ["tests/ledger/test_x.py::test_y"]
-    quick = true                            # also in `make test`; default false
+    quick = true                            # also in CI; default false
 """
 
 from __future__ import annotations
@@ -18,8 +18,6 @@ import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
-
-from known_tests import TestIndex
 
 REGISTRY = Path("tests/mutants/registry.toml")
 KEBAB = re.compile(r"[a-z0-9]+(-[a-z0-9]+)*")
@@ -42,7 +40,7 @@ class Mutant:
         return text.replace(self.find, self.replace)
 
 
-def load(root: Path, index: TestIndex) -> tuple[list[Mutant], list[str]]:
+def load(root: Path) -> tuple[list[Mutant], list[str]]:
     """The mutants of a tree, and what is wrong with the registry."""
     registry = root / REGISTRY
     if not registry.is_file():
@@ -59,7 +57,7 @@ def load(root: Path, index: TestIndex) -> tuple[list[Mutant], list[str]]:
         if any(mutant.name == existing.name for existing in mutants):
             problems.append(f"{label}: the name is used twice")
         mutants.append(mutant)
-        problems += [f"{label}: {problem}" for problem in _tree_problems(mutant, root, index)]
+        problems += [f"{label}: {problem}" for problem in _tree_problems(mutant, root)]
     return mutants, problems
 
 
@@ -74,7 +72,7 @@ def _field_problems(entry: dict[str, Any]) -> list[str]:
     return problems
 
 
-def _tree_problems(mutant: Mutant, root: Path, index: TestIndex) -> list[str]:
+def _tree_problems(mutant: Mutant, root: Path) -> list[str]:
     problems: list[str] = []
     if not KEBAB.fullmatch(mutant.name):
         problems.append("the name is not kebab-case")
@@ -89,5 +87,4 @@ def _tree_problems(mutant: Mutant, root: Path, index: TestIndex) -> list[str]:
             problems.append(f"the find text occurs {count} times in {mutant.file}, not exactly once")
     if not mutant.tests:
         problems.append("names no test that must notice it")
-    problems += [f"no such test: {test}" for test in mutant.tests if index.marks(test) is None]
     return problems

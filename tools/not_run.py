@@ -12,10 +12,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parent.parent))
 
-from tests.support.services.needs import BY_NAME, Missing, in_ci
 from tests.support.services.not_run import REASON_PREFIX, SkippedTest, suite_of, summary
-
-__all__ = ["BY_NAME", "Missing", "in_ci", "read_report", "write_report"]
 
 
 def read_report(report: Path) -> list[SkippedTest]:

@@ -27,14 +27,11 @@ from pathlib import Path
 from queue import SimpleQueue
 from xml.etree import ElementTree
 
-from environment import clean_environ
-from known_tests import TestIndex
 from not_run import read_report, write_report
-from tree import is_generated
+from tree import ROOT, clean_environ, is_generated
 
 from mutants import Mutant, load
 
-ROOT = Path(__file__).resolve().parent.parent
 PARALLEL_RUNS = 2
 BASELINE_TIMEOUT_S = 1800.0
 REPORT = "build/mutant.xml"
@@ -166,7 +163,7 @@ def main() -> int:
     parser.add_argument("--reports", type=Path, help="folder for the report of the mutants that could not run")
     options = parser.parse_args()
     root = options.root.resolve()
-    registry, problems = load(root, TestIndex(root))
+    registry, problems = load(root)
     if problems:
         raise SystemExit("\n".join(f"mutants: {problem}" for problem in problems))
     mutants = choose(registry, options.names, quick=options.quick)

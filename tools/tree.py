@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+ROOT = Path(__file__).resolve().parent.parent
 GENERATED = {
     ".git", "build", "dist", "__pycache__", ".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis",
     ".import_linter_cache", "node_modules",
@@ -48,10 +49,16 @@ def text_lines(path: Path) -> list[str]:
         return []
 
 
+def clean_environ() -> dict[str, str]:
+    """Return the environment for a child Python, which must not import our packages, and should keep its bytecode."""
+    dropped = {"PYTHONDONTWRITEBYTECODE", "PYTHONPATH", "PYTHONHOME", "VIRTUAL_ENV", "__PYVENV_LAUNCHER__"}
+    return {name: value for name, value in os.environ.items() if name not in dropped}
+
+
 def root_argument(description: str | None) -> Path:
     """The one argument every check takes: the tree to look at, by default the one it lies in."""
     parser = argparse.ArgumentParser(description=description)
-    parser.add_argument("root", nargs="?", type=Path, default=Path(__file__).resolve().parent.parent)
+    parser.add_argument("root", nargs="?", type=Path, default=ROOT)
     root: Path = parser.parse_args().root
     return root.resolve()
 

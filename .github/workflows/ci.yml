@@ -29,8 +29,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      # As root on Debian 12, the tests install their services. They run on Debian's Python 3.11, and use the image's
-      # 3.13 as the second version.
+      # As root on Debian 12, the tests install their services. They run on the image's Python 3.13, and the
+      # version-sensitive ones also on Debian's 3.11.
       image: python:3.13-bookworm
       # --init reaps the orphans of killed processes. The tests keep their files in shared memory if there is enough.
       options: --init --tmpfs /dev/shm:rw,exec,size=6g

@@ -115,19 +115,6 @@ def test_unknown_service_name_in_the_test_without_variable_is_an_error(monkeypat
         required("PostgreSQL")
 
 
-def test_cross_version_test_run_fails_in_ci_without_a_second_python_interpreter(tmp_path: Path) -> None:
-    result = python(ROOT / "tools/other_versions.py", "--reports", tmp_path, CI="true", TEST_WITHOUT="second Python")
-    assert result.returncode == 1
-    assert "missing: second Python" in result.stderr
-
-
-@pytest.mark.full
-def test_cross_version_tests_are_reported_as_skipped_without_a_second_python_interpreter(tmp_path: Path) -> None:
-    result = python(ROOT / "tools/other_versions.py", "--reports", tmp_path, TEST_WITHOUT="second Python")
-    assert result.returncode == 0, result.stderr
-    assert counts(python(ROOT / "tools/not_run.py", tmp_path).stdout)["second Python"] > 0
-
-
 def test_contributing_md_lists_every_service_and_tool_that_the_tests_need() -> None:
     guide = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
     assert [name for name in needs.BY_NAME if f"`{name}`" not in guide] == []

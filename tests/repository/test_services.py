@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 import os
 import shutil
 import signal
@@ -14,7 +13,6 @@ import time
 from collections.abc import Iterator
 from multiprocessing.connection import wait
 from pathlib import Path
-from typing import Any
 
 import psycopg
 import pytest
@@ -211,31 +209,6 @@ def test_setup_as_root_installs_apt_packages_without_starting_services(
     policy.chmod(0o755)
     needs.install([needs.NEEDS[0]])
     assert policy.read_text() == existing_policy
-
-
-@pytest.mark.parametrize(("option", "installs_services"), [("--services", True), ("--runtime", False), (None, False)])
-def test_setup_installs_services_only_with_the_services_option(
-    monkeypatch: pytest.MonkeyPatch, option: str | None, installs_services: bool
-) -> None:
-    monkeypatch.syspath_prepend(str(ROOT / "tools"))
-    environment: Any = importlib.import_module("environment")
-    commands: list[list[str]] = []
-
-    def run(command: list[str | Path], *, check: bool) -> subprocess.CompletedProcess[bytes]:
-        commands.append([str(part) for part in command])
-        return subprocess.CompletedProcess(command, 1)
-
-    monkeypatch.setattr(environment, "ensure", lambda *arguments, **options: False)
-    monkeypatch.setattr(environment.subprocess, "run", run)
-    monkeypatch.setattr(sys, "argv", ["tools/setup", *([option] if option else [])])
-    if installs_services:
-        with pytest.raises(SystemExit) as caught:
-            environment.main()
-        assert caught.value.code == 1
-        assert commands == [[sys.executable, "-I", needs.__file__, "--install"]]
-    else:
-        environment.main()
-        assert commands == []
 
 
 @pytest.mark.promise("postgres-pooler")

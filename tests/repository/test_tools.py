@@ -15,7 +15,7 @@ from tests.support.wording import mentions
 
 ROOT = Path(__file__).resolve().parents[2]
 TOOLS = ROOT / "tools"
-SCRIPTS = ["tools/setup", "tools/check", "tools/test", "tools/test-rabbitmq4", ".ci/run"]
+SCRIPTS = ["tools/setup", "tools/check", "tools/test", "tools/pythons", "tools/uv", ".ci/run"]
 
 
 def run(tool: str, *arguments: object) -> tuple[int, str]:
@@ -37,20 +37,8 @@ def write(root: Path, name: str, text: str) -> Path:
     return file
 
 
-# --- files stay small
-
-
-@pytest.mark.promise("tooling-can-fail")
-@pytest.mark.parametrize(("lines", "warns"), [(450, False), (451, True)])
-def test_long_files_cause_only_a_warning(tmp_path: Path, lines: int, warns: bool) -> None:
-    write(tmp_path, "src/redrive/long.py", "x = 1\n" * lines)
-    code, output = run("check_lines.py", tmp_path)
-    assert code == 0, output
-    assert ("long.py" in output) == warns
-
-
 def test_lint_scripts_fail_when_they_find_no_files_to_check(tmp_path: Path) -> None:
-    for tool in ("check_lines.py", "check_sql.py", "check_tree.py"):
+    for tool in ("check_sql.py", "check_tree.py"):
         code, output = run(tool, tmp_path)
         assert code == 1, output
         assert "nothing was checked" in output
@@ -350,8 +338,8 @@ def small_tree(root: Path, *, index: str = INDEX, mutants: str = "", tests: str 
     write(root, "tests/contract/__init__.py", "")
     write(root, "tests/contract/suite.py", SUITE)
     write(root, "tests/unit/test_x.py", TESTS + tests)
-    markers = '["full: x", "promise: x"]'
-    write(root, "pyproject.toml", f'[tool.pytest.ini_options]\npythonpath = ["."]\nmarkers = {markers}\n')
+    markers = '["alone: x", "full: x", "promise: x", "slow: x"]'
+    write(root, "pyproject.toml", f'[tool.pytest.ini_options]\npythonpath = [".", "src"]\nmarkers = {markers}\n')
     write(root, "tests/mutants/registry.toml", mutants)
     write(root, "docs/promises.toml", index)
     return root
@@ -380,7 +368,8 @@ def test_guarantee_coverage_lint_counts_direct_inherited_and_imported_pytest_mar
     ("index", "tests", "expected"),
     [
         ('bare = "Nothing shows it."\n', "", "bare: no test shows it"),
-        ('long = "It takes long."\n', LONG, "long: only `make test-full` shows it"),
+        ('long = "It takes long."\n', LONG, "long: all its tests are `slow` or `full`"),
+        ('long = "It takes long."\n', LONG.replace("full", "slow"), "long: all its tests are `slow` or `full`"),
         ("", SKIPPED, "test_skipped is skipped"),
         ("", LONG, "test_long shows long, which is no promise"),
         ('["not in this release"]\nlong = "Later."\n', LONG, "shows long, which is not in this release"),
@@ -396,6 +385,29 @@ def test_guarantee_coverage_lint_fails_if_listed_guarantees_and_pytest_markers_d
     code, output = run("check_promises.py", small_tree(tmp_path, index=INDEX + index, tests=tests))
     assert code == 1, output
     assert expected in output
+
+
+@pytest.mark.promise("tooling-can-fail")
+def test_tenancy_test_that_leaves_make_test_fails_the_check(tmp_path: Path) -> None:
+    tests = """
+import pytest
+def test_default(): pass
+@pytest.mark.slow
+def test_slow(): pass
+@pytest.mark.parametrize("n", [1, pytest.param(2, marks=pytest.mark.full)])
+def test_full_case(n): pass
+@pytest.mark.full
+def test_links_and_sessions_of_the_previous_release_are_revoked(): pass
+"""
+    write(tmp_path, "tests/tenancy/test_y.py", tests)
+    code, output = run("check_promises.py", small_tree(tmp_path))
+    assert (code, re.findall(r"test_y.py::(\w+)", output)) == (1, ["test_slow", "test_full_case"]), output
+
+
+def test_alone_mark_that_no_stage_would_find_fails_the_check(tmp_path: Path) -> None:
+    tests = 'ALONE = getattr(pytest.mark, "alone")\n@ALONE\ndef test_hidden(): pass\n'
+    code, output = run("check_promises.py", small_tree(tmp_path, tests=tests))
+    assert (code, "test_hidden" in output) == (1, True), output
 
 
 def test_guarantee_coverage_lint_fails_if_no_guarantees_are_listed(tmp_path: Path) -> None:
@@ -559,64 +571,3 @@ def test_every_lint_script_is_run_by_tools_check_or_tools_test() -> None:
     script = (ROOT / "tools/check").read_text(encoding="utf-8")
     runs = set(re.findall(r"tools/(check_\w+\.py)", script + (ROOT / "tools/test").read_text(encoding="utf-8")))
     assert runs == {path.name for path in TOOLS.glob("check_*.py")}
-
-
-def test_dev_setup_hides_package_index_urls_and_credentials_in_pip_output(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    monkeypatch.syspath_prepend(str(TOOLS))
-    import environment
-
-    pip_output = (
-        "Looking in links: /somewhere/wheels\n"
-        "from https://user:word@mirror.example/x/\n"
-        "HTTPSConnectionPool(host='mirror.example')"
-    )
-    code, text = environment._run([sys.executable, "-c", f"print({pip_output!r}); raise SystemExit(3)"])
-    assert code == 3
-    assert "mirror.example" not in text
-    assert "word" not in text
-    assert "wheels" not in text
-
-
-def test_pip_build_dependencies_are_locked(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.syspath_prepend(str(TOOLS))
-    import environment
-
-    write(tmp_path, "bin/python", f"#!/bin/sh\nenv | grep ^PIP_ > '{tmp_path}/told'\n").chmod(0o755)
-    environment.pip_install(tmp_path, ["--editable", "."])
-    pip_environment = dict(line.split("=", 1) for line in (tmp_path / "told").read_text().splitlines())
-    lock = (TOOLS / "constraints.txt").as_uri()
-    assert (pip_environment["PIP_CONSTRAINT"], pip_environment["PIP_BUILD_CONSTRAINT"]) == (lock, lock)
-
-
-def test_virtualenv_fingerprint_changes_with_dependencies_but_not_with_lint_settings(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.syspath_prepend(str(TOOLS))
-    import environment
-
-    data = pyproject()
-    first = environment.fingerprint(data, "3.11.2", "mypy==2")
-    assert environment.fingerprint({**data, "tool": {}}, "3.11.2", "mypy==2") == first
-    assert environment.fingerprint({**data, "dependency-groups": {"dev": []}}, "3.11.2", "mypy==2") != first
-    assert environment.fingerprint(data, "3.11.3", "mypy==2") != first
-    assert environment.fingerprint(data, "3.11.2", "mypy==3") != first
-    assert environment.dev_group({"dependency-groups": {"dev": ["a", {"include-group": "b"}], "b": ["c"]}}) == [
-        "a",
-        "c",
-    ]
-
-
-def test_python_interpreter_that_fails_to_run_is_treated_as_missing(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.syspath_prepend(str(TOOLS))
-    import pythons
-
-    version = f"{sys.version_info[0]}.{sys.version_info[1]}"
-    shim = write(tmp_path, f"python{version}", "#!/bin/sh\nexit 127\n")
-    shim.chmod(0o755)
-    assert pythons.probe(shim, version) is None
-    assert pythons.probe(Path(sys.executable), "2.7") is None
-    assert pythons.probe(Path(sys.executable), version) is not None

@@ -55,12 +55,6 @@ def test_django_tasks_backend_test_suite_passes(project: Project, django6: str) 
 
 
 @pytest.mark.full
-def test_django_transaction_and_console_test_suites_pass_on_django_6(project: Project, django6: str) -> None:
-    project.python = django6
-    project.test("suites.ledger", "suites.console", "suites.typed_tasks")
-
-
-@pytest.mark.full
 def test_parallel_tests_have_their_own_ledgers(project: Project) -> None:
     project.test("suites.ledger", "--parallel", "2")
 

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
+import fcntl
+import subprocess
 import sys
 from functools import cache
 
-import pytest
 from tests.support.services.needs import ROOT, required
 
 
 @cache
 def django6_python() -> str:
-    """Return this interpreter or, on Python 3.11, the one in the environment of tools/other_versions.py."""
+    """Return this interpreter or, on Python 3.11, the newest installed one, in an environment of its own."""
     if sys.version_info >= (3, 12):
         return sys.executable
-    required("second Python")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "tools")
-        from environment import ensure, venv_python
-        from pythons import installed_pythons
-    version, python = installed_pythons().popitem()  # the newest
-    ensure(python, venv := ROOT / f".venv-{version}")
-    return str(venv_python(venv))
+    with (ROOT / "tools/setup").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # another test process may be creating the environment
+        subprocess.run([lock.name, "--python", "django6", required("Python 3.12")], check=True)
+    return str(ROOT / ".venv-django6/bin/python")

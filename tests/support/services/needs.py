@@ -15,7 +15,6 @@ import argparse
 import importlib.util
 import os
 import re
-import runpy
 import shutil
 import socket
 import subprocess
@@ -134,11 +133,10 @@ def rabbitmq_program() -> Path | None:
     return _find_program("/usr/lib/rabbitmq/bin/rabbitmq-server") or _find_program("rabbitmq-server")
 
 
-def _second_python() -> Path | None:
-    """Return the newest supported Python with another version than the running one."""
-    installed: dict[str, Path] = runpy.run_path(str(ROOT / "tools/pythons.py"))["installed_pythons"]()
-    installed.pop(f"{sys.version_info.major}.{sys.version_info.minor}", None)
-    return next(reversed(installed.values()), None)
+def _python_3_12() -> Path | None:
+    """Return the newest installed Python, unless it is 3.11."""
+    version, path = subprocess.check_output([ROOT / "tools/pythons"], text=True).splitlines()[0].split(" ", 1)
+    return None if version == "3.11" else Path(path)
 
 
 def _atheris() -> Path | None:
@@ -178,7 +176,7 @@ NEEDS = [
 """The requirements that `install` can provide."""
 
 MANUAL_NEEDS = [
-    Need("second Python", _second_python, (), "another version of Python, 3.11 to 3.14, on PATH or in pyenv"),
+    Need("Python 3.12", _python_3_12, (), "Python 3.12 or later, on PATH or in pyenv"),
     Need("atheris", _atheris, (), "Linux on x86-64 with Python 3.11 to 3.13, where `make setup` installs atheris"),
     Need("Linux", _linux, (), "Linux, for example in a container"),
     Need("127.0.0.2", _second_loopback, (), "this loopback address (macOS: sudo ifconfig lo0 alias 127.0.0.2)"),
