@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
 import random
@@ -969,18 +970,17 @@ def test_worker_shutdown_stops_a_purge_between_two_transactions(
     ledger_harness.pass_time(2 * DAY)
     monkeypatch.setattr(periodic, "RETENTION_INTERVAL_S", 0.02)
     started, may_continue = threading.Event(), threading.Event()
-    results: list[PurgeCounts] = []
 
-    def slow_purge(ledger: Any, rules: RetentionRules, **options: Any) -> PurgeCounts:
-        def between(elapsed_s: float) -> bool:
-            started.set()
-            assert may_continue.wait(30)
-            return bool(options["between"](30.0))
+    def slow_purge(ledger: Any, rules: RetentionRules) -> Any:
+        with contextlib.closing(purging.purge_in_steps(ledger, rules)) as steps:
+            for _ in steps:
+                if tombstones(ledger_harness):
+                    started.set()
+                    assert may_continue.wait(30)
+                yield
 
-        results.append(purge(ledger, rules, chunk=1, between=between))
-        return results[0]
-
-    monkeypatch.setattr(periodic, "purge", slow_purge)
+    monkeypatch.setattr(purging, "CHUNK_SIZE", 1)
+    monkeypatch.setattr(periodic, "purge_in_steps", slow_purge)
     app = Redrive(ledger_harness.url, environment="test", clock=ledger_harness.clock, retention={"delivered": "1d"})
 
     async def work() -> None:
@@ -998,7 +998,8 @@ def test_worker_shutdown_stops_a_purge_between_two_transactions(
     finally:
         may_continue.set()
         app.close()
-    assert [(purged.delivered, purged.more) for purged in results] == [(1, True)]
+    ((after,),) = ledger_harness.ask("SELECT after FROM @audit")
+    assert len(tombstones(ledger_harness)) == json.loads(after)["delivered"] == 1
     assert_verifies(ledger_harness)
 
 

@@ -365,13 +365,6 @@ def test_worker_runs_the_callback_before_it_exits(tmp_path, monkeypatch, mode):
     assert stop.is_set()
 
 
-def test_exit_check_notices_a_callback_that_another_worker_enqueued(rig):
-    rig.app.handler("success")(lambda context, payload: None)
-    check = batch_watcher.finishing_batches(rig.app, None)
-    create(rig, [])
-    assert [asyncio.run(check()), asyncio.run(check())] == [True, False]
-
-
 @pytest.mark.full
 def test_memory_does_not_grow_with_the_number_of_members(rig, monkeypatch):
     def peak_bytes(count):

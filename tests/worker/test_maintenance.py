@@ -8,28 +8,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.duties import hurry_duties
 from tests.support.engine_support import make_app, running_worker, until
 
 from redrive import Context
 from redrive.ledger.sqlite.ledger import SqliteLedger
-from redrive.runtime import runner
-from redrive.worker.maintenance import Maintenance, MaintenanceTask
+from redrive.ledger.stats.duties import DutyKind
 
-JOBS = {
-    "reaping",
-    "reporting statistics",
-    "cleaning up pauses and limits",
-    "checking disabled destinations",
-    "reconciling held deliveries",
-    "enqueuing batch callbacks",
-    "running replays",
-    "counting failures",
-    "retention",
-    "scheduling",
-    "running tenants' schedules",
-    "advancing locks and sequences",
-    "looking for pools",
-}
+DUTIES = {kind.label for kind in set(DutyKind) - {DutyKind.IMPORTS, DutyKind.SILENT_TASKS, DutyKind.ARCHIVES}}
 
 
 @pytest.mark.promise("worker-maintenance")
@@ -37,7 +23,6 @@ def test_every_worker_maintenance_task_recovers_from_an_unexpected_exception(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     broken = threading.Event()
-    names: list[str] = []
 
     def failing(method: Any) -> Any:
         def call(self: SqliteLedger, *args: Any, **kwargs: Any) -> Any:
@@ -47,16 +32,9 @@ def test_every_worker_maintenance_task_recovers_from_an_unexpected_exception(
 
         return call
 
-    class Often(Maintenance):
-        def __init__(self, jobs: list[MaintenanceTask], random: Any, take_turn: Any) -> None:
-            names.extend(job.name for job in jobs)
-            super().__init__(
-                [MaintenanceTask(job.name, 0.05, job.run, urgent=job.urgent) for job in jobs], random, take_turn
-            )
-
     for name in ("overdue", "report", "peek_sync", "read_sync", "transact_sync"):
         monkeypatch.setattr(SqliteLedger, name, failing(getattr(SqliteLedger, name)))
-    monkeypatch.setattr(runner, "Maintenance", Often)
+    hurry_duties(monkeypatch)
     with make_app(tmp_path, retention={"delivered": "1d"}) as app:
 
         @app.handler("job")
@@ -68,11 +46,8 @@ def test_every_worker_maintenance_task_recovers_from_an_unexpected_exception(
 
         async def main() -> None:
             async with running_worker(app):
-                await until(
-                    lambda: names and all(f"{name} failed (1 in a row): planted" in caplog.text for name in names)
-                )
+                await until(lambda: all(f"{name} failed (1 in a row): planted" in caplog.text for name in DUTIES))
                 broken.clear()
-                await until(lambda: all(f"{name} recovered" in caplog.text for name in names))
+                await until(lambda: all(f"{name} recovered" in caplog.text for name in DUTIES))
 
         asyncio.run(main())
-    assert set(names) == JOBS

@@ -19,7 +19,7 @@ from redrive.errors import LedgerUnavailable
 from redrive.ledger.postgres import transact
 from redrive.worker.closer import OutcomeWriter
 from redrive.worker.failures import backoff
-from redrive.worker.maintenance import Maintenance, MaintenanceTask, in_thread
+from redrive.worker.maintenance import DutyResult, Maintenance, MaintenanceTask, in_thread
 from redrive.worker.reaper import REAP_BATCH, reap
 
 
@@ -130,35 +130,20 @@ def test_failing_maintenance_task_backs_off_and_logs_only_some_failures(caplog: 
     assert not any(record.exc_info for record in caplog.records), "what is expected needs no traceback"
 
 
-def test_shared_periodic_task_runs_only_on_the_worker_that_acquires_it(caplog: pytest.LogCaptureFixture) -> None:
-    turn_requests: list[tuple[str, float]] = []
-    runs: list[int] = []
+def test_result_of_a_run_sets_the_time_of_the_next_and_no_trigger_shortens_its_rest() -> None:
+    results = [DutyResult(again_s=1.0), DutyResult(rest_s=2.0, again_s=3.0), DutyResult(rest_s=4.0), DutyResult()]
+    times: list[float] = []
+    urgent = asyncio.Event()
 
-    def take_turn(name: str, seconds: float) -> bool:
-        turn_requests.append((name, seconds))
-        return len(turn_requests) % 3 == 0
-
-    async def job() -> None:
-        runs.append(len(turn_requests))
-        if len(runs) == 1:
-            raise LedgerUnavailable("away")
-
-    async def main() -> None:
-        task = asyncio.create_task(
-            Maintenance([MaintenanceTask("sweep", 10.0, job, turn_s=60.0)], lambda: 0.5, take_turn).run()
-        )
-        await asyncio.sleep(65.0)
-        task.cancel()
-        await asyncio.wait([task])
+    async def job() -> DutyResult:
+        times.append(asyncio.get_running_loop().time())
+        if len(times) == 3:
+            urgent.set()
+        return results[min(len(times), 4) - 1]
 
     with virtual_loop() as loop:
-        run(loop, main())
-    assert turn_requests == [("sweep", 60.0)] * 6
-    assert runs == [3, 6]
-    messages = [record.getMessage() for record in caplog.records]
-    failure, recovery = messages
-    assert mentions(failure, "sweep failed", "1", "away")
-    assert mentions(recovery, "sweep recovered", "1")
+        run(loop, maintain([MaintenanceTask("job", 10.0, job, urgent=urgent)], 35.0))
+    assert [at - times[0] for at in times] == pytest.approx([0, 1, 6, 10, 20])
 
 
 def test_unexpected_exception_does_not_stop_any_maintenance_task(caplog: pytest.LogCaptureFixture) -> None:
@@ -194,34 +179,6 @@ def test_shutdown_signals_a_threaded_maintenance_task_to_stop_and_waits_for_it()
         assert ended.is_set()
 
     asyncio.run(main())
-
-
-def test_shutdown_waits_for_an_in_flight_database_call_that_decides_which_worker_runs_a_periodic_task() -> None:
-    requested, may_return, returned = threading.Event(), threading.Event(), threading.Event()
-
-    def take_turn(name: str, seconds: float) -> bool:
-        requested.set()
-        assert may_return.wait(30)
-        returned.set()
-        return False
-
-    async def job() -> None:
-        raise AssertionError("it is another's turn")
-
-    async def main() -> None:
-        task = asyncio.create_task(
-            Maintenance([MaintenanceTask("job", 0.01, job, turn_s=60.0)], lambda: 0.5, take_turn).run()
-        )
-        assert await asyncio.to_thread(requested.wait, 30)
-        task.cancel()
-        asyncio.get_running_loop().call_later(0.05, may_return.set)
-        await asyncio.wait([task])
-        assert returned.is_set(), "the ledger would be closed under it"
-
-    try:
-        asyncio.run(main())
-    finally:
-        may_return.set()
 
 
 def test_lease_recovery_repeats_until_no_expired_lease_is_left() -> None:

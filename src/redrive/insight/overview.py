@@ -306,7 +306,7 @@ class _Snapshot(DestinationSurvey):
         )
 
     def _global_workload(self) -> _Workload:
-        backlog = fleet.count_due(self.tx, self.now)
+        backlog = fleet.count_due(self.tx, self.now, recurring=False)
         return _Workload(
             due=Count(backlog.due.count + backlog.kept_back.count, backlog.due.more or backlog.kept_back.more),
             oldest_due_us=backlog.oldest_due_us,

@@ -1,29 +1,23 @@
-"""Finding the blocked destinations of a running replay, so that the others can proceed."""
+"""The reasons that a running replay cannot proceed at its rate."""
 
 from __future__ import annotations
 
 import json
-from collections import deque
-from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple
 
-from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.ports import LIVE_US
-from redrive.domain.release import MAX_QUEUED_S
-from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
-from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.load import MAX_WORKERS
+from redrive.ledger.stats.replays import BlockedGroup as BlockedGroup
+from redrive.ledger.stats.replays import QueuedGroup as QueuedGroup
+from redrive.ledger.stats.replays import ReleaseBatch as ReleaseBatch
+from redrive.ledger.stats.replays import ReleaseCandidate as ReleaseCandidate
+from redrive.ledger.stats.replays import Scanner as Scanner
+from redrive.ledger.stats.replays import blocked_groups, count_queued
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
-
-_PAGE: Final = 200
-_PAGES: Final = 25
-"""Maximum pages of blocked items that one transaction passes over."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,93 +27,6 @@ class Obstacle(Record):
     code: str
     """``no_worker``, ``disabled``, ``paused``, ``blocked``, ``breaker_open`` or ``limited``."""
     text: str
-
-
-class QueuedGroup(NamedTuple):
-    """A replay's queued deliveries with the same handler, destination and tenant: a row of ``redrive_waiting``."""
-
-    handler: str
-    destination: str
-    tenant: str
-    envelope_version: int
-    total: int
-    unstarted: int
-    recent: int
-    """Number queued since the replay last started or resumed."""
-    disabled: int
-
-
-class BlockedGroup(NamedTuple):
-    """Queued deliveries, and the scope that blocks them."""
-
-    waiting: QueuedGroup
-    gate: Gate
-    code: str
-    state: str
-    """Describes the scope, as in ``is paused``."""
-
-
-class ReleaseCandidate(NamedTuple):
-    """An item that has not been released: a row of ``redrive_next`` or ``resend_next``."""
-
-    number: int
-    seq: int
-    in_doubt: int
-    handler: str
-    destination: str
-    tenant: str
-    event: str = ""
-    original: str | None = None
-
-
-def count_queued(tx: Tx, view: RedriveView) -> list[QueuedGroup]:
-    """Count a replay's queued deliveries, except those that an operator holds."""
-    return [QueuedGroup._make(row) for row in tx.rows(sql("redrive_waiting"), (view.number, view.decided_at or 0))]
-
-
-def blocked_groups(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup]:
-    """Yield each group of a replay's queued deliveries that cannot start, with the widest limit scope blocking it."""
-    groups = count_queued(tx, view)
-    limits = {gate_view.gate: gate_view for gate_view in gates.list_gates(tx, now)} if groups else {}
-    has_credentials = any(gate.kind is GateKind.CREDENTIAL for gate in limits)
-    for group in groups:
-        destination_gate = Gate(GateKind.DESTINATION, group.destination)
-        scope_limits = [(gate, limits.get(gate)) for gate in (Gate(GateKind.ALL), *_scopes(group))]
-        if has_credentials and (credential := gates.credential_of(tx, group.handler, group.destination)):
-            scope_limits.append((destination_gate, limits.get(Gate(GateKind.CREDENTIAL, credential))))
-        # A group has a backlog once it fills half of its even share of the replay's allowance of unattempted work.
-        has_backlog = group.unstarted >= view.pace.per_second * MAX_QUEUED_S / 2 / len(groups)
-        causes = (
-            BlockedGroup(group, gate, *restriction)
-            for gate, limit in scope_limits
-            if limit and (restriction := _block_cause(limit, has_backlog))
-        )
-        if cause := next(
-            causes, BlockedGroup(group, destination_gate, "disabled", "is disabled") if group.disabled else None
-        ):
-            yield cause
-
-
-def _scopes(work: QueuedGroup | ReleaseCandidate) -> tuple[Gate, ...]:
-    """Return the handler, tenant and destination scopes whose limits can block this work."""
-    return (
-        Gate(GateKind.HANDLER, work.handler),
-        Gate(GateKind.TENANT, work.tenant),
-        Gate(GateKind.DESTINATION, work.destination),
-    )
-
-
-def _block_cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
-    """Return the code and description of a scope's restriction. A limit counts only once a backlog has formed."""
-    if limit.paused:
-        return "paused", "is paused"
-    if limit.blocked_until_at is not None:
-        return "blocked", f"is rate limiting us until {format_utc(limit.blocked_until_at)}"
-    if limit.breaker != Breaker.CLOSED.label:
-        return "breaker_open", "has an open circuit breaker"
-    if has_backlog and (limit.full or limit.next_token_at is not None):
-        return "limited", f"is at its {'concurrency' if limit.full else 'rate'} limit"
-    return None
 
 
 def describe(tx: Tx, now: int, view: RedriveView) -> list[Obstacle]:
@@ -141,53 +48,3 @@ def describe(tx: Tx, now: int, view: RedriveView) -> list[Obstacle]:
         scope = scope if qualify else scope.removesuffix(f" of tenant {block.waiting.tenant}")
         obstacles.append(Obstacle(block.code, f"{scope} {block.state}"))
     return list(dict.fromkeys(obstacles))
-
-
-class ReleaseBatch(NamedTuple):
-    """The items to release next."""
-
-    items: Sequence[ReleaseCandidate]
-    reached: int
-    """The replay's new cursor, which never passes a blocked item."""
-    is_last: bool
-    """Whether every other unreleased item is blocked."""
-
-
-class Scanner:
-    """Finds unblocked items. It remembers how far the blocked ones extend, so that steps do not reread them."""
-
-    def __init__(self) -> None:
-        """Start with an empty cache of blocked replay items, which lets later scans skip them."""
-        self._skipped_ranges: deque[tuple[object, frozenset[Gate], int]] = deque(maxlen=256)
-        """(replay run, limit scopes, item number): those scopes block every item not yet queued, up to that number."""
-
-    def next(self, tx: Tx, view: RedriveView, reached: int, avoid: frozenset[Gate], limit: int) -> ReleaseBatch:
-        """Return up to ``limit`` replay items to queue next, skipping those in the blocked limit scopes ``avoid``.
-
-        The scan starts after the item number ``reached``, or after a later one if earlier scans found only blocked
-        items up to there.
-        """
-        statement = sql(f"{view.statement_prefix}_next")
-
-        def read_page(after: int, size: int) -> list[ReleaseCandidate]:
-            return [ReleaseCandidate(*row) for row in tx.rows(statement, (view.number, after, size))]
-
-        if not avoid:
-            items = read_page(reached, limit)
-            return ReleaseBatch(items, items[-1].number, len(items) < limit)
-        run = (view.id, view.decided_at)  # a halt returns items to the plan
-        skip_points = [
-            number
-            for cached_run, scopes, number in self._skipped_ranges.copy()
-            if cached_run == run and scopes <= avoid
-        ]
-        after, items, is_last = max([reached, *skip_points]), [], False
-        for _ in range(_PAGES):
-            rows = read_page(after, _PAGE)
-            items += [item for item in rows if avoid.isdisjoint(_scopes(item))]
-            after, is_last = rows[-1].number if rows else after, len(rows) < _PAGE
-            if is_last or len(items) >= limit:
-                break
-        # Stop before the items found, because this transaction may still roll back.
-        self._skipped_ranges.append((run, avoid, items[0].number - 1 if items else after))
-        return ReleaseBatch(items[:limit], reached, is_last and len(items) <= limit)

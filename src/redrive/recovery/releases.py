@@ -18,7 +18,7 @@ from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, tenants_of
 from redrive.domain.gates import Rate
-from redrive.domain.release import ReplayProgress, ReplayState
+from redrive.domain.release import ReplayState
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, LedgerBusy, NotFound
 from redrive.ledger.base import Ledger
@@ -31,11 +31,12 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 from redrive.recovery.access import can_be_tested, check_fixed, check_person
+from redrive.recovery.driver import ReplayDriver
 from redrive.recovery.evidence import unchanged_destinations
-from redrive.recovery.obstacles import Obstacle, Scanner, describe
+from redrive.recovery.obstacles import Obstacle, describe
 from redrive.recovery.plans import audit_facts, begin_release
 from redrive.recovery.sequence_order import check_group_order
-from redrive.recovery.steps import POLL_INTERVAL_S, StepResult, advance_replay, halt, set_state, withdraw_unstarted
+from redrive.recovery.steps import POLL_INTERVAL_S, halt, set_state, withdraw_unstarted
 
 _LOCK_WAIT_S: Final = 1.0
 """How long a halt waits for deliveries that other transactions have locked."""
@@ -63,9 +64,7 @@ class Releases:
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
-        self._scanner = Scanner()
-        self._last_progress: dict[str, ReplayProgress] = {}
-        """Each replay's progress at the last call of :meth:`advance`."""
+        self._driver = ReplayDriver(ledger)
 
     # Operator actions
 
@@ -387,37 +386,21 @@ class Releases:
 
     def run(self, stop: threading.Event) -> None:
         """Advance all active replays until none is left or ``stop`` is set."""
-        pause_s, step_delays_s = 0.0, dict[tuple[str, str], float]()
-        while not stop.wait(pause_s):
-            active_replays = self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
-            if not active_replays:
-                return
-            # A newly started or resumed replay has no delay yet, so it advances immediately.
-            step_delays_s = {
-                (redrive_id, state): step_delays_s.get((redrive_id, state), 0.0) - pause_s
-                for redrive_id, state in active_replays
-            }
-            step_delays_s |= {
-                key: self.step(key[0]) for key, remaining_s in step_delays_s.items() if remaining_s <= 0.0
-            }
-            pause_s = min(POLL_INTERVAL_S, *step_delays_s.values())
+        pause_s: float | None = 0.0
+        elapsed_s = 0.0
+        while pause_s is not None and not stop.wait(pause_s):
+            elapsed_s += pause_s
+            pause_s = self._driver.step_all(elapsed_s, force=not elapsed_s).pause_s
 
     def advance(self) -> bool:
         """Advance every active replay once, and return whether a worker that exits when idle should keep running.
 
         It should if a replay made progress or has more to send. Without progress, first sleep until a step is due.
         """
-        active_replays = self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
-        steps = {redrive_id: self._step(redrive_id) for redrive_id, _ in active_replays}
-        previous_progress, self._last_progress = (
-            self._last_progress,
-            {redrive_id: step_result.progress for redrive_id, step_result in steps.items()},
-        )
-        if previous_progress != self._last_progress:
-            return True
-        delays_s = [step_result.pause_s for step_result in steps.values() if step_result.has_more]
-        time.sleep(min(delays_s, default=0.0))
-        return bool(delays_s)
+        has_progressed, has_more, pause_s = self._driver.step_all(0.0, force=True)
+        if has_more and not has_progressed:
+            time.sleep(pause_s or 0.0)
+        return has_progressed or has_more
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def watch(
@@ -454,9 +437,4 @@ class Releases:
 
     def step(self, redrive_id: str) -> float:
         """Advance a replay by one transaction and return the seconds until the next step is due."""
-        return self._step(redrive_id).pause_s
-
-    def _step(self, redrive_id: str) -> StepResult:
-        return self._ledger.transact_sync(
-            lambda tx, now: advance_replay(tx, now, redrive_id, self._scanner, self._ledger), "operator"
-        )
+        return self._driver.step(redrive_id).pause_s

@@ -10,20 +10,21 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain import gates
-from redrive.domain.gates import GateKind, Rate
+from redrive.domain.gates import Rate
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
 from redrive.domain.recovery import ExclusionReason
-from redrive.domain.release import ReplayProgress, ReplayState, exceeds_halt_threshold, releasable_count
+from redrive.domain.release import ReplayProgress, ReplayState, exceeds_halt_threshold
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.lifecycle.dead_letters import requeue
 from redrive.ledger.statements import sql
+from redrive.ledger.stats import replays
 from redrive.ledger.tables import destinations, message_copies, redrives
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
 from redrive.ledger.tx import Tx, int_array
-from redrive.recovery import copy_release, obstacles, resend
+from redrive.recovery import copy_release, resend
 from redrive.recovery.obstacles import ReleaseCandidate, Scanner
 from redrive.recovery.plans import audit_facts, find_skip_reason
 from redrive.recovery.sequence_order import in_sequence_order
@@ -63,9 +64,7 @@ def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner, ledger: 
     if view.copies_messages:
         copy_release.close_originals(tx, now, view, completed)
     since_resume = progress.since(*resumed_from)
-    watched_imports = (
-        tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.in_flight else 0
-    )
+    watched_imports = replays.count_watched(tx, view, progress)
     bucket_full_ns, pause_s, has_more = view.full_ns, POLL_INTERVAL_S if progress.remaining else _IDLE_POLL_S, False
     if view.state is ReplayState.RELEASING and progress.remaining:
         progress, reached, bucket_full_ns, pause_s, has_more = _release_more(
@@ -75,7 +74,7 @@ def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner, ledger: 
         counts = (progress.released, progress.skipped, progress.delivered, progress.failed)
         tx.run(sql("redrive_progress"), (view.number, bucket_full_ns, reached, *counts, *resumed_from))
     _complete_or_halt(tx, now, view, progress, since_resume, watched_imports)
-    if view.state in _STOPPED_STATES and progress.in_flight and any(_count_unstarted(tx, view)):
+    if view.state in _STOPPED_STATES and progress.in_flight and any(replays.count_unstarted(tx, view)):
         withdraw_unstarted(tx, now, redrive_id=redrive_id)  # a worker returned a delivery unstarted after the halt
     return StepResult(0.0 if settled_count == _BATCH_SIZE else pause_s, progress, has_more)
 
@@ -112,22 +111,7 @@ def _release_more(
     bucket_full_ns, pause_s = view.full_ns, POLL_INTERVAL_S
     interval_ns, burst = view.pace.interval_ns, view.pace.default_burst
     tokens = gates.available_tokens(bucket_full_ns, interval_ns, burst, now)
-    unstarted, held = _count_unstarted(tx, view) if progress.in_flight else (0, 0)
-    all_blocked = obstacles.blocked_groups(tx, now, view) if progress.in_flight else ()
-    blocked = [block for block in all_blocked if block.gate.kind is not GateKind.ALL]
-    # Held and blocked deliveries delay neither the canary batch, in which others replace them, nor other destinations.
-    unblocked_progress = since_resume._replace(
-        released=since_resume.released - held - sum(block.waiting.recent for block in blocked)
-    )
-    unstarted = max(0, unstarted - sum(block.waiting.unstarted for block in blocked))
-    allowed = releasable_count(
-        progress,
-        unblocked_progress,
-        view.canary,
-        view.pace,
-        unstarted,
-        watched_imports + sum(block.waiting.total for block in blocked),
-    )
+    allowed, blocked_scopes = replays.allowance(tx, now, view, progress, since_resume, watched_imports)
     release_count = (
         0
         if exceeds_halt_threshold(since_resume, view.canary, view.halt_percent, watched_imports)
@@ -135,9 +119,7 @@ def _release_more(
     )
     has_more = allowed > release_count
     if release_count:
-        rows, reached, is_last = scanner.next(
-            tx, view, reached, frozenset(block.gate for block in blocked), release_count
-        )
+        rows, reached, is_last = scanner.next(tx, view, reached, blocked_scopes, release_count)
         has_more = not is_last and allowed > len(rows)
         if rows and not view.creates_deliveries:
             rows, displaced = in_sequence_order(tx, view.number, rows)
@@ -148,7 +130,7 @@ def _release_more(
         skipped = progress.skipped + len(rows) - released
         progress = progress._replace(released=progress.released + released, skipped=skipped)
     if has_more:
-        refill_at = gates.refilled_at(bucket_full_ns, interval_ns, burst, gates.token_batch_size(interval_ns, burst))
+        refill_at = replays.next_batch_at(view, bucket_full_ns)
         pause_s = max(0.0, min((refill_at - now) / 1e6, POLL_INTERVAL_S))
     return _ReleaseProgress(progress, reached, bucket_full_ns, pause_s, has_more)
 
@@ -222,12 +204,6 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate
         state = "under_way" if skip_reason is None else "skipped"
         tx.run(sql("redrive_items_set"), (view.number, int_array(tx, letter_numbers), state, skip_reason, at))
     return len(eligible)
-
-
-def _count_unstarted(tx: Tx, view: RedriveView) -> tuple[int, int]:
-    """Return (deliveries awaiting a first attempt, operator-held deliveries queued since the last state change)."""
-    ((unstarted, held),) = tx.rows(sql("redrive_unstarted"), (view.number, view.decided_at or 0))
-    return unstarted, held
 
 
 def withdraw_unstarted(tx: Tx, now: int, *, redrive_id: str) -> set[int]:

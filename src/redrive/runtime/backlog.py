@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from redrive.domain.envelope import CURRENT_VERSION
-from redrive.ledger.lifecycle import turns
 from redrive.ledger.records import NONE, Count, Record
-from redrive.ledger.stats import fleet
-from redrive.ledger.tables import schedules, tenant_schedules
+from redrive.ledger.statements import prefer_index_scans
+from redrive.ledger.stats import duties, fleet
+from redrive.ledger.tx import Tx
 from redrive.process.event_loops import run_coroutine
 from redrive.webhooks.handler import WebhookHandler
 from redrive.worker.pool_routes import PoolRoutes
@@ -23,7 +23,7 @@ class BurstResult(Record):
     """The result of a burst run, which ends when no due delivery can be claimed."""
 
     next_due_at: int | None
-    """When a delivery or schedule is next due or unblocked, in UTC microseconds of ledger time. None if never."""
+    """When a delivery, schedule or replay is next due or unblocked, in UTC microseconds of ledger time, or None."""
     next_due_us: int | None
     """Microseconds until ``next_due_at``, or None."""
     due_elsewhere: Count = NONE
@@ -33,20 +33,23 @@ class BurstResult(Record):
 
 
 def build_burst_result(app: Application, next_due_at: int | None, kept: Count) -> BurstResult:
-    """Report when work is next due, including schedules, after a burst run (which exits once nothing is due).
+    """Report when work is next due, including background duties, after a burst run (which exits once nothing is due).
 
     ``kept`` counts the due deliveries that a pause, circuit breaker or rate limit delays.
     """
     now = app.ledger.estimate()
-    if (blocked_due_at := app.ledger.peek_sync(lambda tx: turns.next_due_at(tx, now))) is not None:
-        next_due_at = min(blocked_due_at, next_due_at or blocked_due_at)
     runs = app.worker_settings.runs
-    if served_schedules := {name: schedule for name, schedule in app.known_schedules.items() if runs(schedule.handler)}:
-        next_schedule_at = app.ledger.read_sync(lambda tx: schedules.next_wakeup_at(tx, now, served_schedules))
-        next_due_at = min((at for at in (next_due_at, next_schedule_at) if at is not None), default=None)
-    if not app.is_sandboxed and (handlers := set(filter(runs, app.job_handlers))):
-        next_schedule_at = app.ledger.read_sync(lambda tx: tenant_schedules.next_wakeup_at(tx, handlers))
-        next_due_at = min((at for at in (next_due_at, next_schedule_at) if at is not None), default=None)
+    served = duties.Served(
+        {name for name, _ in worker_routes(app)},
+        {name for name, schedule in app.known_schedules.items() if runs(schedule.handler)},
+    )
+
+    def query(tx: Tx) -> duties.DutyDue | None:
+        prefer_index_scans(tx)
+        return duties.next_due(tx, now, served, recurring=app._runs_schedules)
+
+    if duty_due := app.ledger.read_sync(query):
+        next_due_at = min(duty_due.at, next_due_at or duty_due.at)
     next_due_us = None if next_due_at is None else max(0, next_due_at - now)
     return BurstResult(next_due_at, next_due_us, due_elsewhere(app), kept)
 

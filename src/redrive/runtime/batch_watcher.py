@@ -3,23 +3,21 @@
 from __future__ import annotations
 
 import logging
+import math
 import threading
 import time
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from redrive.domain.units import MINUTE
 from redrive.errors import LedgerBusy, LedgerVersion
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.batches import Awaits, advance
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tx import Row, Tx
-from redrive.worker.maintenance import MaintenanceTask, in_thread
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
+from redrive.worker.duties import Duty
+from redrive.worker.maintenance import DutyResult, in_thread
 
 TURN_S: Final = 2.0
 """Seconds between a worker's checks for open batches, and the length of one worker's turn at polling them."""
@@ -27,58 +25,52 @@ _POLL_S: Final = 0.2
 _REPLAY_TURN_S: Final = 5.0
 """Seconds between polls of failed batches, which can wait for months."""
 _IDLE_FACTOR: Final = 10
-"""A polling worker sleeps at least this many times as long as it took to find the batches that have changed."""
+"""A polling worker rests at least this many times as long as it took to find the batches that have changed."""
 _log = logging.getLogger("redrive.batches")
 
 
-def watching_batches(app: Application) -> MaintenanceTask:
-    """Return the maintenance task that enqueues callbacks."""
-    poll = in_thread(lambda stop: _poll(app.ledger, stop))
-    return MaintenanceTask("enqueuing batch callbacks", TURN_S, poll, signal=WorkSignal.BATCHES)
+class BatchWatcher(Duty):
+    """Enqueues callbacks. It polls for as long as batches are running and it wins each turn. Turns only save work."""
 
+    def __init__(self, ledger: Ledger) -> None:
+        super().__init__(DutyKind.BATCHES, TURN_S, signal=WorkSignal.BATCHES)
+        self._ledger = ledger
+        self._turn_ends_at = -math.inf
 
-def _poll(ledger: Ledger, stop: threading.Event) -> None:
-    """Poll for as long as batches are running and this worker wins each turn. Turns only save work."""
-    while not stop.is_set():
-        has_running, has_failed = _open_batches(ledger)
-        if has_failed and try_acquire_turn(ledger, "failed batches", _REPLAY_TURN_S):
-            _advance_all(ledger, _changed(ledger, "batch_watch_resolved"), stop)
-        if not (has_running and try_acquire_turn(ledger, "batches", TURN_S)):
-            return
-        turn_ends_at = time.monotonic() + TURN_S
-        while (started_at := time.monotonic()) < turn_ends_at:
-            changed = _changed(ledger, "batch_watch_ended")
-            pause_s = max(_POLL_S, _IDLE_FACTOR * (time.monotonic() - started_at))
-            _advance_all(ledger, changed, stop)
-            if stop.wait(min(pause_s, TURN_S)):
-                return
+    async def _run(self, final: bool) -> DutyResult:
+        return await in_thread(self._settle if final else self._poll)()
+
+    def _poll(self, stop: threading.Event) -> DutyResult:
+        ledger, worked = self._ledger, False
+        if time.monotonic() >= self._turn_ends_at:
+            has_running, has_failed = _open_batches(ledger)
+            if has_failed and try_acquire_turn(ledger, "failed batches", _REPLAY_TURN_S):
+                worked = self._advance(_changed(ledger, "batch_watch_resolved"), stop)
+            if not (has_running and try_acquire_turn(ledger, "batches", TURN_S)):
+                return DutyResult(worked)
+            self._turn_ends_at = time.monotonic() + TURN_S
+        started_at = time.monotonic()
+        changed = _changed(ledger, "batch_watch_ended")
+        rest_s = min(max(_POLL_S, _IDLE_FACTOR * (time.monotonic() - started_at)), TURN_S)
+        return DutyResult(self._advance(changed, stop) or worked, rest_s, again_s=0.0)
+
+    def _settle(self, stop: threading.Event) -> DutyResult:
+        return DutyResult(self._advance(_all_changed(self._ledger), stop))
+
+    def _advance(self, changed: list[Row], stop: threading.Event) -> bool:
+        """Advance batches, and return whether any has advanced or only waits for a lock."""
+        return bool(_advance_each(self._ledger, changed, stop))
 
 
 def settle_batches(ledger: Ledger, stop: threading.Event | None = None) -> bool:
     """Enqueue every callback that is due. Return False if a lock postponed a batch. Blocks."""
+    return all(_advance_each(ledger, _all_changed(ledger), stop or threading.Event()))
+
+
+def _all_changed(ledger: Ledger) -> list[Row]:
     if not any(_open_batches(ledger)):
-        return True
-    changed = _changed(ledger, "batch_watch_ended") + _changed(ledger, "batch_watch_resolved")
-    return _advance_all(ledger, changed, stop or threading.Event())
-
-
-def finishing_batches(app: Application, more: Callable[[], Awaitable[bool]] | None) -> Callable[[], Awaitable[bool]]:
-    """Extend an idle worker's final check for work, so that it runs the callbacks of the batches that it finished."""
-    since, seen = app.ledger.estimate() - MINUTE, set[int]()
-
-    def has_new_callback(stop: threading.Event) -> bool:
-        if not settle_batches(app.ledger, stop):
-            return True
-        # Another thread or worker may have enqueued a callback since this worker last looked for due jobs.
-        rows = app.ledger.peek_sync(lambda tx: tx.rows(sql("batch_callbacks_waiting"), (since,)))
-        unseen = {seq for seq, handler in rows if handler in app.job_handlers} - seen
-        seen.update(unseen)
-        return bool(unseen)
-
-    async def check() -> bool:
-        return await in_thread(has_new_callback)() or (more is not None and await more())
-
-    return check
+        return []
+    return _changed(ledger, "batch_watch_ended") + _changed(ledger, "batch_watch_resolved")
 
 
 def _open_batches(ledger: Ledger) -> Row:
@@ -94,16 +86,19 @@ def _changed(ledger: Ledger, statement: str) -> list[Row]:
     return ledger.read_sync(query)
 
 
-def _advance_all(ledger: Ledger, changed: list[Row], stop: threading.Event) -> bool:
-    """Advance each batch, so that one batch cannot delay the others. Return False if a lock postponed any."""
-    is_complete = True
+def _advance_each(ledger: Ledger, changed: list[Row], stop: threading.Event) -> list[bool]:
+    """Advance each batch, so that one batch cannot delay the others.
+
+    Return a value for each batch that this release can advance: False if a lock postponed it.
+    """
+    results = []
     for batch, awaits in changed:
         if stop.is_set():
             break
         try:
-            is_complete &= advance(ledger, batch, Awaits(awaits))
+            results.append(advance(ledger, batch, Awaits(awaits)))
         except LedgerBusy:
-            is_complete = False
+            results.append(False)
         except LedgerVersion as exc:
             _log.warning("a batch's callback cannot be enqueued by this worker: %s", exc)
-    return is_complete
+    return results

@@ -10,21 +10,20 @@ from typing import TYPE_CHECKING
 
 from redrive.errors import ConfigError, LedgerVersion, RedriveError
 from redrive.ledger.migrate import check_running
+from redrive.ledger.stats.duties import DutyRole
 from redrive.process.threads import to_daemon_thread
 from redrive.queues.broker import TicketBroker
 from redrive.queues.url import DATABASE
 from redrive.runtime.hook_runner import HookRunner
-from redrive.runtime.periodic import check_schedules, shared_jobs
+from redrive.runtime.periodic import DutyHost, check_schedules, create_duties
 from redrive.runtime.probe_reports import ProbeReporter
 from redrive.runtime.relay_role import RelayRole
-from redrive.runtime.runner import SCHEDULE_INTERVAL_S, create_scheduler, enable_logs, prepare_ledger, run_loop
+from redrive.runtime.runner import enable_logs, prepare_ledger, run_loop
 from redrive.runtime.selection import select_handlers
 from redrive.runtime.stop_signals import StopSignals, stop_signals
-from redrive.runtime.turn_keeper import TurnKeeper
-from redrive.webhooks.disabling import AutoDisabler
 from redrive.worker.closer import OutcomeWriter
+from redrive.worker.duties import Duty
 from redrive.worker.heartbeat import Heartbeat
-from redrive.worker.maintenance import MaintenanceTask, in_thread
 from redrive.worker.reaper import reap
 from redrive.worker.registration import Registration
 from redrive.worker.tally import WorkerStatistics
@@ -108,7 +107,8 @@ async def _serve(
     heartbeat.start()
     if reporter is not None:
         reporter.watch_relay(heartbeat)
-    serve_task = asyncio.create_task(role.serve(_maintenance_jobs(app, role, registration, heartbeat), dedicated=True))
+    tasks = [duty.task for duty in _create_relay_duties(app, role, registration, heartbeat)]
+    serve_task = asyncio.create_task(role.serve(tasks, dedicated=True))
     serve_task.add_done_callback(lambda _: stop.set())
     try:
         await stop.wait()
@@ -125,41 +125,24 @@ async def _serve(
         raise version_errors[0]
 
 
-def _maintenance_jobs(
+def _create_relay_duties(
     app: Application, role: RelayRole, registration: Registration, heartbeat: Heartbeat
-) -> list[MaintenanceTask]:
-    """Return the relay's periodic tasks: recovering expired leases, shared maintenance and scheduling."""
-    ledger, breaker_rules = app.ledger, app.worker_settings.breaker
-    outcome_writer, statistics = (
-        OutcomeWriter(ledger, registration.number, lambda: None, app.random),
-        WorkerStatistics(),
-    )
-
-    async def reap_and_report() -> None:
-        await reap(
-            ledger,
-            role.routes,
-            outcome_writer,
-            heartbeat.loss_cutoff,
-            app.random,
-            reaped=lambda reap_result: statistics.counts.record_lost(reap_result.lost),
-        )
-        if (report := statistics.drain_report()) is not None:
-            await ledger.report(registration.number, report, breaker_rules)
-
-    auto_disabler = AutoDisabler(
+) -> list[Duty]:
+    """Return the relay's duties. Its statistics are the lost attempts that it reaps."""
+    ledger, statistics = app.ledger, WorkerStatistics()
+    outcome_writer = OutcomeWriter(ledger, registration.number, lambda: None, app.random)
+    reap_expired = partial(
+        reap,
         ledger,
-        app.destinations,
-        app.publish_system_event,
-        after_us=breaker_rules.disable_us if breaker_rules.enabled else None,
-        probe_us=breaker_rules.probe_us,
+        role.routes,
+        outcome_writer,
+        heartbeat.loss_cutoff,
+        app.random,
+        reaped=lambda reap_result: statistics.counts.record_lost(reap_result.lost),
     )
-    jobs = [MaintenanceTask("reaping", app.worker_settings.reap_s, reap_and_report), *shared_jobs(app, auto_disabler)]
-    jobs.append(TurnKeeper(app.ledger).task)
-    if app.known_schedules:
-        jobs.append(
-            MaintenanceTask(
-                "scheduling", SCHEDULE_INTERVAL_S, in_thread(create_scheduler(app, lambda: registration.number).tick)
-            )
-        )
-    return jobs
+
+    async def report() -> None:
+        if (worker_report := statistics.drain_report()) is not None:
+            await ledger.report(registration.number, worker_report, app.worker_settings.breaker)
+
+    return create_duties(app, DutyHost(DutyRole.RELAY, lambda: registration.number, reap_expired, report))

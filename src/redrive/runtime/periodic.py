@@ -1,27 +1,39 @@
-"""A worker's periodic maintenance tasks and their intervals."""
+"""The code and intervals of the background duties that ``redrive.ledger.stats.duties`` lists."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import threading
-from collections.abc import Awaitable, Callable
-from functools import cache, partial
+import time
+from collections.abc import Awaitable, Callable, Generator, Iterator
+from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP
-from redrive.errors import ConfigError
+from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
-from redrive.ledger.maintenance.purge import purge
+from redrive.ledger.maintenance.purge import purge_in_steps
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.statements import sql
-from redrive.runtime.batch_watcher import watching_batches
+from redrive.ledger.stats.duties import DutyKind, DutyRole
+from redrive.process.threads import to_daemon_thread
+from redrive.producer.job_spec import prepare_scheduled_job
+from redrive.runtime.batch_watcher import BatchWatcher
+from redrive.runtime.turn_keeper import TurnKeeper
+from redrive.scheduling.scheduler import Scheduler
 from redrive.scheduling.tenant_scheduler import TenantScheduler
 from redrive.webhooks.disabling import AutoDisabler
-from redrive.worker.engine import Worker
-from redrive.worker.maintenance import MaintenanceTask, in_thread
+from redrive.worker.duties import IDLE, Duty, FunctionDuty
+from redrive.worker.maintenance import DutyResult, in_thread
+from redrive.worker.pool_routes import DISCOVERY_INTERVAL_S
 from redrive.worker.tally import INTERVAL_S as REPORT_S
 
 if TYPE_CHECKING:
+    from redrive.ledger.base import Ledger
+    from redrive.recovery.driver import ReplayDriver
     from redrive.runtime.application import Application
 
 ARCHIVE_INTERVAL_S: Final = 10.0
@@ -33,64 +45,91 @@ FAILURES_INTERVAL_S: Final = 5.0
 REPLAY_INTERVAL_S: Final = 3.0
 RETENTION_INTERVAL_S: Final = 300.0
 RETENTION_TURN_S: Final = 3600.0
+SCHEDULE_INTERVAL_S: Final = 1.0
 TENANT_SCHEDULES_INTERVAL_S: Final = 1.5
+_PURGE_SLICE_S: Final = 0.05
+"""Seconds after which a run of retention starts no further transaction."""
 
 
-def background_jobs(app: Application, worker: Worker, disabling: AutoDisabler, *, child: bool) -> list[MaintenanceTask]:
-    """Return a worker's periodic maintenance tasks.
+@dataclass(frozen=True, slots=True)
+class DutyHost:
+    """The worker or relay for which duties run."""
 
-    A ``child`` process, which runs deliveries that may crash a worker, only recovers expired leases and deliveries
-    (reaping) and reports statistics.
-    """
-    jobs = [
-        MaintenanceTask("reaping", app.worker_settings.reap_s, worker.reap),
-        MaintenanceTask("reporting statistics", REPORT_S, worker.report, urgent=worker.tally.urgent, per_worker=True),
+    roles: DutyRole
+    number: Callable[[], int]
+    """Returns the process's ID in the ledger."""
+    reap: Callable[[], Awaitable[None]]
+    report: Callable[[], Awaitable[None]]
+    report_requested: asyncio.Event | None = None
+    discover_pools: Callable[[], Awaitable[bool]] | None = None
+    exits_when_idle: bool = False
+
+
+def create_duties(app: Application, host: DutyHost) -> list[Duty]:
+    """Return the duties of a process, in the registry's order."""
+    duties = [duty for duty in (*_job_duties(app, host), *_ledger_duties(app, host)) if duty.kind.roles & host.roles]
+    return sorted(duties, key=lambda duty: list(DutyKind).index(duty.kind))
+
+
+def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
+    """Return the duties that every application has."""
+    ledger = app.ledger
+    return [
+        TurnKeeper(ledger),
+        BatchWatcher(ledger),
+        _Replays(ledger),
+        FunctionDuty(DutyKind.REAPING, app.worker_settings.reap_s, host.reap),
+        FunctionDuty(DutyKind.STATISTICS, REPORT_S, host.report, urgent=host.report_requested),
+        FunctionDuty(DutyKind.DISABLING, AUTO_DISABLE_INTERVAL_S, in_thread(create_auto_disabler(app).run_once)),
+        _Endpoints(app),
+        FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, in_thread(app.destinations.reconcile)),
+        FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, in_thread(partial(_clean_up_limits, ledger))),
+        FunctionDuty(DutyKind.FAILURES, FAILURES_INTERVAL_S, in_thread(partial(_count_failures, ledger))),
     ]
-    if not child and CLEANUP in app.job_handlers:  # in every worker, because a relay may lack the policies and handlers
-        jobs.append(
-            MaintenanceTask(
-                "maintaining sweep archives",
-                ARCHIVE_INTERVAL_S,
-                in_thread(app.cleanup_policies.upkeep),
-                per_worker=True,
-            )
-        )
-    return jobs if child else [*jobs, *shared_jobs(app, disabling)]
 
 
-def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTask]:
-    """Return the maintenance tasks that any one process can run for all workers."""
-    jobs = [
-        MaintenanceTask("cleaning up pauses and limits", CLEANUP_INTERVAL_S, in_thread(partial(clean_up, app.ledger))),
-        MaintenanceTask(
-            "checking disabled destinations",
-            AUTO_DISABLE_INTERVAL_S,
-            in_thread(partial(_check_destinations, app, disabling)),
-        ),
-        MaintenanceTask("reconciling held deliveries", RECONCILE_INTERVAL_S, in_thread(app.destinations.reconcile)),
-        watching_batches(app),
-        MaintenanceTask(
-            "running replays", REPLAY_INTERVAL_S, in_thread(partial(_advance_replays, app)), signal=WorkSignal.REPLAYS
-        ),
-        MaintenanceTask("counting failures", FAILURES_INTERVAL_S, in_thread(partial(_count_failures, app))),
-    ]
-    if app.job_handlers:
-        jobs.append(
-            MaintenanceTask(
-                "running tenants' schedules",
-                TENANT_SCHEDULES_INTERVAL_S,
-                in_thread(partial(_run_tenant_schedules, app)),
-                signal=WorkSignal.TENANT_SCHEDULES,
-            )
+def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
+    """Yield the duties that depend on the application's handlers and settings."""
+    if host.discover_pools is not None:
+        yield pool_discovery(host.discover_pools)
+    if app.known_schedules:
+        yield _Schedules(create_scheduler(app, host.number))
+    if app.job_handlers and app._runs_schedules:
+        tick = in_thread(TenantScheduler(app.ledger, app.job_handlers, app._prepare_runs).tick)
+        yield FunctionDuty(
+            DutyKind.TENANT_SCHEDULES, TENANT_SCHEDULES_INTERVAL_S, tick, signal=WorkSignal.TENANT_SCHEDULES
         )
-    if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):
-        retain = in_thread(partial(_run_retention, app))
-        jobs.append(MaintenanceTask("retention", RETENTION_INTERVAL_S, retain, turn_s=RETENTION_TURN_S))
     if app.queues:
-        from redrive.bridge.letters.background import import_jobs
+        from redrive.bridge.letters.background import import_duties
 
-        jobs += import_jobs(app.ledger, app.queues)
-    return jobs
+        yield from import_duties(app.ledger, app.queues, exits_when_idle=host.exits_when_idle)
+    if CLEANUP in app.job_handlers:
+        yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(app.cleanup_policies.upkeep))
+    # A sandbox keeps every delivery for the test's assertions.
+    if not app.is_sandboxed and _has_retention_period(app) and not schedules_retention(app):
+        yield _Retention(app)
+
+
+def pool_discovery(discover: Callable[[], Awaitable[bool]]) -> Duty:
+    """Return the duty that looks for new pools with ``discover``."""
+    return FunctionDuty(DutyKind.POOLS, DISCOVERY_INTERVAL_S, discover, signal=WorkSignal.POOLS)
+
+
+def create_auto_disabler(app: Application) -> AutoDisabler:
+    """Create the object that disables and probes the application's failing destinations."""
+    rules = app.worker_settings.breaker
+    after_us = rules.disable_us if rules.enabled else None
+    return AutoDisabler(
+        app.ledger, app.destinations, app.publish_system_event, after_us=after_us, probe_us=rules.probe_us
+    )
+
+
+def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
+    """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
+    check_schedules(app)
+    enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
+    prepare = app._prepare_runs if app.hooks.registered.enqueue else None
+    return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare)
 
 
 def schedules_retention(app: Application) -> bool:
@@ -110,7 +149,7 @@ def check_schedules(app: Application) -> None:
                 param="schedules",
                 hint="register that handler, or correct the handler name in the schedule",
             )
-    if schedules_retention(app) and (app.retention is None or app.retention.shortest is None):
+    if schedules_retention(app) and not _has_retention_period(app):
         raise ConfigError(
             "a schedule runs ledger retention, but no retention period is configured",
             param="retention",
@@ -118,99 +157,103 @@ def check_schedules(app: Application) -> None:
         )
 
 
-def _check_destinations(app: Application, disabling: AutoDisabler, stop: threading.Event) -> None:
-    """Disable and probe failing destinations. If there are endpoints, one worker at a time also maintains them."""
-    disabling.run_once(stop)
-    if _has_endpoints(app) and try_acquire_turn(app.ledger, "endpoints", ENDPOINTS_TURN_S):
-        _maintain_endpoints(app, stop)
+def _has_retention_period(app: Application) -> bool:
+    return app.retention is not None and app.retention.shortest is not None
 
 
-def _maintain_endpoints(app: Application, stop: threading.Event) -> bool:
-    """Run the workers' tasks for endpoints, and return whether they enqueued a notice."""
-    from redrive.endpoints.upkeep import maintain
-
-    return maintain(app.ledger, app.job_handlers, stop)
+def _clean_up_limits(ledger: Ledger, stop: threading.Event) -> None:
+    clean_up(ledger, stop)  # its result is no reason for an idle worker to stay
 
 
-def _has_endpoints(app: Application) -> bool:
-    return bool(app.ledger.peek_sync(lambda tx: tx.rows(sql("endpoint_any"))))
-
-
-def finishing_endpoints(
-    app: Application,
-    disabling: AutoDisabler,
-    report: Callable[[], Awaitable[None]],
-    more: Callable[[], Awaitable[bool]] | None,
-) -> Callable[[], Awaitable[bool]]:
-    """Extend an idle worker's final check for work, so that a short run also enqueues its endpoints' health notices."""
-
-    async def check() -> bool:
-        if await in_thread(lambda stop: _has_endpoints(app))():
-            await report()
-            await in_thread(disabling.run_once)()
-            if await in_thread(partial(_maintain_endpoints, app))():
-                return True
-        return more is not None and await more()
-
-    return check
-
-
-def _run_tenant_schedules(app: Application, stop: threading.Event) -> bool:
-    """Enqueue the due runs of tenants' schedules, and return whether any were due. No schedule runs in a sandbox."""
-    return not app.is_sandboxed and TenantScheduler(app.ledger, app.job_handlers, app._prepare_runs).tick(stop)
-
-
-def finishing_tenant_schedules(
-    app: Application, more: Callable[[], Awaitable[bool]] | None
-) -> Callable[[], Awaitable[bool]]:
-    """Extend an idle worker's final check for work, so that a short run also starts tenants' schedules."""
-
-    async def check() -> bool:
-        return await in_thread(partial(_run_tenant_schedules, app))() or (more is not None and await more())
-
-    return check
-
-
-def _count_failures(app: Application, stop: threading.Event) -> None:
+def _count_failures(ledger: Ledger, stop: threading.Event) -> None:
     """Store the current failures for readers, if the backlog is large."""
     from redrive.insight.failures.snapshot import refresh_snapshot
 
-    refresh_snapshot(app.ledger, stop)
+    refresh_snapshot(ledger, stop)
 
 
-def _advance_replays(app: Application, stop: threading.Event) -> None:
-    """Advance active replays. The replay code is imported only if there are any."""
-    if app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
-        app.releases.run(stop)
+class _Schedules(Duty):
+    """Enqueues the runs of the application's declared schedules."""
+
+    def __init__(self, scheduler: Scheduler) -> None:
+        super().__init__(DutyKind.SCHEDULES, SCHEDULE_INTERVAL_S)
+        self._scheduler = scheduler
+
+    async def _run(self, final: bool) -> DutyResult:
+        scheduler = self._scheduler
+        return DutyResult(await in_thread((lambda stop: scheduler.tick_now()) if final else scheduler.tick)())
 
 
-def finishing_replays(app: Application, more: Callable[[], Awaitable[bool]] | None) -> Callable[[], Awaitable[bool]]:
-    """Extend an idle worker's final check for work, so that it stays while a replay has deliveries to queue."""
-    releases = cache(lambda: app.releases)
+class _Endpoints(Duty):
+    """Sends the endpoints' health notices and applies their template, in one worker at a time."""
 
-    def advance(stop: threading.Event) -> bool:
-        return bool(app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))) and releases().advance()
+    def __init__(self, app: Application) -> None:
+        super().__init__(DutyKind.ENDPOINTS, AUTO_DISABLE_INTERVAL_S)
+        self._ledger, self._handlers = app.ledger, app.job_handlers
 
-    async def check() -> bool:
-        return await in_thread(advance)() or (more is not None and await more())
+    async def _run(self, final: bool) -> DutyResult:
+        return DutyResult(await in_thread(partial(self._maintain, final))())
 
-    return check
+    def _maintain(self, final: bool, stop: threading.Event) -> bool:
+        if not self._ledger.peek_sync(lambda tx: tx.rows(sql("endpoint_any"))):
+            return False
+        from redrive.endpoints.upkeep import maintain
 
-
-def finishing_sweeps(app: Application, more: Callable[[], Awaitable[bool]] | None) -> Callable[[], Awaitable[bool]]:
-    """Wrap ``more``, an idle worker's last check for work before it exits, to do cleanup maintenance first.
-
-    That erases expired archives of deleted rows, and enqueues pending ``after_delete`` jobs.
-    """
-
-    async def check() -> bool:
-        worked = CLEANUP in app.job_handlers and await in_thread(app.cleanup_policies.upkeep)()
-        return worked or (more is not None and await more())
-
-    return check
+        has_turn = final or try_acquire_turn(self._ledger, "endpoints", ENDPOINTS_TURN_S)
+        return has_turn and maintain(self._ledger, self._handlers, stop)
 
 
-def _run_retention(app: Application, stop: threading.Event) -> None:
-    """Delete expired ledger rows, sleeping after each batch for as long as the batch took."""
-    if (rules := app.retention) is not None:  # default rules may have been withdrawn since the worker started
-        purge(app.ledger, rules, between=lambda batch_s: not stop.wait(batch_s))
+class _Replays(Duty):
+    """Advances the live replays. The replay code is imported only if there are any."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        super().__init__(DutyKind.REPLAYS, REPLAY_INTERVAL_S, signal=WorkSignal.REPLAYS)
+        self._ledger = ledger
+        self._driver: ReplayDriver | None = None
+
+    async def _run(self, final: bool) -> DutyResult:
+        return await in_thread(lambda stop: self._step(final))()
+
+    def _step(self, final: bool) -> DutyResult:
+        if self._driver is None:
+            if not self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
+                return IDLE
+            from redrive.recovery.driver import ReplayDriver
+
+            self._driver = ReplayDriver(self._ledger)
+        has_progressed, has_more, pause_s = self._driver.step_all(time.monotonic(), force=final)
+        # Without a pause, the last step was passing over blocked items.
+        return DutyResult(has_progressed or (has_more and not pause_s), again_s=pause_s, is_unfinished=has_more)
+
+
+class _Retention(Duty):
+    """Deletes expired ledger rows, in one worker about once an hour. It rests for as long as each run took."""
+
+    def __init__(self, app: Application) -> None:
+        super().__init__(DutyKind.RETENTION, RETENTION_INTERVAL_S)
+        self._app = app
+        self._purge: Generator[None, None, None] | None = None
+        """The remaining steps of the purge in progress."""
+
+    async def _run(self, final: bool) -> DutyResult:
+        return await in_thread(self._continue)()
+
+    def _continue(self, stop: threading.Event) -> DutyResult:
+        purge, self._purge = self._purge, None
+        if purge is None:
+            rules = self._app.retention  # default rules may have been withdrawn since the worker started
+            if rules is None or not try_acquire_turn(self._app.ledger, "retention", RETENTION_TURN_S):
+                return IDLE
+            purge = purge_in_steps(self._app.ledger, rules)
+        started_at = time.monotonic()
+        for _ in purge:
+            if (elapsed_s := time.monotonic() - started_at) >= _PURGE_SLICE_S or stop.is_set():
+                self._purge = purge
+                return DutyResult(worked=True, rest_s=elapsed_s, again_s=0.0)
+        return IDLE
+
+    async def _close(self) -> None:
+        purge, self._purge = self._purge, None
+        if purge is not None:
+            with contextlib.suppress(RedriveError):  # only the audit entry is lost
+                await to_daemon_thread(purge.close)

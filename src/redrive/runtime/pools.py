@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
 from typing import Final
 
-from redrive.ledger.maintenance.signals import WorkSignal
-from redrive.worker.maintenance import MaintenanceTask
-from redrive.worker.pool_routes import DISCOVERY_INTERVAL_S, PoolRoutes
 from redrive.worker.settings import WorkerSettings
 
 _SELECTION: Final[ContextVar[tuple[object, tuple[str, ...]]]] = ContextVar("redrive_pools", default=(None, ()))
@@ -31,26 +28,3 @@ def with_selected_pools(app: object, settings: WorkerSettings) -> WorkerSettings
     """Return ``settings`` with the pools that :func:`selecting_pools` has set for the application, if any."""
     selected_app, pools = _SELECTION.get()
     return replace(settings, pools=pools) if selected_app is app else settings
-
-
-def discovery_task(
-    routes: PoolRoutes, wake: Callable[[], None], is_dormant: Callable[[], bool] = lambda: False
-) -> MaintenanceTask:
-    """Return the task that looks for new pools and then calls ``wake``. A dormant worker leaves that to the relay."""
-
-    async def discover() -> None:
-        if not is_dormant() and await routes.discover():
-            wake()
-
-    return MaintenanceTask(
-        "looking for pools", DISCOVERY_INTERVAL_S, discover, per_worker=True, signal=WorkSignal.POOLS
-    )
-
-
-def finishing_pools(routes: PoolRoutes, more: Callable[[], Awaitable[bool]]) -> Callable[[], Awaitable[bool]]:
-    """Extend an idle worker's final check for work, so that it stays for jobs in a pool that it has not seen yet."""
-
-    async def check() -> bool:
-        return await routes.discover() or await more()
-
-    return check

@@ -90,6 +90,8 @@ class HandlerRegistry(Producer):
             self.configured_schedules = parse_schedules(schedules)
         self._random = random or _new_random_source()
         self._uses_default_random = random is None
+        self._runs_schedules = True
+        """False in a sandbox, except while it simulates a period of time."""
         self._drain_sandbox: Callable[[], Awaitable[None]] | None = None
         """Runs all pending jobs. Set only inside a test ``Sandbox``, which has no worker."""
         self._pool: Threads | None = None

@@ -17,7 +17,7 @@ from redrive.queues.broker import TicketBroker
 from redrive.queues.relay import Relay
 from redrive.queues.tickets import subscribe
 from redrive.runtime.backlog import pool_routes, worker_routes
-from redrive.runtime.pools import discovery_task
+from redrive.runtime.periodic import pool_discovery
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
 
 if TYPE_CHECKING:
@@ -67,9 +67,9 @@ class RelayRole:
         """
         _log.debug("this process is now the relay for %s", self._broker.where)
         jobs = [*jobs, MaintenanceTask("sending tickets", _STEP_S, self._relay.step)]
-        jobs.append(discovery_task(self.pools, self._relay.hint))
+        jobs.append(pool_discovery(partial(self.pools.discover, self._relay.hint)).task)
         unsubscribe = subscribe(self._ledger, self._relay.hint)
-        serve_task = asyncio.create_task(Maintenance(jobs, self._random, partial(try_acquire_turn, self._ledger)).run())
+        serve_task = asyncio.create_task(Maintenance(jobs, self._random).run())
         try:
             while self.is_held or dedicated:
                 await asyncio.sleep(RENEW_S / 2 if dedicated else RENEW_S)

@@ -13,69 +13,50 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from redrive.bridge.outbox import open_outboxes
-from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.ports import Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
-from redrive.ledger.maintenance.election import try_acquire_turn
-from redrive.ledger.maintenance.signals import read_signals
 from redrive.ledger.migrate import check_running
-from redrive.ledger.opening import is_postgres
+from redrive.ledger.stats.duties import DutyRole
 from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
 from redrive.process.event_loops import isolate_event_loops, loop_factory
 from redrive.process.threads import LoopThreads, to_daemon_thread
 from redrive.process.unix import require_unix
-from redrive.producer.job_spec import prepare_scheduled_job
-from redrive.queues.database import DatabaseMechanism
 from redrive.queues.url import DATABASE
 from redrive.runtime import isolation, open_files
 from redrive.runtime.backlog import BurstResult as BurstResult  # re-exported for compatibility with 0.3.0
 from redrive.runtime.backlog import build_burst_result, count_throttled, pool_routes
-from redrive.runtime.batch_watcher import finishing_batches
+from redrive.runtime.children import WorkerChildren
 from redrive.runtime.consuming import Consumers
+from redrive.runtime.database_worker import DatabaseWorker
 from redrive.runtime.gc_tuning import reduce_gc_frequency
+from redrive.runtime.handlers import WorkerHandlers, open_handlers, wrap_jobs
 from redrive.runtime.hook_runner import HookRunner
-from redrive.runtime.isolated_jobs import isolated_handlers
 from redrive.runtime.job_process import inherited_channel, serve
 from redrive.runtime.parent_reports import ReportingMechanism, notify_parent
-from redrive.runtime.periodic import (
-    background_jobs,
-    check_schedules,
-    finishing_endpoints,
-    finishing_replays,
-    finishing_sweeps,
-    finishing_tenant_schedules,
-)
-from redrive.runtime.pools import discovery_task, finishing_pools
+from redrive.runtime.periodic import SCHEDULE_INTERVAL_S as SCHEDULE_INTERVAL_S
+from redrive.runtime.periodic import DutyHost, create_duties
+from redrive.runtime.periodic import create_scheduler as create_scheduler
 from redrive.runtime.probe_reports import ProbeReporter, longest_handler_s
 from redrive.runtime.recycling import create_recycler, without_start_delay
 from redrive.runtime.selection import select_handlers
 from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
-from redrive.runtime.turn_keeper import TurnKeeper
-from redrive.scheduling.scheduler import Scheduler
-from redrive.webhooks.catalog import DestinationCache
-from redrive.webhooks.disabling import AutoDisabler
-from redrive.webhooks.handler import WebhookHandler, wall_us
-from redrive.webhooks.sender import Sender
+from redrive.worker.duties import Duties
 from redrive.worker.engine import Worker
-from redrive.worker.maintenance import Maintenance, MaintenanceTask, in_thread, on_signals
-from redrive.worker.middleware import with_middleware
+from redrive.worker.maintenance import Maintenance
+from redrive.worker.pool_routes import PoolRoutes
 from redrive.worker.registration import run_unless_stopped
 from redrive.worker.siblings import Siblings
 
 if TYPE_CHECKING:
-    from redrive.domain.ports import Handler
     from redrive.runtime.application import Application
 
 T = TypeVar("T")
 _log = logging.getLogger("redrive.worker")
-SCHEDULE_INTERVAL_S: Final = 1.0
-"""Seconds between checks for due schedules."""
 
 
 def run_loop(main: Coroutine[Any, Any, T]) -> T:
@@ -156,16 +137,6 @@ def enable_logs() -> None:
             log.disabled = False
 
 
-@contextlib.asynccontextmanager
-async def _open_sender(webhook_slots: int) -> AsyncIterator[Sender]:
-    # The slots already limit each destination. A lower limit here would make leased webhooks wait.
-    sender = Sender(max_connections=webhook_slots, max_per_endpoint=webhook_slots) if webhook_slots else Sender()
-    try:
-        yield sender
-    finally:
-        await sender.close(grace_s=0.2)
-
-
 async def work(
     app: Application,
     *,
@@ -194,175 +165,166 @@ async def work(
     linger_s = _linger_s(linger, until_idle=until_idle, burst=burst)
     if solo is None:
         isolation.check_not_in_child()
-    elif not burst:
-        linger_s = isolation.IDLE_TIMEOUT_S
-    hooks = HookRunner(app)
-    async with hooks.running(stop or asyncio.Event()):
-        if stop is not None and stop.is_set():
+    stop, hooks = stop or asyncio.Event(), HookRunner(app)
+    async with hooks.running(stop):
+        if stop.is_set():
             return None  # the start hooks may not have finished
-        return await _work(app, hooks, until_idle, burst, linger_s, stop, solo, solo_command, reporter)
+        if solo is None:
+            worker = await _work(app, hooks, stop, until_idle, linger_s if burst else None, solo_command, reporter)
+        elif (channel := inherited_channel()) is not None:
+            await serve(app, wrap_jobs(app), channel)
+            return None
+        else:
+            worker = await _work_in_child(app, hooks, stop, solo, linger_s if burst else isolation.IDLE_TIMEOUT_S)
+        if not worker.burst.is_finished:
+            return None
+        blocked_count, _ = await to_daemon_thread(count_throttled, app)
+        return await to_daemon_thread(build_burst_result, app, worker.burst.next_due_at, blocked_count)
 
 
 async def _work(
     app: Application,
     hooks: HookRunner,
+    stop: asyncio.Event,
     until_idle: bool,
-    burst: bool,
-    linger_s: float,
-    stop: asyncio.Event | None,
-    parent_fd: int | None,
+    linger_s: float | None,
     child_command: Sequence[str] | None,
     reporter: ProbeReporter | None,
-) -> BurstResult | None:
-    """Assemble and run the worker. It enqueues the runs of every schedule, including those of other pools.
-
-    ``parent_fd`` is set only in an isolated (solo) child process, which has one slot and runs no schedules or queue
-    consumers. The mechanism is how the worker learns of due work: from the database, or from wake-up messages (tickets)
-    on a broker. Siblings are the other worker processes of the same supervisor.
-    """
-    wrapped_jobs = {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
-    if parent_fd is not None and (channel := inherited_channel()) is not None:
-        await serve(app, wrapped_jobs, channel)
-        return None
-    ledger = app.ledger
-    loop = asyncio.get_running_loop()
-    prepare = partial(prepare_ledger, app, stop or asyncio.Event()) if parent_fd is None else None
-    if prepare is not None:
-        await prepare()
-    settings = app.worker_settings if parent_fd is None else replace(app.worker_settings, slots=1, threads=None)
-    webhook_slots = open_files.webhook_slots(settings) if parent_fd is None else 0
-    destination_cache = DestinationCache(ledger, app.address_policy, signing=app.signing)
-    ticket_worker = (
-        TicketWorker(app, temporary=burst or until_idle) if parent_fd is None and app.mechanism != DATABASE else None
+) -> Worker:
+    """Assemble and run a worker. With ``linger_s``, it is a burst run."""
+    worker: Worker
+    duties: Duties  # the worker and its duties call each other
+    prepare = partial(prepare_ledger, app, stop)
+    await prepare()
+    settings, exits_when_idle = app.worker_settings, until_idle or linger_s is not None
+    webhook_slots, pools, siblings = open_files.webhook_slots(settings), pool_routes(app), Siblings.inherited()
+    wake = _from_any_thread(lambda: worker.wake(), lambda: duties.on_new_work())
+    source = DatabaseWorker(app) if app.mechanism == DATABASE else TicketWorker(app, temporary=exits_when_idle)
+    children = WorkerChildren(app, child_command, wake, burst=linger_s is not None)
+    consumers = Consumers(
+        app, app.queues.values(), partial(hooks.has_more, lambda: duties.has_more()), bounded=exits_when_idle
     )
-    mechanism: Mechanism = DatabaseMechanism(ledger, app.random) if ticket_worker is None else ticket_worker.mechanism
-    if parent_fd is not None:
-        mechanism = ReportingMechanism(mechanism, parent_fd)
-
-    turn_keeper = TurnKeeper(ledger)
-
-    def on_new_work() -> None:
-        worker.wake()
-        turn_keeper.wake()
-
-    def wake_worker() -> None:
-        with contextlib.suppress(RuntimeError):
-            loop.call_soon_threadsafe(on_new_work)
-
-    idle_s = isolation.BURST_IDLE_S if burst else isolation.IDLE_TIMEOUT_S
-    isolation_pool = isolation.create_pool(app, child_command, wake_worker, idle_s) if parent_fd is None else None
-    on_solo = (
-        isolation.warn_isolation_unavailable(app)
-        if isolation_pool is None and settings.children and parent_fd is None
-        else None
-    )
-    breaker_rules = app.worker_settings.breaker
-    auto_disabler = AutoDisabler(
-        ledger,
-        app.destinations,
-        app.publish_system_event,
-        after_us=breaker_rules.disable_us if breaker_rules.enabled else None,
-        probe_us=breaker_rules.probe_us,
-    )
-    async with (
-        _open_sender(webhook_slots) as sender,
-        open_outboxes(app.queues.values(), ledger) as outboxes,
-        isolated_handlers(app, wrapped_jobs, child_command) as isolated,
-    ):
-        handlers: dict[str, Handler] = {**wrapped_jobs, **isolated, **outboxes}
-        handlers[WebhookHandler.name] = _webhook_handler(app, destination_cache, sender, auto_disabler)
-        scheduler = create_scheduler(app, lambda: worker.number) if parent_fd is None and app.known_schedules else None
-        check_schedules_due = None if scheduler is None else partial(to_daemon_thread, scheduler.tick_now)
-        has_more_work = (
-            finishing_replays(app, check_schedules_due) if until_idle and parent_fd is None else check_schedules_due
-        )
-        if parent_fd is None:
-            has_more_work = finishing_batches(app, has_more_work)
-            has_more_work = finishing_tenant_schedules(app, finishing_sweeps(app, has_more_work))
-            has_more_work = finishing_endpoints(app, auto_disabler, lambda: worker.report(), has_more_work)
-            has_more_work = turn_keeper.before_exit(has_more_work)
-        pools = pool_routes(app)
-        has_more_work = finishing_pools(pools, partial(hooks.has_more, has_more_work))
-        consumers = Consumers(
-            app, app.queues.values() if parent_fd is None else (), has_more_work, bounded=burst or until_idle
-        )
-        siblings = Siblings.inherited()
-        recycler = create_recycler(settings, app.job_handlers, siblings, wake_worker, solo=parent_fd is not None)
-        worker = Worker(
-            ledger,
-            mechanism,
-            {name: handler for name, handler in handlers.items() if settings.runs(name)},
-            name=f"wrk_{secrets.token_hex(8)}" + ("" if parent_fd is None else "_solo"),
+    recycler = create_recycler(settings, app.job_handlers, siblings, wake, solo=False)
+    async with open_handlers(app, webhook_slots, child_command) as handlers:
+        worker = _create_worker(
+            app,
+            source.mechanism,
+            handlers,
             settings=settings,
-            random=app.random,
-            dormant=lambda: ticket_worker is not None and ticket_worker.is_dormant(),
-            sync_extend=ledger.extend_sync,
-            sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
-            grants=[job.grant for job in app.job_handlers.values()],
-            solo=parent_fd is not None,
-            on_solo=on_solo if isolation_pool is None else isolation_pool.scale_to_demand,
-            held_s=longest_handler_s(app),
+            dormant=source.is_dormant,
+            on_solo=children.on_demand,
             more=consumers.has_more,
             prepare=prepare,
-            on_recorded=turn_keeper.on_outcomes,
+            on_recorded=lambda: duties.on_outcomes(),
             pools=pools,
             webhook_slots=webhook_slots,
             siblings=siblings,
             recycler=recycler,
-            uses_tickets=ticket_worker is not None and not ticket_worker.temporary,
-            account=lambda lease: (
-                destination_cache.account(lease.destination)
-                if has_registered_destinations(lease.handler)
-                else lease.destination
-            ),
+            uses_tickets=source.uses_tickets,
         )
         if reporter is not None:
             reporter.watch_worker(worker)
-        jobs = background_jobs(app, worker, auto_disabler, child=parent_fd is not None)
-        if parent_fd is None:
-            jobs.append(turn_keeper.task)
-        jobs.append(
-            discovery_task(pools, worker.wake, lambda: ticket_worker is not None and ticket_worker.is_dormant())
+        host = _host(worker, DutyRole.WORKER | DutyRole.RELAY, pools, source.is_dormant, exits_when_idle)
+        duties = Duties(app.ledger, create_duties(app, host), until_idle=until_idle)
+        tasks = source.jobs(duties.tasks if recycler is None else without_start_delay(duties.tasks), host.number)
+        async with (
+            _supervising(app, worker, stop),
+            source.listening(worker, wake),
+            children.running(worker, stop),
+            consumers.running(stop),
+        ):
+            await worker.run(Maintenance(tasks, app.random), until_idle=until_idle, linger_s=linger_s)
+    return worker
+
+
+async def _work_in_child(
+    app: Application, hooks: HookRunner, stop: asyncio.Event, parent_fd: int, linger_s: float
+) -> Worker:
+    """Assemble and run the worker of an isolated child process, which has one slot and no schedules or consumers."""
+    worker: Worker
+    duties: Duties
+    settings, pools, source = replace(app.worker_settings, slots=1, threads=None), pool_routes(app), DatabaseWorker(app)
+    wake, siblings = _from_any_thread(lambda: worker.wake()), Siblings.inherited()
+    recycler = create_recycler(settings, app.job_handlers, siblings, wake, solo=True)
+    async with open_handlers(app, 0, None) as handlers:
+        worker = _create_worker(
+            app,
+            ReportingMechanism(source.mechanism, parent_fd),
+            handlers,
+            settings=settings,
+            solo=True,
+            more=partial(hooks.has_more, lambda: duties.has_more()),
+            pools=pools,
+            siblings=siblings,
+            recycler=recycler,
         )
-        if scheduler is not None:
-            jobs.append(MaintenanceTask("scheduling", SCHEDULE_INTERVAL_S, in_thread(scheduler.tick)))
-        jobs = jobs if recycler is None else without_start_delay(jobs)
-        if ticket_worker is not None:
-            jobs = ticket_worker.jobs(jobs, scheduler)
-        elif is_postgres(app.url):  # SQLite's polls cost no round trip
-            jobs = on_signals(jobs, partial(read_signals, ledger))
-        maintenance = Maintenance(jobs, app.random, partial(try_acquire_turn, ledger))
-        side_tasks = []
-        if stop is not None:
-            side_tasks.append(asyncio.create_task(_drain_on_stop(stop, worker, isolation_pool, settings.drain_s + 1.0)))
-        unsubscribe = (
-            ledger.subscribe(wake_worker) if ticket_worker is None or ticket_worker.temporary else lambda: None
-        )
-        try:
-            if parent_fd is not None:
-                notify_parent(parent_fd, isolation.READY)
-            idle_limit_s = linger_s if burst or parent_fd is not None else None
-            async with consumers.running(stop):
-                await worker.run(maintenance, until_idle=until_idle, linger_s=idle_limit_s)
-            if (worker.burst.is_finished or worker.is_recycling) and isolation_pool is not None:
-                # Neither the end of a burst run nor recycling may interrupt the children, so there is no timeout.
-                joined = asyncio.ensure_future(to_daemon_thread(isolation_pool.join))
-                await asyncio.wait({joined, *side_tasks}, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            if isolation_pool is not None:
-                await to_daemon_thread(isolation_pool.close, settings.drain_s + 1.0)
-            unsubscribe()
-            for task in side_tasks:
-                task.cancel()
-            await asyncio.gather(*side_tasks, return_exceptions=True)
-            if ticket_worker is not None:
-                await ticket_worker.close(ran_out=worker.burst.is_finished)
-            if not worker.retired:
-                app.hurry()
-    if not worker.burst.is_finished:
-        return None
-    blocked_count, _ = await to_daemon_thread(count_throttled, app)
-    return await to_daemon_thread(build_burst_result, app, worker.burst.next_due_at, blocked_count)
+        host = _host(worker, DutyRole.CHILD, pools, source.is_dormant, True)
+        duties = Duties(app.ledger, create_duties(app, host))
+        tasks = source.jobs(duties.tasks if recycler is None else without_start_delay(duties.tasks), host.number)
+        async with _supervising(app, worker, stop), source.listening(worker, wake):
+            notify_parent(parent_fd, isolation.READY)
+            await worker.run(Maintenance(tasks, app.random), linger_s=linger_s)
+    return worker
+
+
+def _create_worker(
+    app: Application, mechanism: Mechanism, handlers: WorkerHandlers, *, solo: bool = False, **options: Any
+) -> Worker:
+    ledger = app.ledger
+    return Worker(
+        ledger,
+        mechanism,
+        handlers.by_name,
+        name=f"wrk_{secrets.token_hex(8)}" + ("_solo" if solo else ""),
+        random=app.random,
+        sync_extend=ledger.extend_sync,
+        sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
+        grants=[job.grant for job in app.job_handlers.values()],
+        solo=solo,
+        held_s=longest_handler_s(app),
+        account=handlers.account,
+        **options,
+    )
+
+
+def _host(
+    worker: Worker, roles: DutyRole, pools: PoolRoutes, is_dormant: Callable[[], bool], exits_when_idle: bool
+) -> DutyHost:
+    async def discover_pools() -> bool:
+        return not is_dormant() and await pools.discover(worker.wake)  # a dormant worker leaves this to the relay
+
+    return DutyHost(
+        roles, lambda: worker.number, worker.reap, worker.report, worker.tally.urgent, discover_pools, exits_when_idle
+    )
+
+
+def _from_any_thread(*callbacks: Callable[[], None]) -> Callable[[], None]:
+    """Return a thread-safe function that runs ``callbacks`` in the current event loop, unless it has closed."""
+    loop = asyncio.get_running_loop()
+
+    def run_all() -> None:
+        for callback in callbacks:
+            callback()
+
+    def schedule() -> None:
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(run_all)
+
+    return schedule
+
+
+@contextlib.asynccontextmanager
+async def _supervising(app: Application, worker: Worker, stop: asyncio.Event) -> AsyncIterator[None]:
+    """Stop the worker when ``stop`` is set. If it cannot record its shutdown, keep ``app.close()`` from waiting."""
+    stopped = asyncio.create_task(stop.wait())
+    stopped.add_done_callback(lambda _: worker.stop())
+    try:
+        yield
+    finally:
+        stopped.cancel()
+        await asyncio.wait({stopped})
+        if not worker.retired:
+            app.hurry()
 
 
 def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool) -> float:
@@ -396,39 +358,3 @@ def _record_retention(app: Application) -> None:
         app.ledger.transact_sync(record_explicit_rules, "maintenance")
     elif (rules := app.retention) is not None:
         app.ledger.transact_sync(partial(update_default_rules, rules=rules), "maintenance")
-
-
-def _webhook_handler(
-    app: Application, destination_cache: DestinationCache, sender: Sender, auto_disabler: AutoDisabler
-) -> WebhookHandler:
-    """Create the webhook handler, with callbacks that disable or enable destinations based on their responses."""
-    breaker_rules = app.worker_settings.breaker
-
-    async def on_gone(destination_id: str) -> None:
-        await to_daemon_thread(app.destinations.disable_gone, destination_id, breaker_rules.probe_us)
-        destination_cache.invalidate()
-
-    async def on_trial_result(destination_id: str, seq: int, delivered: bool) -> None:
-        await to_daemon_thread(auto_disabler.record_probe, destination_id, seq, delivered=delivered)
-        destination_cache.invalidate()
-
-    # SQLite ledger time can stay ahead after the host clock is corrected, so use the host clock.
-    clock = app.ledger.estimate if is_postgres(app.url) else wall_us
-    return WebhookHandler(destination_cache, sender, app.confirms, on_gone, on_trial_result, clock)
-
-
-def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
-    """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
-    check_schedules(app)
-    enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
-    prepare = app._prepare_runs if app.hooks.registered.enqueue else None
-    return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare)
-
-
-async def _drain_on_stop(
-    stop: asyncio.Event, worker: Worker, children: isolation.IsolatedProcessPool | None, within_s: float
-) -> None:
-    await stop.wait()
-    worker.stop()
-    if children is not None:
-        children.drain(within_s)

@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from redrive.errors import RedriveError
 from redrive.queues.broker import MAX_DEPTH, TicketBroker
 from redrive.queues.tickets import TicketMechanism
+from redrive.runtime.periodic import create_scheduler
 from redrive.runtime.relay_role import EXPIRY_S, RelayRole
 from redrive.worker.maintenance import MaintenanceTask, in_thread
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
     from redrive.scheduling.scheduler import Scheduler
+    from redrive.worker.engine import Worker
 
 IDLE_S: Final = 5.0
 """Seconds after which an unused ledger connection is closed."""
@@ -35,10 +37,12 @@ class TicketWorker:
         One elected worker, the relay, watches the ledger and sends the tickets. A ``temporary`` worker exits when idle
         and is never elected.
         """
+        self._app = app
         self._ledger = app.ledger
         self._random = app.random
         self._broker = TicketBroker(app.mechanism, app.environment)
         self.temporary = temporary
+        self.uses_tickets = not temporary
         self.mechanism = TicketMechanism(app.ledger, self._broker, app.random, temporary=temporary)
         self._role = RelayRole(app, self._broker, self.mechanism.hint)
         self._undeclared_scheduler: Scheduler | None = None
@@ -50,16 +54,16 @@ class TicketWorker:
         """Return whether the worker only waits for a broker's wake-up message and needs no ledger. Thread-safe."""
         return not self._role.is_held and self.mechanism.idle_s >= IDLE_S
 
-    def jobs(self, jobs: Sequence[MaintenanceTask], scheduler: Scheduler | None) -> list[MaintenanceTask]:
+    def jobs(self, jobs: Sequence[MaintenanceTask], number: Callable[[], int]) -> list[MaintenanceTask]:
         """Return the worker's background tasks, adding one that receives wake-up messages (tickets) from the broker.
 
         Tasks that only one worker needs to run are left to the elected leader (the relay). A temporary worker, which
-        exits when idle, takes no part in the election and keeps all its tasks.
+        exits when idle, takes no part in the election and keeps all its tasks. ``number`` returns its ID.
         """
         consume_job = MaintenanceTask("taking tickets", _NO_DELAY_S, self.mechanism.consume)
         if self.temporary:
             return [*jobs, consume_job]
-        self._undeclared_scheduler = scheduler
+        self._undeclared_scheduler = create_scheduler(self._app, number) if self._app.known_schedules else None
         shared_jobs = [job for job in jobs if not job.per_worker]
         return [
             *(job for job in jobs if job.per_worker),
@@ -67,6 +71,16 @@ class TicketWorker:
             MaintenanceTask("electing a relay", _NO_DELAY_S, partial(self._stand_by, shared_jobs)),
             MaintenanceTask("closing idle connections", _EXPIRE_S, self._expire_connections),
         ]
+
+    @contextlib.asynccontextmanager
+    async def listening(self, worker: Worker, wake: Callable[[], None]) -> AsyncIterator[None]:
+        """Disconnect after the block. During it, the ledger's announcements ``wake`` only a temporary worker."""
+        unsubscribe = self._ledger.subscribe(wake) if self.temporary else lambda: None
+        try:
+            yield
+        finally:
+            unsubscribe()
+            await self.close(ran_out=worker.burst.is_finished)
 
     async def close(self, *, ran_out: bool) -> None:
         """Disconnect from the broker. A long-running worker first hands over the leader (relay) role.

@@ -1,19 +1,20 @@
-"""The maintenance task that unblocks the next delivery of each lock and sequence."""
+"""The duty that unblocks the next delivery of each lock and sequence."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
 import time
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Collection
 from typing import Final
 
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.maintenance.signals import WorkSignal
+from redrive.ledger.stats.duties import DutyKind
 from redrive.process.threads import to_daemon_thread
-from redrive.worker.maintenance import MaintenanceTask
+from redrive.worker.duties import Duty
+from redrive.worker.maintenance import DutyResult
 
 IDLE_POLL_S: Final = 2.0
 """Average seconds between checks while no lock or sequence has changed recently."""
@@ -29,73 +30,55 @@ _GATHER_S: Final = 0.01
 _GATHER_FROM: Final = 50
 
 
-class TurnKeeper:
+class TurnKeeper(Duty):
     """Advances turns after enqueues and outcomes, and polls for changes that were not announced."""
 
     def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
         self._changed = asyncio.Event()
         self._changed.set()  # deliveries may have been enqueued while no worker was running
-        self._advancing = asyncio.Lock()
+        super().__init__(DutyKind.TURNS, IDLE_POLL_S, signal=WorkSignal.ORDERING, urgent=self._changed)
+        self._ledger = ledger
         self._active_until = -math.inf
-        self._has_unblocked = False
-        """Whether a delivery was unblocked since the worker's last check before exiting."""
+        self._gap_s = _ACTIVE_GAP_S
         self._expedited: set[tuple[int, int, int]] = set()
         """The offers of locks that the idle worker has reviewed early since its last attempt."""
 
-    @property
-    def task(self) -> MaintenanceTask:
-        """The maintenance task that runs this keeper."""
-        return MaintenanceTask(
-            "advancing locks and sequences", IDLE_POLL_S, self._run, urgent=self._changed, signal=WorkSignal.ORDERING
-        )
-
-    def wake(self) -> None:
-        """Check the ledger soon, because there may be new work. Call this in the event loop."""
+    def on_new_work(self) -> None:
+        """Check the ledger soon, because there may be new work."""
         self._changed.set()
 
     def on_outcomes(self) -> None:
-        """Check the ledger soon, because attempts have ended. Call this in the event loop."""
+        """Check the ledger soon, because attempts have ended."""
         self._expedited.clear()
         self._changed.set()
 
-    def before_exit(self, more: Callable[[], Awaitable[bool]] | None) -> Callable[[], Awaitable[bool]]:
-        """Extend an idle worker's final check for work, so that it stays for deliveries that can be unblocked."""
+    async def _run(self, final: bool) -> DutyResult:
+        result = await self._advance()
+        if final:
+            return DutyResult(bool(result.unblocked) or await self._expedite(result))
+        return DutyResult(bool(result.unblocked), *self._pace(result))
 
-        async def check() -> bool:
-            result = await self._advance()
-            if not self._has_unblocked:
-                # This worker cannot start the holders of these locks, so it need not wait for their offers to end.
-                offers = set(await self._ledger.read(turns.offered_locks)) - self._expedited
-                if offers and not (result := await self._advance({key_id for key_id, *_ in offers})).is_contended:
-                    self._expedited |= offers
-            has_unblocked, self._has_unblocked = self._has_unblocked, False
-            return has_unblocked or result.is_contended or result.reviewed > 0 or (more is not None and await more())
+    async def _expedite(self, result: turns.AdvanceResult) -> bool:
+        """End the offers of locks whose holders this idle worker cannot start, and return whether it should stay."""
+        offers = set(await self._ledger.read(turns.offered_locks)) - self._expedited
+        if offers and not (result := await self._advance({key_id for key_id, *_ in offers})).is_contended:
+            self._expedited |= offers
+        return bool(result.unblocked or result.is_contended or result.reviewed)
 
-        return check
-
-    async def _run(self) -> None:
-        """Advance turns until none has changed for a while."""
-        gap_s = _ACTIVE_GAP_S
-        while True:
-            self._changed.clear()
-            result = await self._advance()
-            if time.monotonic() >= self._active_until:
-                await asyncio.sleep(_IDLE_GAP_S)
-                return
-            if result.reviewed:
-                gap_s = _ACTIVE_GAP_S
-            if result.reviewed >= turns.BATCH_SIZE:
-                continue
-            if result.reviewed >= _GATHER_FROM or result.is_contended:
-                await asyncio.sleep(_GATHER_S)
-                continue
-            if not result.reviewed:
-                await asyncio.sleep(gap_s)
-                gap_s = min(2 * gap_s, _ACTIVE_POLL_S)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_ACTIVE_POLL_S):
-                    await self._changed.wait()
+    def _pace(self, result: turns.AdvanceResult) -> tuple[float, float | None]:
+        """Return the seconds to rest after a check, and the longest wait after that for a change."""
+        if time.monotonic() >= self._active_until:
+            return _IDLE_GAP_S, None
+        if result.reviewed:
+            self._gap_s = _ACTIVE_GAP_S
+        if result.reviewed >= turns.BATCH_SIZE:
+            return 0.0, 0.0
+        if result.reviewed >= _GATHER_FROM or result.is_contended:
+            return _GATHER_S, 0.0
+        if result.reviewed:
+            return 0.0, _ACTIVE_POLL_S
+        rest_s, self._gap_s = self._gap_s, min(2 * self._gap_s, _ACTIVE_POLL_S)
+        return rest_s, _ACTIVE_POLL_S
 
     def _is_due(self) -> bool:
         return self._ledger.peek_sync(lambda tx: turns.is_due(tx, self._ledger.estimate()))
@@ -103,12 +86,10 @@ class TurnKeeper:
     async def _advance(self, expedited: Collection[int] = ()) -> turns.AdvanceResult:
         """Review one batch of keys, if any needs it."""
         ledger = self._ledger
-        async with self._advancing:
-            if not expedited and not await to_daemon_thread(self._is_due):
-                return turns.AdvanceResult(0, 0)
-            self._active_until = time.monotonic() + _ACTIVE_S
-            result = await ledger.transact(lambda tx, now: turns.advance(tx, now, expedited), "turns")
-            if result.unblocked:
-                self._has_unblocked = True
-                ledger.announce()
-            return result
+        if not expedited and not await to_daemon_thread(self._is_due):
+            return turns.AdvanceResult(0, 0)
+        self._active_until = time.monotonic() + _ACTIVE_S
+        result = await ledger.transact(lambda tx, now: turns.advance(tx, now, expedited), "turns")
+        if result.unblocked:
+            ledger.announce()
+        return result

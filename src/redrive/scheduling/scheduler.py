@@ -70,11 +70,10 @@ class Scheduler:
         """Run :meth:`tick` immediately, before a worker exits. Returns whether any schedule had work."""
         self._next_poll_at = 0
         try:
-            self.tick(threading.Event())
+            return self.tick(threading.Event())
         except Exception as exc:
             _log.error("scheduling failed: %s", exc)
             return False  # a scheduling failure must not prevent the worker from exiting
-        return self._next_poll_at == 0
 
     def declare(self, stop: threading.Event) -> None:
         """Record that this worker defines its schedules. Blocks.
@@ -86,14 +85,14 @@ class Scheduler:
         names = [schedule.name for schedule in self._schedules]
         self._ledger.transact_sync(lambda tx, now: schedules.declare(tx, now, names), "maintenance")
 
-    def tick(self, stop: threading.Event) -> None:
-        """Process all schedules that are due. Blocks.
+    def tick(self, stop: threading.Event) -> bool:
+        """Process all schedules that are due, and return whether any had work. Blocks.
 
         A failure in one schedule does not affect the others. The first error is raised at the end.
         """
         now = self._ledger.estimate()
         if now < self._next_poll_at:
-            return
+            return False
         states = {state.name: state for state in self._ledger.peek_sync(lambda tx: schedules.list_schedules(tx, now))}
         had_work, failures = False, list[Exception]()
         for schedule in self._schedules:
@@ -114,6 +113,7 @@ class Scheduler:
         self._next_poll_at = 0 if had_work else min([now + POLL_INTERVAL_US, *next_due_times])
         if failures:
             raise failures[0]
+        return had_work
 
     def _advance(self, schedule: Schedule) -> bool:
         """Process one chunk of due times, and return whether more may remain.

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import logging
 import secrets
 import tempfile
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from redrive.bridge.message import decode
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import key_text
+from redrive.domain.values import duration_us
+from redrive.errors import Conflict
 from redrive.ledger import opening
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.filters import DeliveryFilter
@@ -38,6 +42,7 @@ if TYPE_CHECKING:
 ENVIRONMENT: Final = "testing"
 MAX_ITEMS: Final = 1000
 """The maximum number of rows per query, and of clock advances per drain."""
+_PAUSE_REASON: Final = "schedules do not run automatically in a sandbox"
 
 
 class _Anything:
@@ -76,9 +81,9 @@ class Sandbox:
     """A context manager that switches an application to a temporary ledger and a manual clock.
 
     Nothing runs until you call :meth:`drain`. Handlers then run as they do in a worker: payloads pass through JSON,
-    attempts are counted and failures are retried. Schedules are paused; trigger one with ``app.schedules.run(name)``.
-    The application's message brokers are not contacted, and a temporary key replaces its ``secret_keys``. Waiting for
-    a job's result also drains the sandbox.
+    attempts are counted and failures are retried. Replays and batch callbacks run too. Schedules run only during
+    :meth:`run_for`, or when triggered with ``app.schedules.run(name)``. The application's message brokers are not
+    contacted, and a temporary key replaces its ``secret_keys``. Waiting for a job's result also drains the sandbox.
 
     Args:
         app: The application. It can be in only one sandbox at a time.
@@ -120,8 +125,7 @@ class Sandbox:
         app._random = lambda: 0.5
         app._drain_sandbox = self._drain_for_result
         app.init()
-        for name in app.known_schedules:
-            app.schedules.pause(name, reason="schedules do not run automatically in a sandbox")
+        self._stop_schedules(app.known_schedules)
         return self
 
     def __exit__(self, *exc: object) -> None:
@@ -140,7 +144,7 @@ class Sandbox:
     # Running.
 
     def drain(self, *, may_die: bool = False) -> None:
-        """Run all pending deliveries, advancing the clock to each retry, until none is left.
+        """Run all pending deliveries and replays, advancing the clock to each retry, until none is left.
 
         All sandboxes in a process use one event loop, so a module-level async connection pool keeps working.
 
@@ -155,17 +159,67 @@ class Sandbox:
 
     async def drain_async(self, *, may_die: bool = False) -> None:
         """Run :meth:`drain` on the current event loop."""
+        await self._run(None, may_die)
+
+    def run_for(self, duration: float | timedelta | str, *, may_die: bool = False) -> None:
+        """Advance the clock by ``duration``, running schedules, replays and deliveries at each time that one is due.
+
+        Work that is due later stays pending. Schedules that the test has paused stay paused.
+
+        Args:
+            duration: Seconds, a timedelta, or a duration such as ``"2d"``.
+            may_die: Allow deliveries to be dead-lettered. Defaults to False.
+
+        Raises:
+            UnexpectedDeadLetters: A delivery was dead-lettered and ``may_die`` is False.
+            AssertionError: A handler is still running after its timeout.
+        """
+        run_in_shared_loop(self.run_for_async(duration, may_die=may_die))
+
+    async def run_for_async(self, duration: float | timedelta | str, *, may_die: bool = False) -> None:
+        """Run :meth:`run_for` on the current event loop."""
+        ends_at = self.clock() + duration_us(duration, "duration")
+        resumed = await asyncio.to_thread(self._start_schedules)
+        try:
+            await self._run(ends_at, may_die)
+        finally:
+            await asyncio.to_thread(self._stop_schedules, resumed)
+
+    def _start_schedules(self) -> list[str]:
+        """Resume the schedules that the sandbox has paused, and return their names."""
+        self.app._runs_schedules = True
+        names = [schedule.name for schedule in self.app.schedules.list() if schedule.paused_why == _PAUSE_REASON]
+        for name in names:
+            self.app.schedules.resume(name)
+        return names
+
+    def _stop_schedules(self, names: Iterable[str]) -> None:
+        self.app._runs_schedules = False
+        for name in names:
+            with contextlib.suppress(Conflict):  # a job has paused it
+                self.app.schedules.pause(name, reason=_PAUSE_REASON)
+
+    async def _work_until(self, ends_at: int | None) -> None:
+        """Run a burst at each time that work is due, up to ``ends_at`` or until none is left."""
+        bursts = 0
+        while bursts < MAX_ITEMS:
+            burst_result = await self.app.work(burst=True)
+            if stuck := await asyncio.to_thread(self._stuck_handlers):
+                raise AssertionError(f"handlers are still running after their timeout: {', '.join(stuck)}")
+            due_at = None if burst_result is None else burst_result.next_due_at
+            if ends_at is not None and (due_at is None or due_at > ends_at):
+                due_at = ends_at if self.clock() < ends_at else None
+            if due_at is None:
+                return
+            # A period ends by itself, provided that the clock moves.
+            bursts = 0 if ends_at is not None and due_at > self.clock() else bursts + 1
+            self.clock.advance_to(due_at)
+        raise AssertionError(f"there is still work after the clock has moved {MAX_ITEMS} times")
+
+    async def _run(self, ends_at: int | None, may_die: bool) -> None:
         already_dead = {dead_letter.delivery for dead_letter in await asyncio.to_thread(self.dead_letters)}
         with _ExceptionRecorder() as exception_recorder:
-            for _ in range(MAX_ITEMS):
-                burst_result = await self.app.work(burst=True)
-                if stuck := await asyncio.to_thread(self._stuck_handlers):
-                    raise AssertionError(f"handlers are still running after their timeout: {', '.join(stuck)}")
-                if burst_result is None or burst_result.next_due_at is None:
-                    break
-                self.clock.advance_to(burst_result.next_due_at)
-            else:
-                raise AssertionError(f"there is still work after the clock has moved {MAX_ITEMS} times")
+            await self._work_until(ends_at)
         new_dead_letters = [
             dead_letter
             for dead_letter in await asyncio.to_thread(self.dead_letters)
@@ -305,6 +359,7 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
     "_random",
     "_address_policy",
     "_drain_sandbox",
+    "_runs_schedules",
     "_secret_keys",
 )
 """Application attributes that a sandbox replaces and restores."""

@@ -76,27 +76,29 @@ class AutoDisabler:
         self._probe_us = probe_us
         """The shortest wait before a trial delivery (probe) to a disabled destination."""
 
-    def run_once(self, stop: threading.Event | None = None) -> None:
+    def run_once(self, stop: threading.Event | None = None) -> bool:
         """Disable persistently failing destinations, publish notifications and start the probes that are due.
 
-        Once ``stop`` is set, returns before the next destination.
+        Return whether anything was published or probed. Once ``stop`` is set, return before the next destination.
         """
         stop = threading.Event() if stop is None else stop
         now = self._ledger.estimate()
         for destination_id, first_at, last_at in self._ledger.peek_sync(self._overdue_destinations):
             if stop.is_set():
-                return
+                return False
             reason = f"failed for {format_span(last_at - first_at)} without a success, since {format_iso(first_at)}"
             is_still_overdue = partial(self._overdue_destinations, destination_id=destination_id)
             self._destinations.disable_automatically(destination_id, reason, self._probe_us, is_still_overdue, stop)
         rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, BATCH_SIZE)))
+        has_worked = False
         for row in map(_DisabledRow._make, rows):
             if stop.is_set():
-                return
+                break
             if not row.announced:
-                self._run_step(self._publish_disabled_event, row, "announced")
+                has_worked |= self._run_step(self._publish_disabled_event, row, "announced")
             if row.probe_at <= now:
-                self._run_step(self._probe, row, "probed")
+                has_worked |= self._run_step(self._probe, row, "probed")
+        return has_worked
 
     def _overdue_destinations(self, tx: Tx, destination_id: str | None = None) -> list[Row]:
         """Return (destination ID, time of first failure, time of last failure) for the destinations to disable.
@@ -107,12 +109,14 @@ class AutoDisabler:
         periods = (None if endpoint_after is None else duration_us(endpoint_after), self._disable_after_us)
         return tx.rows(sql("failure_streaks_overdue"), (*periods, MIN_FAILURES, BATCH_SIZE, destination_id))
 
-    def _run_step(self, step: Callable[[_DisabledRow], None], row: _DisabledRow, verb: str) -> None:
-        """Run a step and log any failure, so that the other steps still run. The next pass retries it."""
+    def _run_step(self, step: Callable[[_DisabledRow], None], row: _DisabledRow, verb: str) -> bool:
+        """Run a step and return whether it succeeded. Log a failure, which the next pass retries."""
         try:
             step(row)
         except RedriveError as exc:
             _log.warning("destination %s is disabled and cannot be %s yet: %s", row.destination_id, verb, exc)
+            return False
+        return True
 
     def _publish_disabled_event(self, row: _DisabledRow) -> None:
         payload = {

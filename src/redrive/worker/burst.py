@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from redrive.domain.ports import ClaimResult, WorkLedger
@@ -16,11 +16,26 @@ _REAP_S: Final = 0.5
 """Polling interval in seconds while waiting only for the reaper, which wakes the worker when it finishes."""
 
 
+class Patience:
+    """Decides whether a burst run waits for a ledger time. It never waits on a manual clock, which stands still."""
+
+    def __init__(self, clock: Callable[[], int]) -> None:
+        self._clock = clock
+        self._asked_at: int | None = None
+
+    def waits_for(self, at: int | None) -> bool:
+        """Return whether the ledger time ``at`` is near enough to wait for."""
+        now = self._clock()
+        is_moving, self._asked_at = now != self._asked_at, now
+        return at is not None and at <= now + _SOON_US and is_moving
+
+
 class Burst:
     """A worker's idle timer. The worker exits after ``linger_s`` idle seconds, or never if that is None."""
 
     def __init__(self, ledger: WorkLedger, routes: Sequence[tuple[str, int]], linger_s: float | None) -> None:
         self._ledger = ledger
+        self._patience = Patience(ledger.estimate)
         self.routes = routes
         self._linger_s = linger_s
         """Idle seconds after which the worker exits, or None if it never does."""
@@ -44,9 +59,8 @@ class Burst:
         self._awaits_reaper = False
 
     def resume(self) -> None:
-        """Resume a finished run because more work was found."""
+        """Resume a finished run because there may be more work. Only work that starts resets the idle timer."""
         self.is_finished = False
-        self.reset_idle_timer()
 
     def idle_timeout(self, most_s: float, *, closing: bool) -> float:
         """Return the seconds, up to ``most_s``, that an idle worker may wait before it checks whether to exit.
@@ -77,7 +91,7 @@ class Burst:
             # All due work is blocked. Report when it is unblocked, and wait only if that is imminent.
             next_due_at = await self._ledger.next_due(self.routes, self._ledger.estimate())
             self.next_due_at = min((at for at in (next_due_at, shut.look_at) if at is not None), default=None)
-            self.is_finished = self.next_due_at is None or self.next_due_at > self._ledger.estimate() + _SOON_US
+            self.is_finished = not self._patience.waits_for(self.next_due_at)
             return self.is_finished
         self.next_due_at = await self._ledger.next_due(self.routes)
         self.is_finished = self.next_due_at is None or self.next_due_at > self._ledger.estimate()

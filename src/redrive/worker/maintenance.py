@@ -1,4 +1,4 @@
-"""The runner for a worker's periodic maintenance tasks, which ``redrive.runtime.periodic`` defines."""
+"""The loops that repeat a process's background duties and its other periodic tasks. Only these loops sleep."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import contextlib
 import threading
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.process.threads import to_daemon_thread
@@ -22,6 +22,19 @@ _SIGNALLED_INTERVAL_S: Final = 600.0
 """Average seconds after which a task runs without its signal."""
 
 
+class DutyResult(NamedTuple):
+    """The result of one run of a duty."""
+
+    worked: bool = False
+    """Whether the run made progress that may have left more to do, so that an idle worker should look again."""
+    rest_s: float = 0.0
+    """Seconds in which the duty must not run again, even if it is triggered."""
+    again_s: float | None = None
+    """Seconds after the rest at which to run it again. None means its usual interval."""
+    is_unfinished: bool = False
+    """Whether the duty has more work, for which only time has to pass."""
+
+
 @dataclass(frozen=True, slots=True)
 class MaintenanceTask:
     """A periodic maintenance task."""
@@ -31,15 +44,15 @@ class MaintenanceTask:
     every_s: float
     """Seconds between two runs, on average."""
     run: Callable[[], Awaitable[object]]
-    """The function to run. Errors do not stop later runs. Wrap blocking functions with :func:`in_thread`."""
-    turn_s: float | None = None
-    """If set, only one worker runs the task per this many seconds. Each worker tries every ``every_s`` seconds."""
+    """The function to run, which may return a :class:`DutyResult`. Errors do not stop later runs."""
     urgent: asyncio.Event | None = None
     """An event that triggers an immediate run."""
     per_worker: bool = False
     """Whether every worker runs the task even when the mechanism is a broker. Otherwise only the relay does."""
     signal: WorkSignal | None = None
     """The signal that triggers a run instead of ``every_s``, if the tasks are passed through :func:`on_signals`."""
+    close: Callable[[], Awaitable[None]] | None = None
+    """Called when the loop ends."""
 
 
 def on_signals(tasks: Sequence[MaintenanceTask], read: Callable[[], Collection[WorkSignal]]) -> list[MaintenanceTask]:
@@ -79,27 +92,20 @@ def in_thread(function: Callable[[threading.Event], T]) -> Callable[[], Awaitabl
 
 
 class Maintenance:
-    """A concurrent runner of maintenance tasks. ``random`` returns a float in [0, 1) for jitter.
+    """A concurrent runner of maintenance tasks. ``random`` returns a float in [0, 1) for jitter."""
 
-    The blocking call ``take_turn(name, seconds)`` returns whether this worker should run a task shared by all workers.
-    """
-
-    def __init__(
-        self,
-        jobs: Sequence[MaintenanceTask],
-        random: Callable[[], float],
-        take_turn: Callable[[str, float], bool] = lambda name, seconds: True,
-    ) -> None:
+    def __init__(self, jobs: Sequence[MaintenanceTask], random: Callable[[], float]) -> None:
         self._jobs = jobs
-        self._take_turn = take_turn
-        """Claims a shared task for a number of seconds. Returns False if another worker ran it in that period."""
         self._random = random
 
     async def run(self) -> None:
         """Repeat every task until cancelled, then wait for them to stop."""
-        async with asyncio.TaskGroup() as tasks:
-            for job in self._jobs:
-                tasks.create_task(self._repeat(job))
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for job in self._jobs:
+                    tasks.create_task(self._repeat(job))
+        finally:
+            await asyncio.gather(*(job.close() for job in self._jobs if job.close is not None))
 
     async def _repeat(self, job: MaintenanceTask) -> None:
         failures = FailureStreak(job.name, self._random)
@@ -108,18 +114,14 @@ class Maintenance:
             await _wait(pause_s, job.urgent)
             pause_s = job.every_s * (0.5 + self._random())
             try:
-                if not await self._has_turn(job):
-                    continue
-                await job.run()
+                result = await job.run()
             except Exception as exc:
                 pause_s = max(pause_s, failures.record_failure(exc))
-            else:
-                failures.record_success()
-
-    async def _has_turn(self, job: MaintenanceTask) -> bool:
-        """Return whether this worker should run the task now. If ``turn_s`` is set, only one worker may per period."""
-        seconds = job.turn_s
-        return seconds is None or await in_thread(lambda stop: self._take_turn(job.name, seconds))()
+                continue
+            failures.record_success()
+            if isinstance(result, DutyResult):
+                await asyncio.sleep(result.rest_s)
+                pause_s = pause_s if result.again_s is None else result.again_s
 
 
 async def _wait(seconds: float, urgent: asyncio.Event | None) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 from redrive.domain.pools import DEFAULT_POOL, PRIORITIES, Route, route_name, serves
@@ -44,9 +44,11 @@ class PoolRoutes:
         """Whether any route belongs to a named pool."""
         return len(self.routes) > len(self._default_routes)
 
-    async def discover(self) -> bool:
+    async def discover(self, on_change: Callable[[], None] = lambda: None) -> bool:
         """Look for jobs in other pools, and return whether :attr:`routes` changed."""
-        return self.learn(await to_daemon_thread(self.read_waiting))
+        if has_changed := self.learn(await to_daemon_thread(self.read_waiting)):
+            on_change()
+        return has_changed
 
     def read_waiting(self) -> Sequence[WaitingRoute]:
         """Return the waiting routes, or nothing if they cannot include a pool of this worker. Blocks."""

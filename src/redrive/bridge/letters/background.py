@@ -2,24 +2,27 @@
 
 from __future__ import annotations
 
-import asyncio
+import contextlib
 import time
-from collections.abc import Mapping
-from contextlib import aclosing
-from functools import partial
+from collections.abc import Iterator, Mapping
+from functools import cached_property, partial
 from typing import Final
 
 from redrive.bridge.letters.importer import Importer, import_stopped_error, register
 from redrive.bridge.letters.silent_tasks import reopen_silent_tasks
 from redrive.bridge.letters.source import DeadLetterSource, is_importable
 from redrive.bridge.settings import QueueSettings
+from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tx import Tx
+from redrive.process.threads import to_daemon_thread
 from redrive.recovery.steps import POLL_INTERVAL_S, SYSTEM_ACTOR
-from redrive.worker.maintenance import MaintenanceTask, in_thread
+from redrive.worker.duties import IDLE, Duty, FunctionDuty
+from redrive.worker.maintenance import DutyResult, in_thread
 
 CHECK_INTERVAL_S: Final = 2.0
 TAKEOVER_S: Final = 15.0
@@ -29,48 +32,68 @@ _RENEW_S: Final = 3.0
 _REGISTER_S: Final = 30.0
 _IDLE_WAIT_S: Final = 5.0
 """Duration of a read while no replay is waiting for its result. SQS bills every request."""
+_BOUNDED_WAIT_S: Final = 1.0
+"""The same in a worker that exits when idle, because it waits for the read to end."""
 
 
-def import_jobs(ledger: Ledger, queues: Mapping[str, QueueSettings]) -> list[MaintenanceTask]:
-    """Return a maintenance task for each queue that has dead letters to import, or captured Celery tasks."""
-    tasks = []
+def import_duties(ledger: Ledger, queues: Mapping[str, QueueSettings], *, exits_when_idle: bool) -> Iterator[Duty]:
+    """Yield a duty for each queue that has dead letters to import, or captured Celery tasks."""
     for name, queue in queues.items():
         if is_importable(queue):
-            run = _ImportTask(ledger, queues, name).run
-            tasks.append(MaintenanceTask(f"importing dead letters of {name}", CHECK_INTERVAL_S, run))
+            yield _Import(ledger, queues, name, _BOUNDED_WAIT_S if exits_when_idle else _IDLE_WAIT_S)
         elif queue.kind == foreign_letters.CAPTURED:
-            # Every worker does this, because a relay may not load the application that calls capture().
             reopen = in_thread(partial(reopen_silent_tasks, ledger, queue))
-            tasks.append(MaintenanceTask(f"watching replays of {name}", _WATCH_INTERVAL_S, reopen, per_worker=True))
-    return tasks
+            yield FunctionDuty(DutyKind.SILENT_TASKS, _WATCH_INTERVAL_S, reopen, subject=name)
 
 
-class _ImportTask:
-    """Imports a queue's dead letters, in one worker of the fleet at a time."""
+class _Import(Duty):
+    """Imports a queue's dead letters while auto-import or a replay needs them, in one worker of the fleet at a time."""
 
-    def __init__(self, ledger: Ledger, queues: Mapping[str, QueueSettings], name: str) -> None:
-        self._ledger, self._queues, self._name = ledger, queues, name
+    def __init__(self, ledger: Ledger, queues: Mapping[str, QueueSettings], name: str, idle_wait_s: float) -> None:
+        super().__init__(DutyKind.IMPORTS, CHECK_INTERVAL_S, subject=name)
+        self._ledger, self._queues, self._name, self._idle_wait_s = ledger, queues, name, idle_wait_s
+        self._importer: Importer | None = None
+        """The connection to the broker, while this worker has the importer role."""
         self._register_at = 0.0
         """Monotonic time at which to record the dead-letter queue's settings in the ledger again."""
 
-    async def run(self) -> None:
-        """Import the queue's dead letters while auto-import or a replay needs them, unless another worker does."""
-        if not self._queues[self._name].auto_import and not await self._is_registered():
-            return
-        source = DeadLetterSource.of(self._queues, self._name)
-        if not await self._acquire_importer_role(source, TAKEOVER_S):
-            return
-        auto_import = any(queue.auto_import for queue in source.origins)
-        async with aclosing(Importer(self._ledger, source, SYSTEM_ACTOR)) as importer:
-            while True:
-                if await self._renew_and_check_replay(source):
-                    if (drained_at := await importer.read_batch()) is not None:
-                        await importer.mark_drained(drained_at)
-                        await asyncio.sleep(POLL_INTERVAL_S)
-                elif auto_import:
-                    await importer.read_batch(_IDLE_WAIT_S)
-                else:
-                    await asyncio.sleep(CHECK_INTERVAL_S)
+    @cached_property
+    def _source(self) -> DeadLetterSource:
+        return DeadLetterSource.of(self._queues, self._name)
+
+    async def _run(self, final: bool) -> DutyResult:
+        if self._importer is None:
+            is_needed = self._queues[self._name].auto_import or await self._is_registered()
+            if not (is_needed and await self._acquire_importer_role(self._source, TAKEOVER_S)):
+                return IDLE
+            self._importer = Importer(self._ledger, self._source, SYSTEM_ACTOR)
+        try:
+            return await self._import_batch(self._importer, 0.0 if final else self._idle_wait_s)
+        except Exception:
+            await self._disconnect()  # the role expires, which spaces out the attempts
+            raise
+
+    async def _import_batch(self, importer: Importer, wait_s: float) -> DutyResult:
+        if await self._renew_and_check_replay(self._source):
+            if (drained_at := await importer.read_batch()) is None:
+                return DutyResult(worked=True, again_s=0.0)
+            await importer.mark_drained(drained_at)
+            return DutyResult(again_s=POLL_INTERVAL_S)
+        if any(queue.auto_import for queue in self._source.origins):
+            return DutyResult(worked=await importer.read_batch(wait_s) is None, again_s=0.0)
+        return DutyResult(again_s=CHECK_INTERVAL_S)
+
+    async def _close(self) -> None:
+        """Disconnect, and give up the role, so that the next worker can import at once."""
+        if self._importer is not None:
+            await self._disconnect()
+            with contextlib.suppress(RedriveError):
+                await to_daemon_thread(release_turn, self._ledger, f"import {self._source.key}")
+
+    async def _disconnect(self) -> None:
+        importer, self._importer = self._importer, None
+        if importer is not None:
+            await importer.aclose()
 
     async def _is_registered(self) -> bool:
         return self._name in await self._ledger.read(foreign_letters.queues)

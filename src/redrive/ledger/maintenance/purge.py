@@ -11,7 +11,7 @@ from __future__ import annotations
 import contextlib
 import json
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import takewhile
 from typing import Final
 
@@ -65,19 +65,31 @@ def purge(
     if chunk < 1 or (limit is not None and limit < 1):
         raise InvalidInput("chunk and limit must be 1 or more", param="chunk" if chunk < 1 else "limit")
     run = _PurgeRun(ledger, rules, chunk, _MAX_BIGINT if limit is None else limit, dry_run)
-    step_started_at = started_at = time.monotonic()
-    try:
-        for _ in run.steps():
+    with contextlib.closing(_audited_steps(run, actor, reason)) as steps:
+        step_started_at = time.monotonic()
+        for _ in steps:
             if between is not None and not between(time.monotonic() - step_started_at):
-                run.has_more = True
                 break
             step_started_at = time.monotonic()
+    return run.purged()
+
+
+def purge_in_steps(ledger: Ledger, rules: RetentionRules) -> Generator[None, None, None]:
+    """Run :func:`purge` one transaction at a time. Closing the generator stops the run, and audits it."""
+    yield from _audited_steps(_PurgeRun(ledger, rules, CHUNK_SIZE, _MAX_BIGINT, False), "redrive", None)
+
+
+def _audited_steps(run: _PurgeRun, actor: str, reason: str | None) -> Generator[None, None, None]:
+    started_at = time.monotonic()
+    try:
+        yield from run.steps()
+    except GeneratorExit:
+        run.has_more = True
     except Exception:
         with contextlib.suppress(RedriveError):  # do not mask the original error
             _audit_purge(run, actor, reason, time.monotonic() - started_at)
         raise
     _audit_purge(run, actor, reason, time.monotonic() - started_at)
-    return run.purged()
 
 
 def _audit_purge(run: _PurgeRun, actor: str, reason: str | None, duration_s: float) -> None:

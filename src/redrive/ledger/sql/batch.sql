@@ -196,11 +196,6 @@ SELECT c.name, c.handler, c.delivery_id, c.enqueued_at,
        (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = c.seq)
 FROM {schema}.batch_callback c WHERE c.batch = $1::bigint ORDER BY c.name DESC
 
--- name: batch_callbacks_waiting
--- The seq and handler of waiting callbacks. $1 enqueued since
-SELECT c.seq, c.handler FROM {schema}.batch_callback c
-WHERE c.enqueued_at >= $1::bigint AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = c.seq) = 0
-
 -- name: batch_watch_set
 -- $2 awaits $3 seq
 INSERT INTO {schema}.batch_watch (batch, awaits, seq) VALUES ($1::bigint, $2::smallint, $3::bigint)

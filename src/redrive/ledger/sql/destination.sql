@@ -149,6 +149,10 @@ SELECT (SELECT d.destination FROM delivery_state s INDEXED BY delivery_state_hel
         WHERE s.hold <> 0 AND s.hold <> 3 AND s.flow = f.flow LIMIT 1)
 FROM f WHERE f.flow IS NOT NULL
 
+-- name: destination_probe_times
+-- The next trial delivery of each automatically disabled destination.
+SELECT destination_id, probe_at FROM {schema}.destination WHERE enabled = 0 AND probe_at IS NOT NULL
+
 -- name: destinations_to_tell
 -- Automatically disabled destinations that are not announced yet or are due for a trial delivery. $1 now $2 limit
 SELECT destination_id, tenant, name, disabled_at, disabled_why, coalesce(announced_at, 0) = disabled_at, probe_at

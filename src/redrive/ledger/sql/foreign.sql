@@ -129,6 +129,16 @@ DELETE FROM {schema}.foreign_letter WHERE seq = ANY ($1::text::bigint[])
 -- name: foreign_forget (sqlite)
 DELETE FROM foreign_letter WHERE seq IN (SELECT value FROM json_each(?1))
 
+-- name: foreign_watch_ends
+-- The earliest end of the watch period of a message that a replay has published. A copy's queue is its destination.
+SELECT min((SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = i.seq)
+           + (SELECT q.watch_us FROM {schema}.foreign_queue q
+              WHERE q.stopped IS NULL
+                AND q.queue = coalesce((SELECT f.queue FROM {schema}.foreign_letter f WHERE f.seq = i.seq), i.destination)))
+FROM {schema}.redrive_item i
+WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue) AND i.state = 'under_way'
+  AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = i.seq) IN (2, 3)
+
 -- name: foreign_watched
 -- Count a replay's imported messages that are published and have no result yet. Captured Celery tasks are left
 -- out, because they report successes as promptly as failures. $1 redrive $2 released since

@@ -11,8 +11,8 @@ from redrive.domain.identity import compute_route_id
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
-from redrive.ledger.stats import startable, throttled
-from redrive.ledger.tables import pools, schedules, tenant_schedules
+from redrive.ledger.stats import duties, startable, throttled
+from redrive.ledger.tables import pools
 from redrive.ledger.tx import Tx
 
 DUE_CAP: Final = 100_000
@@ -40,7 +40,7 @@ class DueView(Record):
     oldest_due_us: int | None
     """Microseconds since the oldest delivery counted in ``due`` became due."""
     next_due_at: int | None
-    """Next time at which a delivery or schedule becomes due or a blocked scope reopens. None if there is none."""
+    """Next time at which a delivery, schedule, replay or other background work needs a worker. None if never."""
     next_due_us: int | None
     """Microseconds until ``next_due_at``."""
     kept_back: Count
@@ -110,11 +110,12 @@ class Envelopes(Record):
     """Whether every (handler, envelope version) pair in use is listed. False if a scan limit was reached."""
 
 
-def count_due(tx: Tx, now: int) -> DueView:
+def count_due(tx: Tx, now: int, *, recurring: bool = True) -> DueView:
     """Count the due deliveries. The cost grows with their number, up to the cap, but not with future deliveries.
 
     If a pause or limit blocks some tenants, destinations or handlers (``closed_gates``), extra statements separate the
-    deliveries that can start from the blocked ones.
+    deliveries that can start from the blocked ones. Without ``recurring``, ``next_due_at`` leaves out schedules and
+    probes.
     """
     prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
@@ -125,12 +126,11 @@ def count_due(tx: Tx, now: int) -> DueView:
         ready, oldest_due_at, blocked = due_work.free, due_work.free_since, due_work.gated
         next_due_at = min((at for at in (next_due_at, due_work.opens_at) if at is not None), default=None)
     startable_count = startable.count_within_shared_limits(tx, now, ready)
-    if not ready.count:
-        # Only workers unblock ordered deliveries, so these must make an autoscaler start one.
-        ready = startable_count = Count(tx.rows(sql("order_awaiting_turn"), (_MAX_ROUTES,))[0][0])
-        oldest_due_at = now if ready.count else oldest_due_at
-    schedule_times = (schedules.next_wakeup_at(tx, now), tenant_schedules.next_wakeup_at(tx))
-    next_due_at = min((at for at in (next_due_at, *schedule_times) if at is not None), default=None)
+    if duty_due := duties.next_due(tx, now, duties.Served(), recurring=recurring):
+        next_due_at = min(duty_due.at, next_due_at or duty_due.at)
+        if duty_due.deliveries and not ready.count:  # an autoscaler must start a worker for these
+            ready = startable_count = Count(duty_due.deliveries)
+            oldest_due_at = now
     return DueView(
         now_at=now,
         due=ready,

@@ -78,7 +78,7 @@ class Gauges(NamedTuple):
 def read(tx: Tx, estimate: int) -> Gauges:
     """Read the gauges. Takes a few milliseconds with a small backlog, regardless of the amount of finished work."""
     now = ledger_now(tx, estimate)
-    due = fleet.count_due(tx, now)
+    due = fleet.count_due(tx, now, recurring=False)
     prefer_index_scans(tx, sort=False)
     cap = COUNT_CAPS[tx.dialect]
     environment, _, _, schema, _ = tx.rows(sql("status_ledger"), (0,))[0]

@@ -312,14 +312,8 @@ class ProgressUpdate(NamedTuple):
     """The numbers of the items that were just recorded as delivered or failed."""
 
 
-def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) -> ProgressUpdate:
-    """Record the results of up to ``limit`` finished deliveries of a replay, and return its updated progress.
-
-    ``released`` counts the items that the replay has queued. An item with the result ``to_go`` was taken off the queue
-    unattempted, so the replay's cursor (``reached``) moves back to queue it again.
-    """
-    if not redrive.progress.in_flight:
-        return ProgressUpdate(redrive.progress, redrive.resumed_from, redrive.reached, 0)
+def finished_items(tx: Tx, redrive: RedriveView, limit: int) -> list[tuple[int, int, tuple[str, str | None]]]:
+    """Return the dead letter, release time and result of up to ``limit`` items whose results are not recorded yet."""
     finished_rows = tx.rows(sql(f"{redrive.statement_prefix}_ended"), (redrive.number, limit))
     results = [
         (dead_letter, released_at, _item_result(*columns)) for dead_letter, released_at, *columns in finished_rows
@@ -339,6 +333,18 @@ def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) ->
     if len(results) < limit:
         task_rows = tx.rows(sql("foreign_tasks_succeeded"), (redrive.number, limit - len(results)))
         results += [(dead_letter, released_at, ("delivered", None)) for dead_letter, released_at in task_rows]
+    return results
+
+
+def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) -> ProgressUpdate:
+    """Record the results of up to ``limit`` finished deliveries of a replay, and return its updated progress.
+
+    ``released`` counts the items that the replay has queued. An item with the result ``to_go`` was taken off the queue
+    unattempted, so the replay's cursor (``reached``) moves back to queue it again.
+    """
+    if not redrive.progress.in_flight:
+        return ProgressUpdate(redrive.progress, redrive.resumed_from, redrive.reached, 0)
+    results = finished_items(tx, redrive, limit)
     dead_letters_by_result: dict[tuple[str, str | None], list[int]] = {}
     # ``earlier_counts`` covers the items queued before the replay was last resumed, which ``resumed_from`` totals.
     counts, earlier_counts = Counter[str](), Counter[str]()

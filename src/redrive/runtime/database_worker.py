@@ -1,0 +1,44 @@
+"""How a worker without a broker learns of new work. :class:`TicketWorker` is its counterpart with one."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from redrive.ledger.maintenance.signals import read_signals
+from redrive.ledger.opening import is_postgres
+from redrive.queues.database import DatabaseMechanism
+from redrive.worker.maintenance import MaintenanceTask, on_signals
+
+if TYPE_CHECKING:
+    from redrive.runtime.application import Application
+    from redrive.worker.engine import Worker
+
+
+class DatabaseWorker:
+    """Connects a worker to the ledger's notifications."""
+
+    uses_tickets = False
+
+    def __init__(self, app: Application) -> None:
+        self._app = app
+        self.mechanism = DatabaseMechanism(app.ledger, app.random)
+
+    def is_dormant(self) -> bool:
+        """Return False, because this worker always watches the ledger."""
+        return False
+
+    def jobs(self, jobs: Sequence[MaintenanceTask], number: Callable[[], int]) -> Sequence[MaintenanceTask]:
+        """Return the worker's background tasks. On PostgreSQL, one query replaces several of their polls."""
+        return on_signals(jobs, partial(read_signals, self._app.ledger)) if is_postgres(self._app.url) else jobs
+
+    @contextlib.asynccontextmanager
+    async def listening(self, worker: Worker, wake: Callable[[], None]) -> AsyncIterator[None]:
+        """Call the thread-safe function ``wake`` whenever the ledger announces new work during the block."""
+        unsubscribe = self._app.ledger.subscribe(wake)
+        try:
+            yield
+        finally:
+            unsubscribe()

@@ -1,0 +1,86 @@
+"""The handlers of one run of a worker, with the connections and processes that they use."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from redrive.bridge.outbox import open_outboxes
+from redrive.domain.handlers import has_registered_destinations
+from redrive.ledger.opening import is_postgres
+from redrive.process.threads import to_daemon_thread
+from redrive.runtime.isolated_jobs import isolated_handlers
+from redrive.runtime.periodic import create_auto_disabler
+from redrive.webhooks.catalog import DestinationCache
+from redrive.webhooks.handler import WebhookHandler, wall_us
+from redrive.webhooks.sender import Sender
+from redrive.worker.middleware import with_middleware
+
+if TYPE_CHECKING:
+    from redrive.domain.delivery import Lease
+    from redrive.domain.ports import Handler
+    from redrive.runtime.application import Application
+    from redrive.worker.jobs import JobHandler
+
+
+class WorkerHandlers(NamedTuple):
+    """The handlers that a worker runs."""
+
+    by_name: Mapping[str, Handler]
+    destinations: DestinationCache
+
+    def account(self, lease: Lease) -> str:
+        """Return the group of destinations to which a 429 response for this lease applies."""
+        if has_registered_destinations(lease.handler):
+            return self.destinations.account(lease.destination)
+        return lease.destination
+
+
+def wrap_jobs(app: Application) -> dict[str, JobHandler]:
+    """Return the application's job handlers inside its middleware."""
+    return {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
+
+
+@contextlib.asynccontextmanager
+async def open_handlers(
+    app: Application, webhook_slots: int, child_command: Sequence[str] | None
+) -> AsyncIterator[WorkerHandlers]:
+    """Open the handlers of jobs, sent messages and webhooks that the worker's settings select."""
+    jobs, destination_cache = wrap_jobs(app), DestinationCache(app.ledger, app.address_policy, signing=app.signing)
+    async with (
+        _open_sender(webhook_slots) as sender,
+        open_outboxes(app.queues.values(), app.ledger) as outboxes,
+        isolated_handlers(app, jobs, child_command) as isolated,
+    ):
+        handlers: dict[str, Handler] = {**jobs, **isolated, **outboxes}
+        handlers[WebhookHandler.name] = _webhook_handler(app, destination_cache, sender)
+        selected = {name: handler for name, handler in handlers.items() if app.worker_settings.runs(name)}
+        yield WorkerHandlers(selected, destination_cache)
+
+
+@contextlib.asynccontextmanager
+async def _open_sender(webhook_slots: int) -> AsyncIterator[Sender]:
+    # The slots already limit each destination. A lower limit here would make leased webhooks wait.
+    sender = Sender(max_connections=webhook_slots, max_per_endpoint=webhook_slots) if webhook_slots else Sender()
+    try:
+        yield sender
+    finally:
+        await sender.close(grace_s=0.2)
+
+
+def _webhook_handler(app: Application, destination_cache: DestinationCache, sender: Sender) -> WebhookHandler:
+    """Create the webhook handler, with callbacks that disable or enable destinations based on their responses."""
+    breaker_rules, auto_disabler = app.worker_settings.breaker, create_auto_disabler(app)
+
+    async def on_gone(destination_id: str) -> None:
+        await to_daemon_thread(app.destinations.disable_gone, destination_id, breaker_rules.probe_us)
+        destination_cache.invalidate()
+
+    async def on_trial_result(destination_id: str, seq: int, delivered: bool) -> None:
+        await to_daemon_thread(auto_disabler.record_probe, destination_id, seq, delivered=delivered)
+        destination_cache.invalidate()
+
+    # SQLite ledger time can stay ahead after the host clock is corrected, so use the host clock.
+    clock = app.ledger.estimate if is_postgres(app.url) else wall_us
+    return WebhookHandler(destination_cache, sender, app.confirms, on_gone, on_trial_result, clock)
