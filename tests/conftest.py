@@ -17,7 +17,6 @@ from tests.support.ledger_kinds import LEDGERS
 if TYPE_CHECKING:
     # Imported where a test asks for a server: the other tests need neither a driver nor a service.
     from tests.support.bench import Bench
-    from tests.support.endpoints_rig import ReusedDatabase
     from tests.support.harness import Factory
     from tests.support.postgres_schemas import Schemas
     from tests.support.services.postgres import PostgresServer
@@ -28,6 +27,8 @@ sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 # Typer colours its output when this is set, even without a terminal.
 os.environ.pop("GITHUB_ACTIONS", None)
+# Collect garbage less often. A worker's threshold is higher still, so tests can see a worker restore this one.
+gc.set_threshold(9_000)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -79,6 +80,15 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
+@pytest.fixture(scope="session", autouse=True)
+def ledgers_from_templates() -> Iterator[None]:
+    """Copy new ledgers from a template, except in tests of initialisation and migration."""
+    from tests.support.ledger_templates import copied_ledgers
+
+    with copied_ledgers():
+        yield
+
+
 @pytest.fixture(autouse=True)
 def logging_not_set_up() -> Iterator[None]:
     """The command line sets the ``redrive`` logger up for its process; here many commands, and fixtures, share one."""
@@ -118,9 +128,10 @@ def postgres() -> Iterator[PostgresServer]:
 @pytest.fixture
 def database(postgres: PostgresServer) -> Iterator[str]:
     """The URL of an empty database of this test's own."""
-    name = postgres.create_database()
-    yield postgres.url(name)
-    postgres.drop_database(name)
+    from tests.support.ledger_templates import empty_database
+
+    with empty_database(postgres) as database_url:
+        yield database_url
 
 
 @pytest.fixture
@@ -230,24 +241,12 @@ def bench(ledger: Factory, tmp_path: Path) -> Iterator[Bench]:
     instance.shut()
 
 
-@pytest.fixture(scope="session")
-def reused_database(postgres: PostgresServer) -> Iterator[ReusedDatabase]:
-    """The PostgreSQL database that ``saas`` empties for each test."""
-    from tests.support.endpoints_rig import ReusedDatabase
-    from tests.support.postgres_sessions import reused_sessions
-
-    name = postgres.create_database()
-    with reused_sessions(postgres.url(name)), closing(ReusedDatabase(postgres.url(name))) as database:
-        yield database
-    postgres.drop_database(name)
-
-
 @pytest.fixture(params=["sqlite", "postgres"])
 def saas(request, tmp_path, monkeypatch):
     """A multi-tenant application on each database, with a real receiver."""
     from tests.support.endpoints_rig import saas_rig
 
     is_postgres = request.param == "postgres"
-    url = request.getfixturevalue("reused_database").reset() if is_postgres else f"sqlite:///{tmp_path}/saas.db"
+    url = request.getfixturevalue("database") if is_postgres else f"sqlite:///{tmp_path}/saas.db"
     with saas_rig(url, monkeypatch) as rig:
         yield rig

@@ -59,32 +59,6 @@ class Saas:
         return [entry for entry in self.app.audit.export() if entry.action == action]
 
 
-class ReusedDatabase:
-    """A PostgreSQL database whose ledger is emptied for each test, which is much faster than creating one."""
-
-    def __init__(self, url):
-        from tests.support.postgres_schemas import Schemas
-
-        self._url, self._schemas = url, Schemas(url, "test", url)
-        self._shape = self._emptying = None
-
-    def reset(self):
-        """Return the URL of a new ledger in the default schema, beside an empty public schema."""
-        run, shape = self._schemas._run, self._schemas._shape
-        run("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
-        if self._shape is not None and shape("redrive") == self._shape:
-            run(self._emptying)
-            return self._url
-        run("DROP SCHEMA IF EXISTS redrive CASCADE")
-        with Redrive(self._url) as app:
-            app.init()
-        self._shape, self._emptying = shape("redrive"), self._schemas.rows_of("redrive")
-        return self._url
-
-    def close(self):
-        self._schemas.close()
-
-
 @contextlib.contextmanager
 def saas_rig(url, monkeypatch):
     monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.sqlite_files import new_ledger
+from tests.support.ledger_templates import new_ledger
 
 from redrive import __version__
 from redrive.domain import identity

@@ -21,7 +21,7 @@ from tests.support.harness import (
     Transition,
     work,
 )
-from tests.support.sqlite_files import new_ledger
+from tests.support.ledger_templates import new_ledger
 
 from redrive.domain.delivery import (
     AttemptCompletion,
