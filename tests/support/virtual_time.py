@@ -97,6 +97,9 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         target_executor = self._default_executor if executor is None else executor
         return self.outside(lambda: target_executor.submit(func, *args).result(REAL_S))
 
+    async def shutdown_default_executor(self, timeout: float | None = None) -> None:
+        """Leave this to :meth:`close`. From Python 3.13 on, the timeout would pass at once in virtual time."""
+
     def close(self) -> None:
         if not self.is_closed():
             self._default_executor.shutdown()

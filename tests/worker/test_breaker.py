@@ -152,7 +152,7 @@ def test_open_breaker_does_not_block_other_destinations(tmp_path: Path) -> None:
         async def main() -> None:
             async with running_worker(app):
                 await until(lambda: "opened" in breaker_events(app))
-                await asyncio.sleep(0.2)  # what was under way ends
+                await until(lambda: not query(app, "SELECT 1 FROM delivery_state WHERE disposition = 1"))
                 before = attempts_at(app, "acme")
                 later_ids = [
                     enqueued.delivery_id
@@ -257,7 +257,7 @@ def test_disabled_breaker_never_opens(tmp_path: Path) -> None:
 @pytest.mark.full_except("refused")
 def test_429_and_404_responses_do_not_open_the_breaker(tmp_path: Path, kind: str) -> None:
     responses: dict[str, Reply] = {"retry": 429, "refused": 404}
-    policy = Policy(max_attempts=3, base="1ms", cap="2ms", max_age=2_000 * MS)
+    policy = Policy(max_attempts=3, base="1ms", cap="2ms", max_age="2s" if kind == "retry" else "1h")
     with Receiver(lambda request, number: responses[kind]) as receiver:
         rules = BreakerRules(volume=1, share=0.01)
         with make_breaker_app(tmp_path, rules, address_policy=loopback_policy(receiver.port)) as app:
@@ -266,6 +266,7 @@ def test_429_and_404_responses_do_not_open_the_breaker(tmp_path: Path, kind: str
                 app.publish("order.paid", {}, event_id=n)
             drain(app)
             assert len(app.operations.dead_letters(limit=50).items) == 10
+            assert receiver.got
             assert "opened" not in breaker_events(app, Gate(GateKind.DESTINATION, destination.destination_id))
 
 
@@ -309,8 +310,7 @@ def test_429_postpones_unsent_requests_to_destinations_that_share_the_credential
     async def slow_send(sender: Sender, request: Any) -> Any:
         path = request._wire.split(b" ")[1]
         if path == b"/b" and not throttled.is_set():
-            await throttled.wait()
-            await asyncio.sleep(0.3)  # not given back, it would be sent now
+            await asyncio.Event().wait()  # connecting, until the worker requeues the delivery
         observation = await send(sender, request)
         if path == b"/a":
             throttled.set()

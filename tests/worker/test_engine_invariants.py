@@ -7,12 +7,14 @@ import queue
 import sqlite3
 import threading
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.support.engine_support import (
     FAST,
+    ManualClock,
     assert_verified,
     attempt_outcomes,
     drain,
@@ -25,6 +27,9 @@ from tests.support.engine_support import (
     show_delivery,
     until,
 )
+from tests.support.fleet_support import burst
+from tests.support.virtual_time import EPOCH_US, open_app, run, virtual_time
+from tests.support.worker_time import LeaseClock, record_calls
 
 from redrive import Context, Permanent, Policy, Retry, Unknown
 from redrive.domain.delivery import AttemptCompletion, Lease
@@ -43,15 +48,18 @@ from redrive.worker.jobs import JobHandler
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.threads import Threads
 
-SHORT = WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5)
+SHORT = WorkerSettings(slots=4, lease_s=0.2, reap_s=0.05, poll_s=0.05, drain_s=5)
 
 
 # --- a known outcome --------------------------------------------------------------------------------------
 
 
-def test_lease_is_kept_until_the_attempts_outcome_is_committed(tmp_path: Path) -> None:
+def test_lease_is_kept_until_the_attempts_outcome_is_committed(tmp_path: Path, clock: LeaseClock) -> None:
     """Another worker's reaper finds nothing to reap, though the outcome waits for four leases."""
-    with make_app(tmp_path, worker=SHORT) as app, make_app(tmp_path, init=False, worker=SHORT) as other_app:
+    with (
+        make_app(tmp_path, worker=SHORT, clock=clock) as app,
+        make_app(tmp_path, init=False, worker=SHORT, clock=clock) as other_app,
+    ):
         ledger = inject_faulty_ledger(app)
 
         @app.handler("job", policy=FAST)
@@ -68,8 +76,7 @@ def test_lease_is_kept_until_the_attempts_outcome_is_committed(tmp_path: Path) -
         async def main() -> None:
             async with running_worker(app), running_worker(other_app):
                 await until(lambda: ledger.refused.get("close_attempts"))
-                started_at = lease_clock()
-                await until(lambda: lease_clock() - started_at > 4 * SHORT.lease_s)
+                await clock.wait(4 * SHORT.lease_s)
                 assert show_delivery(app, delivery_id).disposition == "leased"
                 del ledger.refuse["close_attempts"]
                 await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
@@ -80,24 +87,23 @@ def test_lease_is_kept_until_the_attempts_outcome_is_committed(tmp_path: Path) -
 
 
 def test_worker_keeps_its_jobs_leased_and_records_their_outcomes_once_the_database_is_writable_again(
-    tmp_path: Path,
+    tmp_path: Path, clock: LeaseClock
 ) -> None:
-    with make_app(tmp_path, worker=SHORT) as app:
+    with make_app(tmp_path, worker=SHORT, clock=clock) as app:
         ledger = inject_faulty_ledger(app)
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
+            ledger.refuse["extend_sync"] = LedgerBusy("busy")
             raise Permanent("rejected")
 
         ledger.refuse["close_attempts"] = LedgerBusy("busy")
-        ledger.refuse["extend_sync"] = LedgerBusy("busy")
         delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
             async with running_worker(app):
                 await until(lambda: ledger.refused.get("close_attempts"))
-                started_at = lease_clock()
-                await until(lambda: lease_clock() - started_at > 3 * SHORT.lease_s)
+                await clock.wait(3 * SHORT.lease_s)
                 assert show_delivery(app, delivery_id).disposition == "leased"
                 ledger.refuse.clear()
                 await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
@@ -177,7 +183,7 @@ def test_cancelled_worker_releases_leases_it_just_claimed(tmp_path: Path, monkey
         async def slow(self: Worker, *args: Any) -> list[Lease]:
             leases = await receive(self, *args)
             granted.set()
-            await asyncio.sleep(0.05)
+            await until(lambda: self.is_stopping)
             return leases
 
         monkeypatch.setattr(Worker, "_receive", slow)
@@ -197,14 +203,14 @@ def test_cancelled_worker_releases_leases_it_just_claimed(tmp_path: Path, monkey
         assert_verified(app)
 
 
-def test_cancelled_worker_finishes_and_records_running_attempts(tmp_path: Path) -> None:
+def test_cancelled_worker_finishes_and_records_running_attempts(tmp_path: Path, drains: list[Any]) -> None:
     with make_app(tmp_path) as app:
-        started, release = asyncio.Event(), asyncio.Event()
+        started = asyncio.Event()
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
             started.set()
-            await release.wait()
+            await until(lambda: drains)
 
         delivery_id = app.enqueue("job", key=1).delivery_id
 
@@ -214,7 +220,6 @@ def test_cancelled_worker_finishes_and_records_running_attempts(tmp_path: Path) 
                 await started.wait()
                 later = app.enqueue("job", key=2).delivery_id
                 task.cancel()
-                asyncio.get_running_loop().call_later(0.05, release.set)
                 with pytest.raises(asyncio.CancelledError):
                     await task
             assert show_delivery(app, later).fence in (0, 1)
@@ -381,19 +386,23 @@ def test_confirm_callback_that_checks_for_side_effects_is_subject_to_the_handler
 
 
 def test_webhook_confirm_function_is_subject_to_the_total_timeout(tmp_path: Path) -> None:
-    with rig(tmp_path, lambda request, number: 502) as (app, receiver):
+    clock = ManualClock()
+    with rig(tmp_path, lambda request, number: 502, clock=clock) as (app, receiver):
 
         @app.confirm("ask")
         async def ask(sent: UnconfirmedDelivery) -> bool | None:
             await asyncio.sleep(60)
             return True
 
-        app.destinations.add(
-            "a",
-            settings(receiver.url("/a"), policy=CONFIRM, confirm="ask", secrets=(), timeouts=Timeouts(total=0.5)),
-        )
+        destination = settings(receiver.url("/a"), policy=CONFIRM, confirm="ask", secrets=())
+        app.destinations.add("a", destination)
         delivery_id = app.publish("order.paid", {}, event_id=1).deliveries[0]
-        drain(app)
+        burst(app)
+        # Shorten the timeout only now, so that the request itself has no deadline to miss.
+        app.destinations.update("a", replace(destination, timeouts=Timeouts(total=0.1)))
+        for _ in range(2):
+            clock.advance(1)
+            burst(app)
         assert attempt_outcomes(app, delivery_id) == [
             ("unknown", "http_gateway"),
             *[("retryable", "confirm_failed")] * 2,
@@ -401,7 +410,7 @@ def test_webhook_confirm_function_is_subject_to_the_total_timeout(tmp_path: Path
 
 
 def test_job_enqueued_with_a_confirm_callback_is_not_rerun_by_a_deploy_that_removed_the_callback(
-    tmp_path: Path,
+    tmp_path: Path, drains: list[Any]
 ) -> None:
     """A release that dropped ``unknown="confirm"`` does not run again what was promised to be asked about."""
     policy = Policy(max_attempts=3, base="1ms", cap="1ms")
@@ -411,6 +420,7 @@ def test_job_enqueued_with_a_confirm_callback_is_not_rerun_by_a_deploy_that_remo
         @old.handler("job", policy=policy, unknown="confirm", confirm=lambda context, payload: True)
         async def first(context: Context, payload: Any) -> None:
             stop.set()
+            await until(lambda: drains)  # so that this worker does not claim the retry
             raise Unknown
 
         @new.handler("job", policy=policy)
@@ -441,6 +451,7 @@ def test_job_enqueued_with_a_confirm_callback_is_not_rerun_by_a_deploy_that_remo
                 )
 
         asyncio.run(deferred())
+        assert show_delivery(new, delivery_id).disposition == "waiting"
         drain(last)
         assert calls == []
         assert attempt_outcomes(last, delivery_id)[-1] == ("delivered", "confirmed")
@@ -469,23 +480,29 @@ def test_dead_letter_is_not_marked_as_possibly_applied_after_a_check_found_no_si
 # --- waiting, threads, clocks ---------------------------------------------------------------------------------
 
 
-def test_delivery_past_its_max_age_does_not_cause_a_busy_claim_loop(tmp_path: Path) -> None:
+def test_delivery_past_its_max_age_does_not_cause_a_busy_claim_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     reserves: list[str] = []
-    with make_app(tmp_path, worker=WorkerSettings(reap_s=60)) as app:
+    make_app(tmp_path, clock=lambda: EPOCH_US).close()
+    with (
+        virtual_time(monkeypatch, seed=1) as loop,
+        open_app(loop, f"sqlite:///{tmp_path / 'ledger.db'}", worker=WorkerSettings(reap_s=60)) as app,
+    ):
 
         @app.handler("job", policy=Policy(max_age="1ms"))
         async def job(context: Context, payload: Any) -> None:
             raise AssertionError
 
         app.enqueue("job", key=1)
-        time.sleep(0.05)  # its age is the subject
         app.ledger.writer.on_commit.append(lambda point: reserves.append(point) if point == "reserve" else None)
 
         async def main() -> None:
+            await asyncio.sleep(0.05)
             async with running_worker(app):
                 await asyncio.sleep(0.5)
 
-        asyncio.run(main())
+        run(loop, main())
         assert 1 <= len(reserves) <= 25
 
 
@@ -513,14 +530,18 @@ def test_lease_clock_advances_while_the_host_is_suspended() -> None:
     assert before <= lease_clock() <= time.clock_gettime(clock)
 
 
-def test_outcome_is_still_recorded_after_the_database_was_locked_for_longer_than_the_lease(tmp_path: Path) -> None:
-    with make_app(tmp_path, worker=SHORT) as app:
-        running = threading.Event()
+def test_outcome_is_still_recorded_after_the_database_was_locked_for_longer_than_the_lease(
+    tmp_path: Path, clock: LeaseClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with make_app(tmp_path, worker=SHORT, clock=clock) as app:
+        ledger = inject_faulty_ledger(app)
+        running, locked = asyncio.Event(), asyncio.Event()
+        reaps = record_calls(monkeypatch, OutcomeWriter, "wait_for_queued")
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
             running.set()
-            await asyncio.sleep(0.2)
+            await locked.wait()
             raise Permanent("rejected")
 
         delivery_id = app.enqueue("job", key=1).delivery_id
@@ -530,7 +551,10 @@ def test_outcome_is_still_recorded_after_the_database_was_locked_for_longer_than
                 await until(running.is_set)
                 lock_holder = sqlite3.connect(app.ledger.path, isolation_level=None)
                 lock_holder.execute("BEGIN IMMEDIATE")
-                await asyncio.sleep(1.2)  # three leases
+                locked.set()
+                await until(lambda: "close_attempts" in ledger.calls)
+                clock.advance(3 * SHORT.lease_s)
+                await until(lambda: reaps)  # the reaper has seen the expired lease
                 lock_holder.execute("COMMIT")
                 lock_holder.close()
                 await until(lambda: show_delivery(app, delivery_id).disposition == "dead")

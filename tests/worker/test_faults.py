@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import sqlite3
 import threading
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -30,12 +29,14 @@ from tests.support.engine_support import (
     until,
 )
 from tests.support.fleet_support import execute, make_fleet_app
+from tests.support.worker_time import LeaseClock, record_calls
 
 from redrive import Context, Policy, Redrive, Retry
 from redrive.errors import LedgerBusy, LedgerError, LedgerFull, LedgerUnavailable
 from redrive.ledger.sqlite import connect as connect
 from redrive.runtime import periodic
 from redrive.webhooks.destinations import Destinations
+from redrive.worker.engine import Worker
 from redrive.worker.settings import WorkerSettings
 
 
@@ -101,9 +102,10 @@ def test_outcome_that_violates_a_constraint_does_not_block_others(tmp_path: Path
 @pytest.mark.promise("worker-outcomes-kept")
 @pytest.mark.parametrize("error", [LedgerFull("full"), LedgerBusy("busy"), LedgerError("I/O")], ids=lambda e: e.code)
 def test_while_outcomes_cannot_be_stored_they_are_kept_and_nothing_is_claimed(
-    tmp_path: Path, error: LedgerError
+    tmp_path: Path, error: LedgerError, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     payloads: list[int] = []
+    pauses = record_calls(monkeypatch, Worker, "_stays_full")
     with make_app(tmp_path) as app:
         ledger = inject_faulty_ledger(app)
 
@@ -119,7 +121,8 @@ def test_while_outcomes_cannot_be_stored_they_are_kept_and_nothing_is_claimed(
                 await until(lambda: ledger.refused.get("close_attempts", 0) >= 2)
                 claim_count = ledger.calls.count("claim")
                 later = enqueue_jobs(app, 3)
-                await asyncio.sleep(0.3)
+                pauses.clear()
+                await until(lambda: len(pauses) >= 2 or len(payloads) > 1)
                 assert payloads == [-1]
                 assert ledger.calls.count("claim") == claim_count
                 assert ledger.refused["close_attempts"] < 10  # it backs off
@@ -187,13 +190,13 @@ def test_a_ledger_that_fails_for_a_while_does_not_end_the_worker(tmp_path: Path,
 
 @pytest.mark.promise("worker-outage")
 @pytest.mark.full
-def test_outage_longer_than_a_lease_costs_running_jobs_no_attempt(tmp_path: Path) -> None:
+def test_outage_longer_than_a_lease_costs_running_jobs_no_attempt(tmp_path: Path, clock: LeaseClock) -> None:
     """Two workers: neither may take the other's leases for lost, nor its own."""
     settings = WorkerSettings(slots=10, reap_s=0.02, poll_s=0.05, lease_s=1.5, drain_s=2)
     started_ids: list[str] = []
     with (
-        make_app(tmp_path, worker=settings) as first_app,
-        make_app(tmp_path, init=False, worker=settings) as second_app,
+        make_app(tmp_path, worker=settings, clock=clock) as first_app,
+        make_app(tmp_path, init=False, worker=settings, clock=clock) as second_app,
     ):
         ledgers = [inject_faulty_ledger(first_app), inject_faulty_ledger(second_app)]
         release = asyncio.Event()
@@ -276,11 +279,11 @@ def test_worker_started_after_an_outage_does_not_expire_live_workers_leases(url:
 
 
 @pytest.mark.promise("worker-clock-forward")
-def test_forward_clock_jump_does_not_expire_live_leases(url: str) -> None:
+def test_forward_clock_jump_does_not_expire_live_leases(url: str, clock: LeaseClock) -> None:
     ahead_us = 0
     started_attempts: list[int] = []
-    settings = WorkerSettings(slots=10, reap_s=0.02, poll_s=0.05, lease_s=0.9)
-    with make_fleet_app(url, worker=settings, clock=lambda: time.time_ns() // 1000 + ahead_us) as app:
+    settings = WorkerSettings(slots=10, reap_s=0.02, poll_s=0.05, lease_s=0.3)
+    with make_fleet_app(url, worker=settings, clock=lambda: clock() + ahead_us) as app:
         ledger = inject_faulty_ledger(app)
         release = asyncio.Event()
 

@@ -7,30 +7,81 @@ import contextlib
 import re
 import sqlite3
 import time
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import psycopg
 import pytest
 from tests.support.cli_rig import until as wait_until
-from tests.support.engine_support import make_app, running_worker, until
+from tests.support.engine_support import DEADLINE_S, make_app, running_worker, until
 from tests.support.services.postgres import PostgresServer
+from tests.support.virtual_time import EPOCH_US, VirtualLoop, open_app, run, virtual_time
 
 from redrive import Context, JobSpec, Permanent, Redrive
 from redrive.ledger.maintenance.signals import WorkSignal, read_signals
 from redrive.recovery.preview import Selection
-from redrive.worker.settings import WorkerSettings
+from redrive.worker.heartbeat import Heartbeat
 
 STATEMENT = re.compile(r"LOG:  (?:statement|execute [^:]*): ")
-COUNTED_S = 15.0
+SETTLING_S = 2.0
+"""Seconds for the last reports and plans after a job."""
+COUNTED_S = 60.0
 MAX_STATEMENTS_PER_S = 5
-"""Statements a second."""
+MIN_COMMIT_INTERVAL_S = 15
+
+
+@pytest.fixture
+def loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[VirtualLoop]:
+    """An event loop in virtual time, which also drives ``time.monotonic()`` and the heartbeat."""
+
+    async def send_heartbeats(heartbeat: Heartbeat) -> None:
+        while True:
+            await asyncio.sleep(heartbeat.next_delay())
+            await asyncio.to_thread(heartbeat.run_once)
+
+    tasks: list[asyncio.Task[None]] = []
+    with virtual_time(monkeypatch, seed=1) as virtual_loop, monkeypatch.context() as patched:
+        started_at = time.monotonic()
+        patched.setattr(time, "monotonic", lambda: started_at + virtual_loop.time())
+        patched.setattr(time, "monotonic_ns", lambda: round(time.monotonic() * 1e9))
+        patched.setattr(Heartbeat, "start", lambda self: tasks.append(asyncio.create_task(send_heartbeats(self))))
+        yield virtual_loop
+
+
+def wait_in_real_time(condition: Callable[[], bool]) -> None:
+    deadline = time.perf_counter() + DEADLINE_S
+    wait_until(lambda: condition() or time.perf_counter() > deadline)
+    assert condition()
+
+
+def use_virtual_server_time(conn: psycopg.Connection[Any], loop: VirtualLoop, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make ledger time on the server follow the loop. The ledger's ``clock`` option would add statements."""
+    started_us = time.time_ns() // 1000
+    conn.execute("SET log_statement = 'none'")
+    conn.execute(f"CREATE SEQUENCE public.virtual_now START {started_us}")
+    conn.execute(
+        "CREATE OR REPLACE FUNCTION redrive.clock_us() RETURNS bigint LANGUAGE sql"
+        " AS 'SELECT last_value FROM public.virtual_now'"
+    )
+    outside = loop.outside
+
+    def at_virtual_time(work: Callable[[], Any]) -> Any:
+        conn.execute("SELECT setval('public.virtual_now', %s)", (started_us + round(loop.time() * 1e6),))
+        return work()
+
+    monkeypatch.setattr(loop, "outside", lambda work: outside(lambda: at_virtual_time(work)))
 
 
 @pytest.mark.promise("worker-idle")
-def test_idle_worker_sends_fewer_than_five_statements_a_second(own_postgres: PostgresServer) -> None:
+def test_idle_worker_sends_fewer_than_five_statements_a_second(
+    own_postgres: PostgresServer, loop: VirtualLoop, monkeypatch: pytest.MonkeyPatch
+) -> None:
     own_postgres.set("log_statement", "all")
-    with Redrive(own_postgres.url(own_postgres.create_database())) as app:
+    url = own_postgres.url(own_postgres.create_database())
+    with Redrive(url, random=loop.random.random) as app, psycopg.connect(url, autocommit=True) as conn:
         app.init()
+        use_virtual_server_time(conn, loop, monkeypatch)
 
         @app.handler("job")
         @app.schedule("yearly", cron="@yearly")
@@ -43,18 +94,20 @@ def test_idle_worker_sends_fewer_than_five_statements_a_second(own_postgres: Pos
                 app.enqueue("job", key="later", delay="1d", pool="reports")
                 delivery_id = app.enqueue("job", key=1, pool="mail").delivery_id
                 await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
-                await asyncio.sleep(2)  # the last reports and plans
+                wait_in_real_time(lambda: app.ledger._notifier.listening)  # its thread does not follow the loop
+                await asyncio.sleep(SETTLING_S)
                 before = len(own_postgres.log())
                 await asyncio.sleep(COUNTED_S)
                 return len(STATEMENT.findall(own_postgres.log()[before:]))
 
-        count = asyncio.run(main())
+        count = run(loop, main())
     assert COUNTED_S < count < MAX_STATEMENTS_PER_S * COUNTED_S, "it looks for work, and asks little else"
 
 
 @pytest.mark.promise("worker-idle")
-def test_idle_worker_writes_only_its_heartbeat_to_sqlite(tmp_path: Path) -> None:
-    with make_app(tmp_path, worker=WorkerSettings(poll_s=0.1, reap_s=0.1, lease_s=0.3)) as app:
+def test_idle_worker_writes_only_its_heartbeat_to_sqlite(tmp_path: Path, loop: VirtualLoop) -> None:
+    make_app(tmp_path, clock=lambda: EPOCH_US).close()
+    with open_app(loop, f"sqlite:///{tmp_path / 'ledger.db'}") as app:
 
         @app.handler("job")
         @app.schedule("yearly", cron="@yearly")
@@ -65,16 +118,16 @@ def test_idle_worker_writes_only_its_heartbeat_to_sqlite(tmp_path: Path) -> None
             async with running_worker(app):
                 delivery_id = app.enqueue("job", key=1).delivery_id
                 await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
-                await asyncio.sleep(2)
+                await asyncio.sleep(SETTLING_S)
                 with contextlib.closing(sqlite3.connect(app.ledger.path)) as observer:
                     versions = set()
-                    deadline = time.monotonic() + 3
-                    while time.monotonic() < deadline:
+                    deadline = loop.time() + COUNTED_S
+                    while loop.time() < deadline:
                         versions.add(observer.execute("PRAGMA data_version").fetchone()[0])
-                        await asyncio.sleep(0.01)
+                        await asyncio.sleep(0.1)
                     return len(versions) - 1
 
-        assert asyncio.run(main()) <= 1
+        assert 1 <= run(loop, main()) <= COUNTED_S / MIN_COMMIT_INTERVAL_S
 
 
 def test_each_kind_of_maintenance_work_sets_its_signal(database: str) -> None:

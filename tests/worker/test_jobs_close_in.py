@@ -189,8 +189,8 @@ def test_job_is_retried_if_the_handler_never_commits_its_completion(tmp_path: Pa
 @pytest.mark.parametrize("kind", ["sqlite3", "Session", "AsyncConnection"])
 def test_completing_in_the_handlers_transaction_raises_after_the_lease_was_lost(tmp_path: Path, kind: str) -> None:
     """The first holder comes back after its lease was reaped and the work was done by somebody else."""
-    single_slot = WorkerSettings(slots=1)  # busy with the first attempt, so that it cannot take the second
-    # What has run out is lost for it long before the first worker's next heartbeat, which comes after ten seconds.
+    single_slot = WorkerSettings(slots=1, lease_s=90)  # busy with the first attempt, so it cannot take the second
+    # What has run out is lost for it long before the first worker's next heartbeat, which comes after 30 seconds.
     fast_reaper = WorkerSettings(reap_s=0.05, lease_s=2)
     with (
         with_effects(tmp_path, worker=single_slot) as app,

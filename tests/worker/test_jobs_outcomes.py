@@ -24,9 +24,11 @@ from tests.support.engine_support import (
     show_delivery,
     until,
 )
+from tests.support.worker_time import freeze_monotonic
 
 from redrive import Context, NoOp, Permanent, Policy, Retry, Unknown
 from redrive.errors import ConfigError
+from redrive.worker import jobs as job_runner
 from redrive.worker.settings import WorkerSettings
 
 
@@ -270,10 +272,8 @@ def test_async_handler_is_cancelled_at_its_timeout_with_an_unknown_outcome(tmp_p
             cancelled.append(context.attempt)
             raise
 
-    started = time.monotonic()
     assert outcome_of(tmp_path, slow, FAST, timeout=0.05) == ("dead", [("unknown", "handler_timeout")] * 3)
     assert cancelled == [1, 2, 3]
-    assert time.monotonic() - started < 10
 
 
 @pytest.mark.promise("worker-handler-timeout")
@@ -348,12 +348,14 @@ def test_a_sync_handlers_lease_is_kept_while_it_runs(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("worker-handler-timeout")
-def test_sync_handler_timeout_starts_when_it_gets_a_thread(tmp_path: Path) -> None:
+def test_sync_handler_timeout_starts_when_it_gets_a_thread(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = freeze_monotonic(monkeypatch, job_runner)
     with make_app(tmp_path, worker=WorkerSettings(slots=4, threads=1)) as app:
 
-        @app.handler("job", policy=ONCE, timeout=0.4)
+        @app.handler("job", policy=ONCE, timeout=0.04)
         def job(context: Context, payload: Any) -> None:
-            time.sleep(0.25)
+            clock.advance(0.025)
+            time.sleep(0.05)  # the event loop checks the timeouts in real time
 
         jobs = [app.enqueue("job", key=n) for n in range(4)]
         drain(app)

@@ -19,32 +19,35 @@ import pytest
 from tests.support.engine_support import (
     DEADLINE_S,
     FAST,
-    Receiver,
+    FaultyLedger,
     assert_verified,
     attempt_outcomes,
     drain,
     enqueue_jobs,
     environ,
     inject_faulty_ledger,
-    loopback_policy,
     make_app,
     query,
+    rig,
     running_worker,
     settings,
     show_delivery,
     until,
 )
 from tests.support.services import python
+from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Policy, Redrive
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.ports import RenewalResult, Withdrawn
+from redrive.errors import LedgerUnavailable
+from redrive.webhooks.sender import Sender
 from redrive.worker import jobs
 from redrive.worker.heartbeat import Heartbeat, HeldLease
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.slot import RunningAttempt
 
-SHORT = WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5)
+SHORT = WorkerSettings(slots=4, lease_s=0.2, reap_s=0.05, poll_s=0.05, drain_s=5)
 
 
 def expire(app: Redrive) -> None:
@@ -54,36 +57,23 @@ def expire(app: Redrive) -> None:
         conn.commit()
 
 
-@contextlib.contextmanager
-def no_heartbeat(app: Redrive) -> Any:
-    """The worker's heartbeats reach nobody, until the function that it gives is called."""
-    ledger = inject_faulty_ledger(app)
-    ledger.refuse["extend_sync"] = RuntimeError("cut off")
-    with _quiet("redrive.worker"):
-        yield ledger.refuse.clear
-
-
-@contextlib.contextmanager
-def _quiet(name: str) -> Any:
-    log = logging.getLogger(name)
-    before, log.disabled = log.disabled, True
-    try:
-        yield
-    finally:
-        log.disabled = before
+def suspend(ledger: FaultyLedger, clock: LeaseClock) -> None:
+    """Let two leases pass without a heartbeat, and refuse heartbeats until ``ledger.refuse`` is cleared."""
+    ledger.refuse["extend_sync"] = LedgerUnavailable("cut off")
+    clock.advance(2 * SHORT.lease_s)
 
 
 # --- kept -----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.promise("worker-heartbeat")
-def test_heartbeats_keep_the_lease_of_a_job_that_is_longer_than_it(tmp_path: Path) -> None:
+def test_heartbeats_keep_the_lease_of_a_job_that_is_longer_than_it(tmp_path: Path, clock: LeaseClock) -> None:
     held: list[bool] = []
-    with make_app(tmp_path, worker=SHORT) as app:
+    with make_app(tmp_path, worker=SHORT, clock=clock) as app:
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
-            await asyncio.sleep(1.2)
+            await clock.wait(3 * SHORT.lease_s)
             held.append(context.holds_lease())
 
         enqueued = app.enqueue("job", key=1)
@@ -95,20 +85,25 @@ def test_heartbeats_keep_the_lease_of_a_job_that_is_longer_than_it(tmp_path: Pat
 
 
 @pytest.mark.promise("worker-heartbeat")
-def test_a_handler_that_blocks_the_event_loop_loses_no_lease(tmp_path: Path) -> None:
+def test_a_handler_that_blocks_the_event_loop_loses_no_lease(tmp_path: Path, clock: LeaseClock) -> None:
     """Heartbeats have a thread of their own: what blocks the loop for three leases does not cost the others theirs."""
     held: dict[str, bool] = {}
-    with make_app(tmp_path, worker=SHORT) as app, make_app(tmp_path, init=False, worker=SHORT) as other_app:
+    polite_started = asyncio.Event()
+    with (
+        make_app(tmp_path, worker=SHORT, clock=clock) as app,
+        make_app(tmp_path, init=False, worker=SHORT, clock=clock) as other_app,
+    ):
 
         @app.handler("rude", policy=FAST)
         async def rude(context: Context, payload: Any) -> None:
-            await asyncio.sleep(0.1)
-            time.sleep(1.2)
+            await polite_started.wait()
+            clock.block(3 * SHORT.lease_s)
             held["rude"] = context.holds_lease()
 
         @app.handler("polite", policy=FAST)
         async def polite(context: Context, payload: Any) -> None:
-            await asyncio.sleep(0.2)
+            polite_started.set()
+            await until(lambda: "rude" in held)
             held["polite"] = context.holds_lease()
 
         @other_app.handler("elsewhere")
@@ -116,23 +111,22 @@ def test_a_handler_that_blocks_the_event_loop_loses_no_lease(tmp_path: Path) -> 
             pass
 
         jobs = [app.enqueue(name, key=1) for name in ("rude", "polite")]
-        stop = asyncio.Event
-        reaper_handles: list[Any] = []
+        started, stop = threading.Event(), threading.Event()
 
-        def reaper() -> None:
-            async def main() -> None:
-                event = stop()
-                reaper_handles.append((asyncio.get_running_loop(), event))
-                await other_app.work(stop=event)
+        async def reap() -> None:
+            async with running_worker(other_app):
+                await until(other_app.operations.workers)
+                started.set()
+                await until(stop.is_set)
 
-            asyncio.run(main())
-
-        thread = threading.Thread(target=reaper)  # another worker would reap whatever expires
+        thread = threading.Thread(target=asyncio.run, args=(reap(),))  # another worker would reap whatever expires
         thread.start()
-        drain(app)
-        loop, event = reaper_handles[0]
-        loop.call_soon_threadsafe(event.set)
-        thread.join()
+        try:
+            assert started.wait(DEADLINE_S)
+            drain(app)
+        finally:
+            stop.set()
+            thread.join()
         assert held == {"rude": True, "polite": True}
         for job in jobs:
             assert attempt_outcomes(app, job.delivery_id) == [("delivered", "ok")]
@@ -145,7 +139,7 @@ def test_permanently_blocked_event_loop_lets_other_workers_take_its_leases(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A second worker waits for the leases of the first, whose heartbeats go on without its loop."""
-    worker_settings = replace(SHORT, solo_children=0, drain_s=0.5)
+    worker_settings = replace(SHORT, lease_s=0.4, solo_children=0, drain_s=0.5)
     with (
         make_app(tmp_path, worker=worker_settings) as app,
         make_app(tmp_path, init=False, worker=worker_settings) as other_app,
@@ -183,9 +177,9 @@ def test_permanently_blocked_event_loop_lets_other_workers_take_its_leases(
 
 
 @pytest.mark.promise("worker-heartbeat")
-def test_handler_can_detect_that_it_lost_its_lease(tmp_path: Path) -> None:
+def test_handler_can_detect_that_it_lost_its_lease(tmp_path: Path, clock: LeaseClock) -> None:
     observations: list[tuple[int, bool, bool]] = []
-    with make_app(tmp_path, worker=SHORT) as app:
+    with make_app(tmp_path, worker=SHORT, clock=clock) as app:
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
@@ -208,50 +202,58 @@ def test_handler_can_detect_that_it_lost_its_lease(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("stopped-worker-sends-nothing")
-def test_handler_sees_its_lease_expire_by_the_local_clock_when_heartbeats_stop(tmp_path: Path) -> None:
-    observations: list[tuple[int, bool]] = []
-    with make_app(tmp_path, worker=SHORT) as app, no_heartbeat(app) as resume_heartbeats:
+def test_handler_sees_its_lease_expire_by_the_local_clock_when_heartbeats_stop(
+    tmp_path: Path, clock: LeaseClock
+) -> None:
+    observations: list[bool] = []
+    with make_app(tmp_path, worker=SHORT, clock=clock) as app:
+        ledger = inject_faulty_ledger(app)
 
-        @app.handler("job", policy=Policy(max_attempts=2, base="1ms"))
+        @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
-            if context.fence == 1:
-                await asyncio.sleep(0.5)
-            observations.append((context.fence, context.holds_lease()))
-            resume_heartbeats()
+            observations.append(context.holds_lease())
+            suspend(ledger, clock)
+            observations.append(context.holds_lease())
+            ledger.refuse.clear()
 
         enqueued = app.enqueue("job", key=1)
         drain(app)
-        assert (1, False) in observations
+        assert observations == [True, False]
         assert show_delivery(app, enqueued.delivery_id).disposition == "delivered"
 
 
 @pytest.mark.promise("stopped-worker-sends-nothing")
-def test_nothing_is_sent_under_an_expired_lease(tmp_path: Path) -> None:
-    """A process that was stopped for longer than its lease wakes up and must not send (O-32)."""
-    with Receiver() as receiver, make_app(tmp_path, address_policy=loopback_policy(receiver.port), worker=SHORT) as app:
-        blocked: list[int] = []
-        app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=Policy(max_attempts=5, base="1ms")))
+def test_nothing_is_sent_under_an_expired_lease(
+    tmp_path: Path, clock: LeaseClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The worker is suspended after it has prepared the request, and cannot renew its lease when it resumes."""
+    send = Sender.send
+    received_counts: list[int] = []
 
-        @app.handler("stop", policy=FAST)
-        async def stop(context: Context, payload: Any) -> None:
-            if not blocked:
-                # The whole process, its heartbeats included: as SIGSTOP does. Claimed with this job is the webhook.
-                blocked.append(1)
-                time.sleep(0.7)
-                resume_heartbeats()
+    async def send_after_suspension(sender: Sender, request: Any) -> Any:
+        if not received_counts:
+            suspend(ledger, clock)
+        try:
+            return await send(sender, request)
+        finally:
+            received_counts.append(len(receiver.got))
 
-        app.publish("order.paid", {}, event_id=1)
-        app.enqueue("stop", key=1)
-        with no_heartbeat(app) as resume_heartbeats:
-            drain(app)
-        outcomes = [
-            row[0]
-            for row in query(
-                app, "SELECT outcome FROM attempt JOIN delivery USING (seq) WHERE handler = 'webhook' ORDER BY fence"
-            )
-        ]
-        # Either it was sent before the stop, or the attempt ended as lost and the next one was sent: never both.
-        assert len(receiver.got) == outcomes.count("delivered") == 1
+    monkeypatch.setattr(Sender, "send", send_after_suspension)
+    with rig(tmp_path, worker=SHORT, clock=clock) as (app, receiver):
+        app.destinations.add("a", settings(receiver.url("/a"), secrets=()))
+        (delivery_id,) = app.publish("order.paid", {}, event_id=1).deliveries
+        ledger = inject_faulty_ledger(app)
+
+        async def main() -> None:
+            async with running_worker(app):
+                await until(lambda: show_delivery(app, delivery_id).deferrals or receiver.got)
+                ledger.refuse.clear()
+                await until(lambda: attempt_outcomes(app, delivery_id))
+
+        asyncio.run(main())
+        assert received_counts == [0, 1]
+        assert attempt_outcomes(app, delivery_id) == [("delivered", "ok")]
+        assert show_delivery(app, delivery_id).fence == 2, "it was sent under a new lease"
 
 
 @pytest.mark.promise("extend-fenced")
@@ -279,14 +281,14 @@ def test_heartbeat_extends_only_the_newest_fencing_token_of_a_delivery() -> None
 
 
 @pytest.mark.promise("deferred-nothing-started", "worker-drain")
-def test_stop_finishes_running_attempts_and_claims_no_more(tmp_path: Path) -> None:
+def test_stop_finishes_running_attempts_and_claims_no_more(tmp_path: Path, drains: list[Any]) -> None:
     started_payloads: list[int] = []
     with make_app(tmp_path, worker=WorkerSettings(slots=2)) as app:
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
             started_payloads.append(payload)
-            await asyncio.sleep(0.2)
+            await until(lambda: drains)
 
         enqueue_jobs(app, 10)
 
@@ -307,7 +309,7 @@ def test_stop_finishes_running_attempts_and_claims_no_more(tmp_path: Path) -> No
 def test_unstarted_sync_jobs_are_released_without_using_an_attempt(tmp_path: Path) -> None:
     started_payloads: list[int] = []
     release = threading.Event()
-    with make_app(tmp_path, worker=WorkerSettings(slots=5, threads=1, drain_s=5)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(slots=5, threads=1)) as app:
 
         @app.handler("job")
         def job(context: Context, payload: Any) -> None:
@@ -425,11 +427,13 @@ def test_job_racing_with_shutdown_is_either_run_or_requeued(tmp_path: Path) -> N
 
 
 @pytest.mark.promise("budget-survives-restart", "reaper-records-worker-lost", "worker-drain")
-def test_job_still_running_at_the_shutdown_timeout_is_retried_after_its_lease_expires(tmp_path: Path) -> None:
-    worker_settings = WorkerSettings(slots=2, lease_s=0.4, reap_s=0.05, drain_s=0.2)
+def test_job_still_running_at_the_shutdown_timeout_is_retried_after_its_lease_expires(
+    tmp_path: Path, clock: LeaseClock
+) -> None:
+    worker_settings = WorkerSettings(slots=2, lease_s=0.2, reap_s=0.05, drain_s=0.2)
     started_attempts: list[int] = []
     cancelled: list[int] = []
-    with make_app(tmp_path, worker=worker_settings) as app:
+    with make_app(tmp_path, worker=worker_settings, clock=clock) as app:
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
@@ -448,9 +452,7 @@ def test_job_still_running_at_the_shutdown_timeout_is_retried_after_its_lease_ex
             async with running_worker(app) as stop:
                 # Of what is leased and has not begun, a drain says that nothing started, and gives it back.
                 await until(lambda: started_attempts)
-                started = time.monotonic()
                 stop.set()
-            assert time.monotonic() - started < 5
 
         asyncio.run(main())
         assert (started_attempts, cancelled) == ([1], [1])

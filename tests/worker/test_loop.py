@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 from tests.support.engine_support import (
+    DEADLINE_S,
     assert_verified,
     drain,
     enqueue_jobs,
@@ -25,10 +26,12 @@ from tests.support.engine_support import (
     until,
 )
 from tests.support.services import python
+from tests.support.worker_time import record_calls
 
 from redrive import UNIQUE, Context, Policy, Redrive, Retry
 from redrive.app import JobSpec
 from redrive.errors import ConfigError
+from redrive.worker.engine import Worker
 from redrive.worker.settings import WorkerSettings
 
 # --- slots ----------------------------------------------------------------------------------------------
@@ -39,6 +42,8 @@ from redrive.worker.settings import WorkerSettings
 def test_concurrency_never_exceeds_the_slot_count(tmp_path: Path, kind: str) -> None:
     lock = threading.Lock()
     running, peak = 0, 0
+    threads, tasks = threading.Barrier(3), asyncio.Barrier(3)
+    overlap_s = 0.01  # time for a fourth job to join three that are running
 
     def enter() -> None:
         nonlocal running, peak
@@ -55,12 +60,14 @@ def test_concurrency_never_exceeds_the_slot_count(tmp_path: Path, kind: str) -> 
 
         def sync(context: Context, payload: Any) -> None:
             enter()
-            time.sleep(0.05)
+            threads.wait(DEADLINE_S)
+            time.sleep(overlap_s)
             leave()
 
         async def asynchronous(context: Context, payload: Any) -> None:
             enter()
-            await asyncio.sleep(0.05)
+            await tasks.wait()
+            await asyncio.sleep(overlap_s)
             leave()
 
         app.handler("job")(sync if kind == "sync" else asynchronous)
@@ -70,8 +77,9 @@ def test_concurrency_never_exceeds_the_slot_count(tmp_path: Path, kind: str) -> 
 
 
 @pytest.mark.promise("worker-claims-free-slots")
-def test_worker_claims_only_as_many_jobs_as_it_has_free_slots(tmp_path: Path) -> None:
+def test_worker_claims_only_as_many_jobs_as_it_has_free_slots(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     release = threading.Event()
+    waits_for_slot = record_calls(monkeypatch, Worker, "_stays_full")
     with make_app(tmp_path, worker=WorkerSettings(slots=3, poll_s=0.02)) as app:
 
         @app.handler("job")
@@ -84,7 +92,7 @@ def test_worker_claims_only_as_many_jobs_as_it_has_free_slots(tmp_path: Path) ->
         async def main() -> None:
             async with running_worker(app):
                 await until(lambda: query(app, claimed_query) == [(3,)])
-                await asyncio.sleep(0.2)
+                await until(lambda: len(waits_for_slot) >= 2)
                 assert query(app, claimed_query) == [(3,)]
                 release.set()
                 await until(lambda: query(app, "SELECT count(*) FROM attempt") == [(10,)])
@@ -156,16 +164,17 @@ def test_worker_running_until_idle_waits_for_pending_retries(tmp_path: Path) -> 
 
 
 def test_worker_running_until_idle_exits_at_once_on_an_empty_queue(tmp_path: Path) -> None:
-    with make_app(tmp_path) as app:
-        started = time.monotonic()
+    with make_app(tmp_path, worker=WorkerSettings(poll_s=600, reap_s=600, drain_s=600)) as app:
         drain(app)
-        assert time.monotonic() - started < 5
         assert app.operations.status().workers == ()
 
 
 @pytest.mark.promise("worker-pickup")
-def test_job_enqueued_in_the_same_process_starts_before_the_next_poll(tmp_path: Path) -> None:
-    with make_app(tmp_path, worker=WorkerSettings(poll_s=30)) as app:
+def test_job_enqueued_in_the_same_process_starts_before_the_next_poll(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    idle_waits = record_calls(monkeypatch, Worker, "_wait_for_work")
+    with make_app(tmp_path, worker=WorkerSettings(poll_s=600)) as app:
         job_ran = asyncio.Event()
 
         @app.handler("job")
@@ -174,12 +183,9 @@ def test_job_enqueued_in_the_same_process_starts_before_the_next_poll(tmp_path: 
 
         async def main() -> None:
             async with running_worker(app):
-                await asyncio.sleep(0.1)
-                started = time.monotonic()
+                await until(lambda: idle_waits)
                 await app.enqueue_async("job", key=1)
-                async with asyncio.timeout(10):
-                    await job_ran.wait()
-                assert time.monotonic() - started < 5
+                await until(job_ran.is_set)
 
         asyncio.run(main())
 
@@ -193,8 +199,11 @@ with Redrive(sys.argv[1]) as app:
 
 
 @pytest.mark.promise("worker-pickup")
-def test_job_enqueued_by_another_process_starts_before_the_next_poll(tmp_path: Path) -> None:
-    with make_app(tmp_path, worker=WorkerSettings(poll_s=30, reap_s=30)) as app:
+def test_job_enqueued_by_another_process_starts_before_the_next_poll(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    idle_waits = record_calls(monkeypatch, Worker, "_wait_for_work")
+    with make_app(tmp_path, worker=WorkerSettings(poll_s=600, reap_s=600)) as app:
         job_ran = asyncio.Event()
 
         @app.handler("job")
@@ -203,11 +212,10 @@ def test_job_enqueued_by_another_process_starts_before_the_next_poll(tmp_path: P
 
         async def main() -> None:
             async with running_worker(app):
-                await asyncio.sleep(0.1)
+                await until(lambda: idle_waits)
                 child = await asyncio.create_subprocess_exec(sys.executable, "-c", PRODUCER, app.url, env=environ())
                 assert await child.wait() == 0
-                async with asyncio.timeout(10):
-                    await job_ran.wait()
+                await until(job_ran.is_set)
 
         asyncio.run(main())
 

@@ -20,11 +20,13 @@ from tests.support.engine_support import (
     until,
 )
 from tests.support.fleet_support import FAST_WORKER, POLICY, execute, make_fleet_app
+from tests.support.worker_time import record_calls
 
 from redrive import Context, Retry
 from redrive.app import JobSpec
 from redrive.domain.delivery import Lease
 from redrive.domain.ports import ClaimResult
+from redrive.worker.slots import Slots
 
 SLOTS = 5
 
@@ -80,10 +82,12 @@ def test_job_task_cancelled_before_it_starts_does_not_use_an_attempt(
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("stops", [False, True])
 @pytest.mark.full_except("True")
-def test_job_runs_once_even_if_two_claim_queries_return_the_same_lease(tmp_path: Path, stops: bool) -> None:
+def test_job_runs_once_even_if_two_claim_queries_return_the_same_lease(
+    tmp_path: Path, stops: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """As one would that was to find what an answer that was lost may have held; the worker may be about to stop."""
     payloads: list[int] = []
-    release = asyncio.Event()
+    handled_claims = record_calls(monkeypatch, Slots, "start_all", "requeue")
     with make_app(tmp_path) as app:
         ledger = inject_faulty_ledger(app)
         claim, claimed_leases = ledger.claim, list[Lease]()
@@ -96,7 +100,6 @@ def test_job_runs_once_even_if_two_claim_queries_return_the_same_lease(tmp_path:
                         repeated_claim = ClaimResult(claimed_leases.copy(), [0])
                         claimed_leases.clear()
                         options["granted"](repeated_claim.leases)
-                        asyncio.get_running_loop().call_later(0.1, release.set)
                         if stops:
                             stop.set()
                         return repeated_claim
@@ -110,7 +113,7 @@ def test_job_runs_once_even_if_two_claim_queries_return_the_same_lease(tmp_path:
         @app.handler("job", policy=ONCE)
         async def job(context: Context, payload: int) -> None:
             payloads.append(payload)
-            await release.wait()
+            await until(lambda: len(handled_claims) >= 2)
 
         enqueued = app.enqueue("job", 1, key=1)
         asyncio.run(main())

@@ -124,7 +124,7 @@ def test_outcomes_are_written_as_soon_as_the_ledger_is_writable(url: str, tmp_pa
 
 
 WAITING = """
-import asyncio, sys, time
+import asyncio, os, sys, time
 from concurrent.futures import ThreadPoolExecutor
 from redrive import Redrive
 from redrive.worker.settings import WorkerSettings
@@ -194,7 +194,7 @@ def test_handler_waiting_on_a_thread_does_not_delay_exit_past_the_shutdown_timeo
 def test_thread_leaked_by_a_handler_does_not_delay_exit_past_the_shutdown_timeout(tmp_path: Path) -> None:
     """Also where nothing is left to do."""
     with make_fleet_app(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
-        _prepare_waiting_app(app, tmp_path, "loop.run_in_executor(None, leave)")
+        _prepare_waiting_app(app, tmp_path, "loop.run_in_executor(None, leave)", drain_s=3.0)
         with _started(tmp_path, "waiting.py", "idle") as child:
             stdout, _ = child.communicate(timeout=DEADLINE_S)
         assert (child.returncode, stdout.count("ended")) == (0, JOBS)
@@ -219,7 +219,7 @@ if __name__ == "__main__":
         child = multiprocessing.get_context("spawn").Process(target=work)
         child.start()
         pid = child.pid
-    signal.signal(signal.SIGTERM, lambda *_: os.kill(pid, signal.SIGTERM))
+    signal.signal(signal.SIGTERM, lambda *_: (os.kill(pid, signal.SIGTERM), os.write(1, b"forwarded\\n")))
     print(pid, flush=True)
     sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 """
@@ -231,14 +231,20 @@ if __name__ == "__main__":
 def test_sigterm_forwarded_by_a_custom_parent_still_shuts_down_gracefully(tmp_path: Path, start_method: str) -> None:
     """As from ``systemctl stop``."""
     with make_fleet_app(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
-        _prepare_waiting_app(app, tmp_path, "await asyncio.sleep(1)", drain_s=20.0)
+        _prepare_waiting_app(
+            app, tmp_path, "while not os.path.exists('release'): await asyncio.sleep(0.01)", drain_s=60.0
+        )
         (tmp_path / "parent.py").write_text(PARENT)
         with _started(tmp_path, "parent.py", start_method) as parent:
             assert parent.stdout is not None
             lines = [parent.stdout.readline() for _ in range(1 + JOBS)]
             (pid,) = (int(line) for line in lines if line != "begun\n")
             os.kill(pid, signal.SIGTERM)
-            time.sleep(0.1)
-            parent.send_signal(signal.SIGTERM)
+            for _ in range(3):  # two signals in quick succession may arrive as one
+                parent.send_signal(signal.SIGTERM)
+                assert parent.stdout.readline() == "forwarded\n"
+                with pytest.raises(subprocess.TimeoutExpired):
+                    parent.wait(0.03)
+            (tmp_path / "release").touch()
             assert parent.wait(DEADLINE_S) == 0
         assert execute(app.url, "SELECT disposition, attempt FROM delivery_state") == [(2, 1)] * JOBS

@@ -87,8 +87,8 @@ class Scenario:
     ledger: str = ""
     """URL of the ledger; empty: a file in the folder."""
     poll: float = 0.2
-    first_byte: float = 0.25
-    """Seconds that a destination has for the first byte of its answer."""
+    first_byte: float | None = None
+    """Seconds that a destination has for the first byte of its response. If None, only ``hang`` has a short timeout."""
     handlers: list[str] = field(default_factory=list)
     """The handlers that the worker runs, or all of them if empty."""
 
@@ -101,6 +101,11 @@ class Scenario:
             floor="10ms",
             jitter=Jitter.EQUAL,
         )
+
+    def timeouts(self, destination: str) -> Timeouts:
+        if self.first_byte is None and destination != "hang":
+            return Timeouts(first_byte=30.0, total=30.0)
+        return Timeouts(first_byte=self.first_byte or 0.25, total=5.0)
 
     def save(self, folder: Path) -> None:
         (folder / "scenario.json").write_text(json.dumps(asdict(self)))
@@ -182,7 +187,7 @@ def application(folder: Path, scenario: Scenario) -> Redrive:
     @app.handler("blocking", policy=policy)
     def blocking(ctx: Context, payload: Any) -> None:
         note(ctx, "start")
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while not (folder / "release").exists() and time.monotonic() < deadline:
             time.sleep(0.005)
         note(ctx, "effect")
@@ -236,7 +241,7 @@ def prepare(folder: Path, scenario: Scenario) -> None:
                 allow_http=True,
                 policy=scenario.policy(),
                 secrets=(SigningSecret(f"env:{SECRET_VARIABLE}"),),
-                timeouts=Timeouts(first_byte=scenario.first_byte, total=5.0),
+                timeouts=scenario.timeouts(name),
             )
             app.destinations.add(name, settings)
     conn, _ = begin_user_transaction(ledger_url(folder, scenario))

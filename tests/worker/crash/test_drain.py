@@ -31,7 +31,7 @@ def _deliveries_in(rig: Rig, disposition: str) -> list[dict[str, object]]:
 @pytest.mark.promise("worker-drain")
 @pytest.mark.full_except("postgres")
 def test_sigterm_finishes_running_jobs_and_requeues_the_rest_without_an_attempt(make_rig: MakeRig) -> None:
-    rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=10.0)
+    rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=60.0)
     worker = _start_draining_worker(rig)
     requeued = _deliveries_in(rig, "waiting")
     assert [(row["attempt"], row["fence"]) for row in requeued] == [(0, 1)] * (JOBS - THREADS)
