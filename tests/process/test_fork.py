@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 from tests.process import fork_child
+from tests.support.cli_rig import until
 from tests.support.wording import mentions
 
 from redrive import Redrive
@@ -133,15 +134,15 @@ def test_forked_process_can_enqueue_after_its_parent_closes_the_sqlite_ledger(
     app: Redrive, app_connection: sqlite3.Connection, tmp_path: Path
 ) -> None:
     """SQLite believes the child to have the locks of the connection that came along."""
-    gate = tmp_path / "gate"
+    begun, gate = tmp_path / "begun", tmp_path / "gate"
 
     def work() -> None:
-        while not gate.exists():
-            time.sleep(0.01)
+        begun.touch()
+        until(gate.exists)
         app.enqueue("job", key="child")
 
     wait_for_child = in_child(work)
-    time.sleep(0.3)  # the child has begun
+    until(begun.exists)
     app_connection.close()
     app.close()
     gate.touch()

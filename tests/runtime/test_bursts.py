@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -17,6 +19,7 @@ from tests.support.engine_support import (
     until,
 )
 from tests.support.fleet_support import (
+    FAST_WORKER,
     HOUR_BACKOFF,
     POLICY,
     burst,
@@ -25,12 +28,30 @@ from tests.support.fleet_support import (
     register_handler,
     register_worker,
 )
+from tests.support.worker_time import freeze_monotonic, record_calls
 
 from redrive import Context, Retry
 from redrive.app import JobSpec
 from redrive.errors import InvalidInput
 from redrive.runtime.runner import BurstResult
 from redrive.scheduling.scheduler import Scheduler
+from redrive.worker import burst as burst_module
+from redrive.worker.exit_condition import ExitCondition
+
+EAGER_WORKER = replace(FAST_WORKER, poll_s=0.02)
+
+
+@pytest.fixture
+def assert_stays(monkeypatch: pytest.MonkeyPatch) -> Callable[[asyncio.Task[Any]], Awaitable[None]]:
+    """A function that waits until a worker has considered exiting, and has decided to stay."""
+    exit_checks = record_calls(monkeypatch, ExitCondition, "is_met")
+
+    async def check(worker: asyncio.Task[Any]) -> None:
+        exit_checks.clear()
+        await until(lambda: len(exit_checks) >= 3 or worker.done())
+        assert not worker.done()
+
+    return check
 
 
 @pytest.mark.promise("worker-burst")
@@ -55,8 +76,8 @@ def test_burst_worker_runs_due_jobs_and_reports_the_next_due_time(url: str) -> N
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_burst_worker_waits_for_running_jobs_but_not_for_retries(url: str) -> None:
-    with make_fleet_app(url, random=lambda: 0.5) as app:
+def test_burst_worker_waits_for_running_jobs_but_not_for_retries(url: str, assert_stays: Any) -> None:
+    with make_fleet_app(url, worker=EAGER_WORKER, random=lambda: 0.5) as app:
         release = asyncio.Event()
 
         @app.handler("fails", policy=HOUR_BACKOFF)
@@ -67,14 +88,14 @@ def test_burst_worker_waits_for_running_jobs_but_not_for_retries(url: str) -> No
         async def long(context: Context, payload: Any) -> None:
             await release.wait()
 
-        app.enqueue("fails", key=1)
+        failing_id = app.enqueue("fails", key=1).delivery_id
         app.enqueue("long", key=1)
 
         async def main() -> BurstResult | None:
             task = asyncio.create_task(app.work(burst=True))
+            await until(lambda: attempt_outcomes(app, failing_id))
             await until(lambda: app.operations.status().dispositions["leased"].count == 1)
-            await asyncio.sleep(0.3)
-            assert not task.done()
+            await assert_stays(task)
             release.set()
             async with asyncio.timeout(DEADLINE_S):
                 return await task
@@ -88,25 +109,28 @@ def test_burst_worker_waits_for_running_jobs_but_not_for_retries(url: str) -> No
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_worker_that_exits_when_idle_restarts_its_idle_timeout_after_each_job(url: str) -> None:
-    payloads: list[Any] = []
-    with make_fleet_app(url) as app:
-        register_handler(app, payloads)
+def test_worker_that_exits_when_idle_restarts_its_idle_timeout_after_each_job(
+    url: str, assert_stays: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = freeze_monotonic(monkeypatch, burst_module)
+    with make_fleet_app(url, worker=EAGER_WORKER) as app:
+        register_handler(app)
 
-        async def main() -> float:
-            started_at = time.monotonic()
-            task = asyncio.create_task(app.work(burst=True, linger="600ms"))
-            await asyncio.sleep(0.3)
-            assert not task.done()
-            await app.enqueue_async("job", 1, key=1)
-            await until(lambda: payloads)
-            last_job_at = time.monotonic()
+        async def main() -> None:
+            task = asyncio.create_task(app.work(burst=True, linger=60))
+            await assert_stays(task)
+            clock.advance(59)
+            await assert_stays(task)
+            enqueued = await app.enqueue_async("job", 1, key=1)
+            await until(lambda: attempt_outcomes(app, enqueued.delivery_id))
+            await assert_stays(task)
+            clock.advance(59)
+            await assert_stays(task)
+            clock.advance(2)
             async with asyncio.timeout(DEADLINE_S):
                 assert await task == BurstResult(None, None)
-            assert time.monotonic() - last_job_at >= 0.55, "it stayed that long after the work"
-            return time.monotonic() - started_at
 
-        assert asyncio.run(main()) >= 0.85
+        asyncio.run(main())
 
 
 @pytest.mark.promise("worker-burst")
@@ -131,9 +155,11 @@ def test_burst_worker_does_not_busy_poll_while_waiting_to_recover_an_expired_lea
         delivery_id = app.enqueue("job", 1, key=1).delivery_id
         assert claim_count(app, register_worker(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
         ledger = inject_faulty_ledger(app)
+        started_at = time.monotonic()
         burst(app)
+        polls = (time.monotonic() - started_at) / FAST_WORKER.poll_s
         assert attempt_outcomes(app, delivery_id) == [("unknown", "worker_lost")]
-        assert ledger.calls.count("claim") < 10
+        assert ledger.calls.count("claim") < 8 + polls
 
 
 @pytest.mark.promise("worker-burst")

@@ -9,9 +9,12 @@ from contextvars import ContextVar
 from dataclasses import replace
 
 import pytest
+from tests.support.engine_support import until
+from tests.support.worker_time import record_calls
 
 from redrive import ConfigError, NoOp, Permanent, Policy, Redrive, RedriveError, WorkerSettings
 from redrive.runtime import hook_runner
+from redrive.worker.claim_planner import ClaimPlanner
 
 ONCE = Policy(max_attempts=1)
 both_ledgers = pytest.mark.parametrize("app", ["sqlite", "postgres"], indirect=True)
@@ -269,10 +272,12 @@ def test_worker_runs_no_jobs_if_its_startup_hook_raises(app):
 
 
 @both_ledgers
-def test_busy_worker_never_claims_jobs_outside_its_handler_filter(app, caplog):
+def test_busy_worker_never_claims_jobs_outside_its_handler_filter(app, caplog, monkeypatch):
+    spare_offers = record_calls(monkeypatch, ClaimPlanner, "plan_spare")
+
     @app.handler("reports.slow")
     async def slow(ctx, payload):
-        await asyncio.sleep(0.6)  # long enough for the worker to offer its spare slots
+        await until(lambda: spare_offers)
 
     app.worker_settings = WorkerSettings(slots=2, handlers=["reports.*"])
     for key in (1, 2):

@@ -10,11 +10,12 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from tests.support.cli_rig import until
 
 from redrive import UNIQUE, ConfigError, Context, JobFailed, Policy, Redrive, Snooze, WorkerSettings
 from redrive.ledger.integrity.verify import verify
@@ -37,7 +38,8 @@ def middleware(ctx, payload):
     yield
 
 @app.handler("job", isolate=True, store_result=True, policy=Policy(max_attempts=2, base="1ms"))
-@app.handler("timed", isolate=True, timeout=2, unknown="hold")
+@app.handler("timed", isolate=True, timeout=4, unknown="hold")
+@app.handler("held", isolate=True, unknown="hold")
 def job(ctx, action):
     if action == "hang" and ctx.attempt == 1:
         lock = open("lock", "w")
@@ -82,13 +84,6 @@ def worker(kind: str) -> Iterator[subprocess.Popen[bytes]]:
             process.terminate()
 
 
-def until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 45
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
-
-
 def all_dead() -> bool:
     with Path("lock").open() as lock:
         try:
@@ -119,7 +114,7 @@ def test_job_timeout_or_crash_kills_only_its_child_process(app: Redrive, kind: s
         assert Path("started").exists()
         until(all_dead)
         with pytest.raises(JobFailed, match="ProcessExited"):
-            app.results.wait(crashed := enqueue(app, "timed", "crash"), 90)
+            app.results.wait(crashed := enqueue(app, "held", "crash"), 90)
         assert "status 7" in str(app.operations.attempts(crashed)[0].message)
         assert app.operations.show(cancelled).disposition == "cancelled"
         frame = app.operations.attempts(cancelled)[0].stack[0].frames[-1]

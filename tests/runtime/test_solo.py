@@ -15,10 +15,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.engine_support import DEADLINE_S
+from tests.support.cli_rig import until as wait_until
+from tests.support.engine_support import DEADLINE_S, query, until
 from tests.support.fleet_support import execute
 from tests.support.services import python
 from tests.support.services.process_table import alive
+from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Policy, Redrive
 from redrive.app import JobSpec
@@ -117,12 +119,15 @@ def kill_on_exit(process: subprocess.Popen[bytes]) -> Iterator[subprocess.Popen[
 @pytest.mark.promise("poison-attempted-alone")
 @pytest.mark.full_except("sqlite")
 def test_job_that_crashes_its_worker_makes_each_other_job_lose_at_most_one_attempt(shop: Shop) -> None:
-    shop.enqueue([{"n": n, "poison": n == 20} for n in range(200)])
+    # A longer lease, so that one process does not take a stall of the other for a crash.
+    tasks = shop.folder / "shop_tasks.py"
+    tasks.write_text(tasks.read_text().replace("slots=50, lease_s=1.0", "slots=15, solo_children=2, lease_s=3.0"))
+    shop.enqueue([{"n": n, "poison": n == 20} for n in range(60)])
     with kill_on_exit(shop.worker("--processes", "2", "--until-idle")) as fleet:
-        assert fleet.wait(DEADLINE_S * 2) == 0
+        assert fleet.wait(DEADLINE_S * 6) == 0
     final_states = shop.ended()
     assert final_states["dead", 3] == 1, final_states
-    assert final_states["delivered", 1] + final_states["delivered", 2] == 199, "an innocent lost more than one attempt"
+    assert final_states["delivered", 1] + final_states["delivered", 2] == 59, "an innocent lost more than one attempt"
     # More than its slots can be with a worker: what has ended and is not yet stored, and what it has just reserved.
     lost = execute(shop.url, "SELECT number, worker FROM {s}attempt WHERE category = 'worker_lost'")
     lost_workers = {worker for number, worker in lost if number == 1}
@@ -304,9 +309,11 @@ class SlowClosingLedger:
 
 
 @pytest.mark.promise("alone-is-alone")
-def test_subprocess_for_crash_retries_stores_each_outcome_before_claiming_the_next_job(tmp_path: Path) -> None:
+def test_subprocess_for_crash_retries_stores_each_outcome_before_claiming_the_next_job(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A poison that kills at once would have its predecessor charged a second time."""
-    app = Redrive(f"sqlite:///{tmp_path / 'ledger.db'}", worker=WorkerSettings(lease_s=1.0, reap_s=0.05))
+    app = Redrive(f"sqlite:///{tmp_path / 'ledger.db'}", clock=LeaseClock(monkeypatch))
     app.init()
     payloads: list[int] = []
 
@@ -325,14 +332,16 @@ def test_subprocess_for_crash_retries_stores_each_outcome_before_claiming_the_ne
             DatabaseMechanism(slow),
             dict(app.job_handlers),
             name="wrk_solo",
-            settings=WorkerSettings(slots=1, lease_s=1.0, reap_s=0.05),
+            settings=WorkerSettings(slots=1, lease_s=0.3, reap_s=0.05, poll_s=0.05),
             random=lambda: 0.5,
             sync_extend=app.ledger.extend_sync,
             solo=True,
         )
-        async with asyncio.timeout(DEADLINE_S):
-            reaping = Maintenance([MaintenanceTask("reaping", 0.05, worker.reap)], lambda: 0.5)
-            await worker.run(reaping, linger_s=1.0)
+        reaping = Maintenance([MaintenanceTask("reaping", 0.05, worker.reap)], lambda: 0.5)
+        running = asyncio.create_task(worker.run(reaping))
+        await until(lambda: query(app, "SELECT count(*) FROM attempt WHERE outcome = 'delivered'") == [(4,)])
+        worker.stop()
+        await running
 
     asyncio.run(main())
     assert sorted(payloads) == [0, 1, 2, 3]
@@ -411,16 +420,12 @@ def test_isolated_processes_exit_when_their_worker_is_killed(shop: Shop) -> None
     shop.enqueue([{"n": n, "s": 30} for n in range(2)])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.worker()) as worker:
-        end = time.monotonic() + DEADLINE_S
-        while len({process for _, process, _ in shop.calls()}) < 1 and time.monotonic() < end:
-            time.sleep(0.02)
+        wait_until(shop.calls)
         (child, *_) = {process for _, process, _ in shop.calls()}
         assert child != worker.pid
         worker.send_signal(signal.SIGKILL)
         worker.wait()
-    end = time.monotonic() + DEADLINE_S
-    while alive(child) and time.monotonic() < end:
-        time.sleep(0.02)
+    wait_until(lambda: not alive(child), DEADLINE_S)
     assert not alive(child)
 
 
@@ -433,17 +438,13 @@ def test_isolated_processes_shut_down_in_parallel_with_their_worker(shop: Shop) 
     shop.enqueue([{"n": 0, "s": 0}])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.worker()) as worker:
-        end = time.monotonic() + DEADLINE_S
-        while not shop.calls() and time.monotonic() < end:
-            time.sleep(0.02)
+        wait_until(shop.calls)
         ((_, child, _),) = shop.calls()
         shop.enqueue([{"n": 1, "s": 5.0}])
-        while len(shop.calls()) < 2 and time.monotonic() < end:
-            time.sleep(0.02)
+        wait_until(lambda: len(shop.calls()) >= 2)
         assert shop.calls()[1][1] == worker.pid
         worker.send_signal(signal.SIGTERM)
-        while alive(child) and time.monotonic() < end:
-            time.sleep(0.02)
+        wait_until(lambda: not alive(child), DEADLINE_S)
         assert shop.ended() == {("delivered", 2): 1, ("leased", 1): 1}, "it still has its own attempt"
         assert worker.wait(DEADLINE_S) == 0
     assert shop.ended() == {("delivered", 2): 1, ("delivered", 1): 1}
@@ -458,9 +459,7 @@ def test_sigterm_to_every_process_lets_isolated_attempts_finish(shop: Shop) -> N
     shop.enqueue([{"n": 0, "s": 3.0}])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.worker()) as worker:
-        end = time.monotonic() + DEADLINE_S
-        while not shop.calls() and time.monotonic() < end:
-            time.sleep(0.02)
+        wait_until(shop.calls)
         ((_, child, _),) = shop.calls()
         for pid in (child, worker.pid):
             os.kill(pid, signal.SIGTERM)

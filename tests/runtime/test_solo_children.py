@@ -16,6 +16,7 @@ import psutil
 import pytest
 from tests.support.engine_support import DEADLINE_S
 from tests.support.services.threads import no_new_threads
+from tests.support.worker_time import freeze_monotonic
 
 from redrive.errors import ConfigError
 from redrive.runtime import isolation
@@ -210,18 +211,17 @@ def test_job_subprocesses_that_find_no_work_are_restarted_with_exponential_backo
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A paused suspect is due all the time, and cannot be had."""
-    monkeypatch.setattr(isolation, "IDLE_TIMEOUT_S", 0.2)
+    clock = freeze_monotonic(monkeypatch, isolation)
     rig.script = IDLES
     children = rig()
     assert children.scale_to_demand()
-    rig.ended(children)
-    assert [children.scale_to_demand() for _ in range(10)] == [None] * 10
-    assert children.started == 1
-    until(lambda: children.scale_to_demand() is True and children.started == 2)
-    rig.ended(children)
-    started_at = time.monotonic()
-    until(lambda: children.scale_to_demand() is True and children.started == 3)
-    assert time.monotonic() - started_at >= 0.35, "twice as long"
+    for started, pause_s in enumerate((isolation.IDLE_TIMEOUT_S, 2 * isolation.IDLE_TIMEOUT_S), 1):
+        rig.ended(children)
+        assert children.scale_to_demand() is None
+        clock.advance(pause_s - 0.1)
+        assert (children.scale_to_demand(), children.started) == (None, started)
+        clock.advance(0.2)
+        assert (children.scale_to_demand(), children.started) == (True, started + 1)
 
 
 @pytest.mark.promise("children-as-they-are-needed")

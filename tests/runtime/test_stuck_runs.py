@@ -2,7 +2,6 @@
 
 import asyncio
 import threading
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import Any
 
 import pytest
 from starlette.testclient import TestClient
+from tests.support.cli_rig import until as wait_until
 from tests.support.engine_support import (
     DEADLINE_S,
     FAST,
@@ -20,12 +20,15 @@ from tests.support.engine_support import (
     show_delivery,
     until,
 )
+from tests.support.worker_time import freeze_monotonic, record_calls
 
 from redrive import Context, Redrive
 from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.testing import Sandbox
+from redrive.worker import jobs as job_runner
+from redrive.worker.exit_condition import ExitCondition
 from redrive.worker.settings import WorkerSettings
 
 
@@ -58,9 +61,21 @@ def test_worker_exits_when_idle_even_though_a_handler_is_stuck(
     assert {show_delivery(app, job.delivery_id).disposition for job in jobs} == {"leased", "waiting"}
 
 
-def test_worker_waits_for_a_timed_out_handler_that_returns_within_the_shutdown_timeout(app: Redrive) -> None:
+def test_worker_waits_for_a_timed_out_handler_that_returns_within_the_shutdown_timeout(
+    app: Redrive, monkeypatch: pytest.MonkeyPatch
+) -> None:
     app.worker_settings = replace(app.worker_settings, drain_s=DEADLINE_S)
-    app.handler("slow", policy=FAST, timeout=0.5)(lambda context, _: time.sleep(2 * (context.attempt == 1)))
+    clock = freeze_monotonic(monkeypatch, job_runner)
+    exit_checks = record_calls(monkeypatch, ExitCondition, "is_met")
+
+    @app.handler("slow", policy=FAST, timeout=0.05)
+    def slow(context: Context, payload: Any) -> None:
+        if context.attempt == 1:
+            clock.advance(1)
+            wait_until(lambda: exit_checks and exit_checks[-1]._slots.stuck.entries)
+            exit_checks.clear()
+            wait_until(lambda: len(exit_checks) >= 2)  # the worker knows that it is stuck, and stays
+
     job = app.enqueue("slow", key=1)
     drain(app)
     assert attempt_outcomes(app, job.delivery_id) == [("unknown", "handler_timeout"), ("delivered", "ok")]

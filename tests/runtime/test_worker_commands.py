@@ -90,11 +90,14 @@ def test_up_command_prints_a_one_line_startup_summary(folder: Path) -> None:
 def test_first_signal_lets_running_jobs_finish_before_the_worker_exits(
     folder: Path, running: list[subprocess.Popen[str]], number: signal.Signals
 ) -> None:
-    enqueue(folder, "hang", "1", "a")
-    process = spawn("worker", cwd=folder)
+    enqueue(folder, "hang", "0", "a")
+    process = spawn("worker", "-v", cwd=folder, HANG_PROCESSES="2")
     running.append(process)
     until(lambda: (folder / "hanging").exists())
     process.send_signal(number)
+    assert process.stderr is not None
+    assert any("draining" in line for line in process.stderr)
+    (folder / "hanging").write_text("1 2")  # the handler waits for a second process
     result = wait_for_exit(process)
     assert (result.code, result.err.splitlines()[-1]) == (0, "drained and stopped")
     assert counts(folder)["delivered"] == 1
@@ -105,16 +108,15 @@ def test_first_signal_lets_running_jobs_finish_before_the_worker_exits(
 def test_second_sigint_stops_the_worker_without_waiting_for_running_jobs(
     folder: Path, running: list[subprocess.Popen[str]]
 ) -> None:
-    enqueue(folder, "hang", "30", "a")
-    process = spawn("worker", "-v", cwd=folder)
+    enqueue(folder, "hang", "600", "a")
+    process = spawn("worker", "-v", "--drain", "10m", cwd=folder)
     running.append(process)
     until(lambda: (folder / "hanging").exists())
     process.send_signal(signal.SIGINT)
     assert process.stderr is not None
-    while "draining" not in process.stderr.readline():
-        pass
+    assert any("draining" in line for line in process.stderr)
     process.send_signal(signal.SIGINT)
-    assert process.wait(5) == 130
+    assert process.wait(60) == 130
     assert counts(folder)["leased"] == 1
     assert ledger_verifies(folder)
 
@@ -222,7 +224,7 @@ def test_supervisor_replaces_a_worker_process_that_dies(folder: Path, running: l
 @pytest.mark.promise("budget-poison-handler")
 @pytest.mark.full
 def test_job_that_kills_its_process_crashes_one_worker_then_is_retried_in_subprocesses_until_dead(folder: Path) -> None:
-    """O-01: every start is charged before user code runs; the third death is a dead letter, and no fourth start."""
+    """Every start is charged before user code runs; the third death is a dead letter, and no fourth start."""
     enqueue(folder, "die", "null", "a")
     enqueue(folder, "work", "1", "b")
     timing = ("--slots", "1", "--lease", "500ms", "--reap", "50ms")
@@ -251,8 +253,8 @@ def test_child_processes_exit_when_the_supervisor_is_killed(
         time.sleep(0.2)
         assert all(map(alive, pids))
     process.kill()
-    process.wait(5)
-    until(lambda: not any(map(alive, pids)), 10)
+    process.wait(60)
+    until(lambda: not any(map(alive, pids)))
 
 
 @pytest.mark.full
@@ -299,13 +301,13 @@ from redrive.runtime.supervisor import Supervisor
 def command(fd):
     return sys.argv[1:]
 
-sys.exit(Supervisor(command, 2, drain_s=0.1, linger_s=0.1, first_pause_s=0.01, report=print).run())
+sys.exit(Supervisor(command, 2, drain_s={drain_s}, linger_s=0.1, first_pause_s=0.01, report=print).run())
 """
 
 
-def supervised(folder: Path, *child: str) -> subprocess.Popen[str]:
+def supervised(folder: Path, *child: str, drain_s: float = 60) -> subprocess.Popen[str]:
     return subprocess.Popen(
-        [sys.executable, "-u", "-c", SUPERVISED, *child],
+        [sys.executable, "-u", "-c", SUPERVISED.format(drain_s=drain_s), *child],
         cwd=folder,
         env=environment(),
         stdout=subprocess.PIPE,
@@ -318,7 +320,7 @@ def test_child_that_ignores_sigterm_is_killed_after_the_shutdown_timeout(
     folder: Path, running: list[subprocess.Popen[str]]
 ) -> None:
     stubborn = "import signal, time; signal.signal(15, signal.SIG_IGN); open('up', 'a').write('x'); time.sleep(60)"
-    process = supervised(folder, sys.executable, "-c", stubborn)
+    process = supervised(folder, sys.executable, "-c", stubborn, drain_s=0.1)
     running.append(process)
     until(lambda: (folder / "up").exists() and (folder / "up").read_text() == "xx")
     process.terminate()

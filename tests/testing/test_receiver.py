@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.cli_rig import until
 from tests.support.services.process_table import alive
 
 from redrive.testing.receiver import Receiver, read_log
@@ -26,7 +27,15 @@ SECRET = generate_secret()
 BODY = b'{"n": 1}'
 
 
-def post(receiver: Receiver, path: str, delivery: str, *, signed: bytes | None = BODY, secret: str = SECRET) -> Any:
+def post(
+    receiver: Receiver,
+    path: str,
+    delivery: str,
+    *,
+    signed: bytes | None = BODY,
+    secret: str = SECRET,
+    timeout_s: float = 20,
+) -> Any:
     """The status and Retry-After, or the name of what went wrong."""
     now = int(time.time())
     headers = {
@@ -39,7 +48,7 @@ def post(receiver: Receiver, path: str, delivery: str, *, signed: bytes | None =
     }
     if signed is not None:
         headers["webhook-signature"] = Signer([secret]).sign(delivery, now, signed)
-    connection = http.client.HTTPConnection("127.0.0.1", receiver.port, timeout=0.5)
+    connection = http.client.HTTPConnection("127.0.0.1", receiver.port, timeout=timeout_s)
     try:
         connection.request("POST", path, BODY, headers)
         response = connection.getresponse()
@@ -61,7 +70,10 @@ def test_mock_receiver_returns_its_configured_responses_in_order_and_logs_each_r
         {"status": 201},
     ]
     with Receiver(tmp_path, script={"/flaky": {"answers": answers}}, secrets=[SECRET]) as receiver:
-        responses = [post(receiver, "/flaky", "dlv_a") for _ in range(7)]
+        responses = []
+        for number in range(7):
+            responses.append(post(receiver, "/flaky", "dlv_a", timeout_s=0.1 if number == 2 else 20))
+            until(lambda: len(receiver.requests()) == len(responses))
         assert responses == [
             (503, None),
             (429, "1"),
@@ -184,10 +196,7 @@ def test_receiver_stops_when_its_parent_is_killed(tmp_path: Path) -> None:
         assert parent.stdout is not None
         pid = int(parent.stdout.readline())
         parent.kill()
-    deadline = time.monotonic() + 10
-    while time.monotonic() < deadline and alive(pid):
-        time.sleep(0.01)
-    assert not alive(pid)
+    until(lambda: not alive(pid), 20)
 
 
 def test_mock_receiver_rejects_requests_with_ambiguous_http_framing(tmp_path: Path) -> None:
