@@ -24,6 +24,7 @@ from tests.support.engine_support import (
     until,
 )
 from tests.support.services.threads import TOO_LARGE
+from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Policy, Redrive, Unknown
 from redrive.domain.gates import Gate, GateKind
@@ -236,10 +237,11 @@ def test_job_paused_after_its_confirm_callback_but_before_its_handler_reruns_use
 
 @pytest.mark.promise("unknown-ruled-out")
 def test_confirm_callback_result_of_no_side_effect_is_recorded_even_if_the_lease_expired_meanwhile(
-    tmp_path: Path,
+    tmp_path: Path, clock: LeaseClock
 ) -> None:
     """No heartbeat reaches the ledger while the confirm function is asked, and nobody else reaps."""
-    with make_app(tmp_path, worker=WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5)) as app:
+    worker_settings = WorkerSettings(slots=4, lease_s=0.2, reap_s=0.05, poll_s=0.05, drain_s=5)
+    with make_app(tmp_path, worker=worker_settings, clock=clock) as app:
         ledger = inject_faulty_ledger(app)
 
         async def confirm(context: Context, payload: Any) -> bool:
