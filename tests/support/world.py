@@ -81,7 +81,7 @@ class World:
             hooks.url("/hooks"), policy=Policy(max_attempts=1, max_age="1d"), allow_http=True
         )
         self.own, self.other = self._populate("acme"), self._populate("zenith")
-        self._add_sweep(folder)
+        self._add_shop(folder)
 
     def _populate(self, tenant):
         app, ledger = self.app, self.night
@@ -112,12 +112,15 @@ class World:
         others = (f"{tenant}-report", failure, batch.id, next(batch.members()).delivery)
         return Tenant(*names, event.deliveries[0], waiting, held, dead, *plans, *others)
 
-    def _add_sweep(self, folder):
+    def _add_shop(self, folder):
         self.shop = Shop(f"sqlite:///{folder}/shop.db", folder)
         self._stack.callback(self.shop.engine.dispose)
         (folder / "redrive.toml").unlink()
         for tenant in ("acme", "zenith"):
             self.shop.add(tenant, 200, 2)
+
+    def add_sweep(self):
+        """Install a cleanup policy, and start the sweep of both tenants whose ID is ``sweep``."""
         policy = tomllib.loads(POLICY)["cleanup"]["notes"]
         self.app.cleanup_policies.add({"notes": {**policy, "database": self.shop.url}})
         self.app.sweeps.install()
@@ -158,11 +161,14 @@ class World:
 
 
 @contextlib.contextmanager
-def world(place: Path | str, folder: Path) -> Iterator[World]:
-    """Yield a populated ledger, and close everything that was started for it."""
+def world(place: Path | str, folder: Path, *, sweep: bool = True) -> Iterator[World]:
+    """Yield a populated ledger, and close everything that was started for it. The sweep is half of the cost."""
     with contextlib.ExitStack() as stack:
         ledger = stack.enter_context(console_rig(place))
-        yield World(ledger, folder, stack.enter_context(receiver()), stack)
+        populated = World(ledger, folder, stack.enter_context(receiver()), stack)
+        if sweep:
+            populated.add_sweep()
+        yield populated
 
 
 def plain(value):

@@ -10,6 +10,12 @@ def world(tmp_path):
         yield opened
 
 
+@pytest.fixture
+def world_without_sweep(tmp_path):
+    with open_world(tmp_path / "ledger.db", tmp_path, sweep=False) as opened:
+        yield opened
+
+
 @pytest.fixture(params=["sqlite", "postgres"])
 def any_world(request, tmp_path):
     place = tmp_path / "ledger.db" if request.param == "sqlite" else request.getfixturevalue("database")

@@ -102,6 +102,12 @@ LEDGER_WIDE = {
 """Commands about the whole ledger or the configuration, to which the tenant setting does not apply."""
 
 
+@pytest.fixture
+def world(world_without_sweep):
+    """The tests that need a sweep call ``add_sweep``."""
+    return world_without_sweep
+
+
 @pytest.fixture(params=["database", "api"])
 def cli(request, world, tmp_path, monkeypatch):
     """Configure the CLI for the world, without a tenant."""
@@ -121,6 +127,7 @@ def test_every_command_is_either_tenant_isolation_tested_or_marked_global():
 
 
 def test_tenant_setting_restricts_every_command_to_that_tenant(world, cli, monkeypatch):
+    world.add_sweep()
     monkeypatch.setenv("REDRIVE_TENANT", "acme")
     before, problems = world.snapshot(world.other), []
     for name, variants in COMMANDS.items():
@@ -198,6 +205,7 @@ def test_bulk_action_previews_list_the_affected_tenants(world, cli, line):
 
 
 def test_deletion_across_all_tenants_is_refused_while_a_tenant_is_selected(world, cli, monkeypatch):
+    world.add_sweep()
     monkeypatch.setenv("REDRIVE_TENANT", "acme")
     world.night.desk.pass_time(2 * DAY)
     lines = ["sweep run notes", f"sweep confirm {world.sweep} {CHANGE}", f"sweep resume {world.sweep}"]
@@ -281,6 +289,7 @@ def test_id_of_another_tenant_is_not_found_with_the_tenant_option(world, cli, li
 
 
 def test_sweep_plans_and_reports_list_only_the_selected_tenant(world, cli, monkeypatch):
+    world.add_sweep()
     monkeypatch.setenv("REDRIVE_TENANT", "acme")
     for line in ("sweep plan notes", f"sweep report {world.sweep}"):
         output = ok(*shlex.split(line), "-o", "json").out

@@ -18,6 +18,11 @@ from redrive.webhooks.settings import SigningSecret
 pytestmark = pytest.mark.promise("tenant-scope")
 
 
+@pytest.fixture
+def world(world_without_sweep):
+    return world_without_sweep
+
+
 @pytest.fixture(params=["library", "client"])
 def backend(request, world):
     return world.app if request.param == "library" else world.client()
