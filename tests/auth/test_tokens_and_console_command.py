@@ -11,7 +11,7 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import call, ok, run, spawn, until, wait_for_exit
+from tests.support.cli_rig import ok, run, spawn, until, wait_for_exit
 
 
 @pytest.fixture(autouse=True)
@@ -31,7 +31,7 @@ def wait_for_stderr_line(process: object, text: str) -> str:
 def test_up_serves_the_console_and_prints_a_sign_in_link(folder: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as busy_socket:  # somebody has the usual address: another one is told
         setting = f"127.0.0.1:{busy_socket.getsockname()[1]}"
-        refused = call("up", "--console", setting, cwd=folder)
+        refused = run("up", "--console", setting)
         assert (refused.code, "cannot listen on" in refused.err) == (2, True)
     process = spawn("up", cwd=folder)
     try:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from uuid import uuid4
 
 import pytest
@@ -193,7 +194,14 @@ def test_destination_name_resolves_in_the_tokens_tenant(testbed: ConsoleRig, add
     )
 
 
-def test_client_retries_until_the_server_is_reachable(testbed: ConsoleRig) -> None:
+def test_client_retries_until_the_server_is_reachable(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
+    backing_off, listening = threading.Event(), threading.Event()
+
+    def back_off(seconds: float) -> None:
+        backing_off.set()
+        assert listening.wait(60)
+
+    monkeypatch.setattr("redrive.client.http.time", SimpleNamespace(monotonic=time.monotonic, sleep=back_off))
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = probe.getsockname()[1]
@@ -203,8 +211,9 @@ def test_client_retries_until_the_server_is_reachable(testbed: ConsoleRig) -> No
     retrying_client = Client(f"http://127.0.0.1:{port}", testbed.token("ada"), patience_s=20)
     with ThreadPoolExecutor(1) as executor:
         future = executor.submit(retrying_client.publish, "order.paid", {}, event_id="E")
-        time.sleep(0.1)
+        assert backing_off.wait(60)
         server = AsgiServer(Api(testbed.app), "127.0.0.1", port, only=True)
+        listening.set()
         try:
             assert future.result(20).created
             with pytest.raises(Unauthenticated), Client(server.address, "redrive_x") as unauthenticated:

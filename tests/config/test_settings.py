@@ -196,7 +196,7 @@ def test_config_file_in_a_parent_directory_is_ignored(tmp_path: Path) -> None:
     assert load(environ={}, cwd=below).slots == 100
 
 
-# Unknown, renamed, malformed: what, where, and the nearest known name (O-40: a setting that is silently ignored).
+# Unknown, renamed, malformed: what, where, and the nearest known name (no setting is silently ignored).
 
 
 @pytest.mark.parametrize(

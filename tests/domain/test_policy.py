@@ -78,7 +78,7 @@ def test_default_policy_is_the_job_policy_and_webhook_delays_are_at_least_a_seco
     assert min(webhooks.delay(n, 0.0) for n in range(1, webhooks.max_attempts)) >= SECOND
 
 
-# ---- O-08: the cap is applied last ------------------------------------------------------------
+# ---- the cap is applied last ------------------------------------------------------------------
 
 
 @pytest.mark.promise("policy-bounds")
@@ -143,7 +143,7 @@ def test_full_equal_and_no_jitter_give_their_expected_delay_ranges() -> None:
     assert [none.delay(1, u) // MS for u in (0.0, 0.25, 1.0)] == [8000, 8000, 8000]
 
 
-# ---- O-09: the exponent is capped first -------------------------------------------------------
+# ---- the exponent is capped first -------------------------------------------------------------
 
 
 @pytest.mark.promise("policy-bounds")
@@ -162,7 +162,7 @@ def test_delay_respects_the_cap_with_tiny_growth_factors_and_base_delays() -> No
     assert Policy(base=HOUR, cap=MINUTE).max_delay(1) == MINUTE
 
 
-# ---- O-10: a thousand deliveries that failed together -----------------------------------------
+# ---- a thousand deliveries that failed together -----------------------------------------------
 
 
 def per_second(policy: Policy, attempt: int, retry_after: int | None = None) -> Counter[int]:

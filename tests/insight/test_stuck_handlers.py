@@ -7,10 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.duties import hurry_duties
 from tests.support.engine_support import FAST, running_worker, until
 
 from redrive import Context, Redrive
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.units import SECOND
+from redrive.testing import Clock
 from redrive.worker.settings import WorkerSettings
 
 
@@ -18,10 +21,11 @@ from redrive.worker.settings import WorkerSettings
 @pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
 @pytest.mark.full_except("sqlite")
 def test_timed_out_handler_is_not_retried_while_it_is_still_running(
-    tmp_path: Path, request: pytest.FixtureRequest, dialect: str
+    tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, dialect: str
 ) -> None:
     url = f"sqlite:///{tmp_path}/ledger.db" if dialect == "sqlite" else request.getfixturevalue("database")
-    settings = WorkerSettings(slots=2, lease_s=2, reap_s=0.1, poll_s=0.1)
+    hurry_duties(monkeypatch)
+    settings, clock = WorkerSettings(slots=2, lease_s=1, poll_s=0.1), Clock()
     release = threading.Event()
     attempts: list[int] = []
 
@@ -35,7 +39,7 @@ def test_timed_out_handler_is_not_retried_while_it_is_still_running(
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.sleep(0.05)
 
-    with Redrive(url, worker=settings) as first, Redrive(url, worker=settings) as second:
+    with Redrive(url, worker=settings, clock=clock) as first, Redrive(url, worker=settings, clock=clock) as second:
         first.init()
         first.limits.set(Gate(GateKind.HANDLER, "blocks"), concurrency=1)
         for function in (blocks, suppresses):
@@ -43,15 +47,28 @@ def test_timed_out_handler_is_not_retried_while_it_is_still_running(
                 app.handler(function.__name__, policy=FAST, timeout=0.1)(function)
             first.enqueue(function.__name__, key=1)
         first.enqueue("blocks", key=2)
+        second.handler("marker")(lambda context, payload: None)
+
+        def are_leases_renewed() -> bool:
+            leased = [view for view in first.operations.search().items if view.disposition == "leased"]
+            return [view.lease_expires_at >= clock() + settings.lease_s * SECOND for view in leased] == [True, True]
+
+        def has_retried() -> bool:
+            clock.advance("1ms")
+            return 2 in attempts
 
         async def main() -> None:
             async with running_worker(first), running_worker(second):
                 try:
                     await until(lambda: first.operations.status().stuck_handlers == {"blocks": 1, "suppresses": 1})
-                    await asyncio.sleep(settings.lease_s)
+                    for _ in range(2):  # beyond the end of the first leases
+                        clock.advance(0.6 * settings.lease_s)
+                        await until(are_leases_renewed)
+                    marker = second.enqueue("marker", key=1).delivery_id
+                    await until(lambda: second.operations.show(marker).disposition == "delivered")
                     assert attempts == [1, 1]
                 finally:
                     release.set()
-                await until(lambda: 2 in attempts and not first.operations.status().stuck_handlers)
+                await until(lambda: has_retried() and not first.operations.status().stuck_handlers)
 
         asyncio.run(main())

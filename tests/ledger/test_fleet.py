@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
+from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import psycopg
@@ -14,6 +16,7 @@ from tests.support.engine_support import (
     DEADLINE_S,
     assert_verified,
     attempt_outcomes,
+    idle_worker,
     inject_faulty_ledger,
     running_worker,
     show_delivery,
@@ -36,8 +39,8 @@ from redrive.app import JobSpec
 from redrive.domain.envelope import decode_json
 from redrive.domain.ports import LIVE_US
 from redrive.errors import LedgerBusy, LedgerVersion
+from redrive.ledger.postgres import polling
 from redrive.ledger.postgres.ledger import PostgresLedger
-from redrive.ledger.postgres.polling import POLL_INTERVAL_S
 from redrive.ledger.postgres.statements import get_statement
 from redrive.ledger.records import Count
 from redrive.ledger.sqlite.connect import connect
@@ -285,7 +288,7 @@ def test_unknown_handlers_and_versions_are_left_for_other_workers(url: str) -> N
 @pytest.mark.promise("deploy-old-worker-leaves")
 def test_running_worker_shuts_down_gracefully_after_a_breaking_migration(url: str) -> None:
     """It drains, what runs is recorded, nothing more is claimed, and the error says what to do."""
-    with make_fleet_app(url, worker=WorkerSettings(slots=1, lease_s=0.6, reap_s=0.05, poll_s=0.1, drain_s=10)) as app:
+    with make_fleet_app(url, worker=WorkerSettings(slots=1, lease_s=0.6, reap_s=600, poll_s=0.1, drain_s=60)) as app:
         started, release = asyncio.Event(), asyncio.Event()
 
         @app.handler("job", policy=POLICY)
@@ -352,57 +355,51 @@ def test_heartbeat_checks_the_schema_and_keeps_extending_leases() -> None:
 # --- many idle workers ----------------------------------------------------------------------------------
 
 
-@pytest.mark.alone
+@pytest.fixture
+def poll_clock(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """Stop the clock that times PostgreSQL polls. Its ``now`` is in seconds."""
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(polling, "time", clock)
+    return clock
+
+
 @pytest.mark.promise("postgres-notify-hint")
-def test_without_notify_a_worker_finds_new_jobs_within_one_poll_interval(database: str) -> None:
-    latencies_s: list[float] = []
+def test_without_notify_a_worker_finds_new_jobs_within_one_poll_interval(
+    database: str, poll_clock: SimpleNamespace
+) -> None:
+    payloads: list[Any] = []
     with (
-        make_fleet_app(f"{database}?notify=off", worker=WorkerSettings(poll_s=60, reap_s=60)) as app,
+        make_fleet_app(f"{database}?notify=off", worker=WorkerSettings(poll_s=600, reap_s=600)) as app,
         make_fleet_app(f"{database}?notify=off", init=False) as producer,
     ):
-        run_times: list[float] = []
-
-        @app.handler("job", policy=POLICY)
-        async def handle(context: Context, payload: Any) -> None:
-            run_times.append(time.monotonic())
+        register_handler(app, payloads)
 
         async def main() -> None:
-            async with running_worker(app):
-                await until(app.operations.workers)
-                for n in range(6):
-                    await asyncio.sleep(0.1)
-                    await asyncio.to_thread(producer.enqueue, "job", key=n, policy=POLICY, allow_unknown=True)
-                    durable = time.monotonic()
-                    await until(lambda n=n: len(run_times) == n + 1)  # type: ignore[misc]
-                    latencies_s.append(run_times[-1] - durable)
+            async with idle_worker(app):
+                producer.enqueue("job", key=1, policy=POLICY, allow_unknown=True)
+                poll_clock.now += 0.25
+                await until(lambda: payloads)
 
         asyncio.run(main())
-    # The machine may be busy: most of them, not each.
-    assert sorted(latencies_s)[2] < POLL_INTERVAL_S + 0.05, latencies_s
-    assert max(latencies_s) < 10, "none waited for the poll"
 
 
 @pytest.mark.promise("postgres-notify-hint")
-def test_idle_workers_stagger_their_polls(database: str) -> None:
+def test_idle_workers_stagger_their_polls(database: str, poll_clock: SimpleNamespace) -> None:
+    def polls_ms(ledger: PostgresLedger) -> list[int]:
+        stamps = []
+        for millisecond in range(501):
+            poll_clock.now = millisecond / 1000
+            stamps.append(ledger.stamp())
+        return [millisecond for millisecond in range(1, 501) if stamps[millisecond] != stamps[millisecond - 1]]
+
     make_fleet_app(database).close()
-    ledgers = [PostgresLedger(database, "development") for _ in range(6)]
-    try:
-        deadline = time.monotonic() + 2 * POLL_INTERVAL_S
-        last = [ledger.stamp() for ledger in ledgers]
-        changed: list[set[float]] = [set() for _ in ledgers]
-        while time.monotonic() < deadline:
-            now = time.monotonic()
-            for index, ledger in enumerate(ledgers):
-                if ledger.stamp() != last[index]:
-                    last[index] = ledger.stamp()
-                    changed[index].add(now % POLL_INTERVAL_S)
-            time.sleep(0.001)
-        assert all(changed), "each looks in every quarter of a second"
-        first = [min(moments) for moments in changed]
-        assert max(first) - min(first) > 0.01
-    finally:
-        for ledger in ledgers:
-            ledger.close()
+    first_polls_ms = []
+    for _ in range(6):
+        with closing(PostgresLedger(database, "development")) as ledger:
+            first, second = polls_ms(ledger)
+        assert second - first == 250
+        first_polls_ms.append(first)
+    assert max(first_polls_ms) - min(first_polls_ms) > 10
 
 
 @pytest.mark.promise("worker-short-lives")

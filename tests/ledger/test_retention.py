@@ -19,6 +19,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.duties import hurry_duties
+from tests.support.engine_support import running_worker, until
 from tests.support.harness import NO_OP
 from tests.support.reads_support import (
     BUSY,
@@ -868,19 +870,13 @@ def test_worker_runs_retention_automatically_and_stops_promptly(
     for n in range(6):
         finish_delivery(ledger_harness, f"k{n}", "delivered")
     ledger_harness.pass_time(2 * DAY)
-    monkeypatch.setattr(periodic, "RETENTION_INTERVAL_S", 0.02)
+    hurry_duties(monkeypatch)
     monkeypatch.setattr(purging, "CHUNK_SIZE", 2)
     app = Redrive(ledger_harness.url, environment="test", clock=ledger_harness.clock, retention={"delivered": "1d"})
 
     async def work() -> None:
-        stop = asyncio.Event()
-        worker = asyncio.create_task(app.work(stop=stop))
-        for _ in range(600):
-            if len(tombstones(ledger_harness)) == 6 and ledger_harness.ask("SELECT 1 FROM @audit"):
-                break
-            await asyncio.sleep(0.05)
-        stop.set()
-        await worker
+        async with running_worker(app):
+            await until(lambda: len(tombstones(ledger_harness)) == 6 and ledger_harness.ask("SELECT 1 FROM @audit"))
 
     try:
         asyncio.run(work())
@@ -895,9 +891,8 @@ def test_worker_runs_retention_automatically_and_stops_promptly(
 @pytest.mark.promise("retention-is-a-sweep")
 @pytest.mark.full_except("postgres")
 def test_scheduled_purge_of_old_deliveries_appears_in_the_same_reports_as_application_table_cleanups(
-    ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
+    ledger_harness: LedgerHarness,
 ) -> None:
-    monkeypatch.setattr(periodic, "RETENTION_INTERVAL_S", 0.02)
     for n in range(3):
         finish_delivery(ledger_harness, f"k{n}", "delivered")
     ledger_harness.kill([REFUSED], ledger_harness.enqueue("dead", handler="dead").seq)
@@ -910,10 +905,8 @@ def test_scheduled_purge_of_old_deliveries_appears_in_the_same_reports_as_applic
         with pytest.raises(ConfigError, match="retention period"):
             app.run(burst=True)
         app.retention = RetentionRules.parse(retention)
-        app.handler("nap")(lambda ctx, payload: time.sleep(0.2))
-        app.enqueue("nap", key=1)
-        app.run(burst=True)
-        assert app.sweeps.latest() == [], "no worker does it by itself where a schedule says when"
+        app.run(burst=True)  # runs every background duty
+        assert (app.sweeps.latest(), tombstones(ledger_harness)) == ([], []), "only the schedule starts a purge"
         app.schedules.run("nightly")
         app.run(burst=True)
         (sweep,) = app.sweeps.latest()
@@ -968,8 +961,13 @@ def test_worker_shutdown_stops_a_purge_between_two_transactions(
     for n in range(3):
         finish_delivery(ledger_harness, f"k{n}", "delivered")
     ledger_harness.pass_time(2 * DAY)
-    monkeypatch.setattr(periodic, "RETENTION_INTERVAL_S", 0.02)
+    hurry_duties(monkeypatch)
     started, may_continue = threading.Event(), threading.Event()
+    continue_purge, stop_events = periodic._Retention._continue, []
+
+    def recording_continue(duty: Any, stop: threading.Event) -> Any:
+        stop_events.append(stop)
+        return continue_purge(duty, stop)
 
     def slow_purge(ledger: Any, rules: RetentionRules) -> Any:
         with contextlib.closing(purging.purge_in_steps(ledger, rules)) as steps:
@@ -981,6 +979,7 @@ def test_worker_shutdown_stops_a_purge_between_two_transactions(
 
     monkeypatch.setattr(purging, "CHUNK_SIZE", 1)
     monkeypatch.setattr(periodic, "purge_in_steps", slow_purge)
+    monkeypatch.setattr(periodic._Retention, "_continue", recording_continue)
     app = Redrive(ledger_harness.url, environment="test", clock=ledger_harness.clock, retention={"delivered": "1d"})
 
     async def work() -> None:
@@ -988,7 +987,8 @@ def test_worker_shutdown_stops_a_purge_between_two_transactions(
         worker = asyncio.create_task(app.work(stop=stop))
         assert await asyncio.to_thread(started.wait, 30)
         stop.set()
-        await asyncio.sleep(0.2)
+        await until(stop_events[-1].is_set)
+        await asyncio.wait([worker], timeout=0.1)
         assert not worker.done(), "the ledger is not closed under a run"
         may_continue.set()
         await asyncio.wait_for(worker, 20)

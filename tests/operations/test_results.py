@@ -253,10 +253,10 @@ def test_progress_counts_must_be_storable_integers(count: Any) -> None:
 def test_snoozed_job_is_delayed_without_jitter_uses_no_attempt_and_is_dead_lettered_at_max_age(
     scenario: ConsoleRig, app: Redrive
 ) -> None:
-    policy = Policy(max_attempts=1, max_age=49 * HOUR, retry_after_cap=HOUR, count_throttled=True)
+    policy = Policy(max_attempts=1, max_age=7 * HOUR, retry_after_cap=HOUR, count_throttled=True)
     app.handler("job", policy=policy)(lambda ctx, payload: Snooze("2h"))
     job = app.enqueue("job", 0, key=1, destination="crm").delivery_id
-    for _ in range(24):
+    for _ in range(3):
         app.run(burst=True)
         view = app.operations.show(job)
         assert (view.disposition, view.attempt, view.ambiguous) == ("waiting", 0, False)

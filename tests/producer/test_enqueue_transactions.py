@@ -19,9 +19,9 @@ from sqlalchemy.orm import Session
 from tests.support.engine_support import (
     assert_verified,
     drain,
+    idle_worker,
     query,
     rig,
-    running_worker,
     settings,
     show_delivery,
     until,
@@ -33,6 +33,7 @@ from tests.support.sqlite_callers import ASYNC, SYNC, connection, prepared_app
 from redrive import Conflict, InvalidInput, Redrive
 from redrive.app import JobSpec
 from redrive.errors import EnvironmentMismatch, LedgerBusy
+from redrive.worker.settings import WorkerSettings
 
 
 @pytest.mark.promise("job-enqueue-sqlite3", "job-enqueue-sqlalchemy", "job-enqueue-django")
@@ -132,10 +133,10 @@ def test_event_is_sent_only_if_the_callers_transaction_commits(tmp_path: Path) -
 @pytest.mark.promise("worker-pickup")
 def test_a_waiting_worker_notices_what_a_callers_transaction_committed(tmp_path: Path) -> None:
     with prepared_app(tmp_path) as app:
+        app.worker_settings = WorkerSettings(poll_s=600)
 
         async def main() -> None:
-            async with running_worker(app):
-                await asyncio.sleep(0.1)
+            async with idle_worker(app):
                 with connection(app.ledger.path, "sqlite3") as (conn, commit, _):
                     job = app.enqueue("job", key=1, connection=conn)
                     commit()

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.cli_rig import until
+from tests.support.duties import hurry_duties
 from tests.support.reads_support import LEDGERS, LedgerHarness, ledger_location, opened
 
 from redrive import UNIQUE, Conflict, Context, InvalidInput, JobSpec, NoOp, Policy, Redrive, Retry, current_context
@@ -87,14 +88,20 @@ def test_invalid_defaults_are_rejected_at_once(defaults: Any) -> None:
 
 @pytest.mark.promise("job-options-survive")
 @pytest.mark.full_except("sqlite")
-def test_timeout_of_a_call_applies_to_every_attempt(app: Redrive) -> None:
+def test_timeout_of_a_call_applies_to_every_attempt(
+    app: Redrive, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
     async def sleep(ctx: Context, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
+    def block(ctx: Context, payload: None) -> None:
+        until(lambda: sum("handler sync is stuck" in message for message in caplog.messages) >= ctx.attempt)
+
+    hurry_duties(monkeypatch)
     app.handler("async")(sleep)
     app.handler("brief", timeout="10ms")(sleep)
-    app.handler("sync")(lambda ctx, seconds: time.sleep(seconds))
-    short = [app.enqueue(name, seconds, key=1, timeout="10ms") for name, seconds in (("async", 30), ("sync", 0.2))]
+    app.handler("sync")(block)
+    short = [app.enqueue(name, seconds, key=1, timeout="10ms") for name, seconds in (("async", 60), ("sync", None))]
     long = app.enqueue("brief", 0.05, key=1, timeout="1m")
     run(app)
     assert [categories(app, job) for job in (*short, long)] == [["handler_timeout"] * 2] * 2 + [["ok"]]

@@ -6,7 +6,7 @@ import asyncio
 import re
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -15,6 +15,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
+from tests.support.cli_rig import until
 from tests.support.postgres_callers import django_connection
 
 from redrive.errors import InvalidInput
@@ -100,8 +101,12 @@ def test_concurrent_duplicate_waits_for_the_first_transaction(engine: sa.Engine,
         assert inbox.record_if_new(connection, "dlv_1")
         duplicate = pool.submit(second)
         assert second_started.wait(WAIT_S)
-        with pytest.raises(TimeoutError):
-            duplicate.result(0.2)
+        if engine.dialect.name == "postgresql":
+            blocked = sa.text("SELECT 1 FROM pg_locks WHERE pg_backend_pid() = ANY(pg_blocking_pids(pid))")
+            until(lambda: connection.scalar(blocked))
+        else:  # SQLite does not show who waits for its lock
+            wait([duplicate], timeout=0.2)
+        assert not duplicate.done()
         (connection.commit if committed else connection.rollback)()
         assert duplicate.result(WAIT_S) is not committed
     assert stored_ids(engine) == ["dlv_1"]

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import call, ok, run, spawn
+from tests.support.cli_rig import call, ok, run, spawn, until
 from tests.support.console_rig import HOUR, INVALID, console_rig
 from tests.support.wording import mentions
 
@@ -194,8 +194,7 @@ def test_no_attempt_starts_more_than_a_second_after_a_halt(shop: Path) -> None:
     redrive = ok(*plan).json["id"]
     with worker(shop):
         ok("release", "start", redrive)
-        while not (shop / "effects").exists():
-            time.sleep(0.02)
+        until((shop / "effects").exists)
         ok("release", "halt", "--all", "--reason", "wrong secret")
         time.sleep(1.5)
     with Redrive() as app:

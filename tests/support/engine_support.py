@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from redrive import Policy, Redrive
 from redrive.app import JobSpec
@@ -65,6 +66,21 @@ async def running_worker(app: Redrive) -> Any:
         stop.set()
         async with asyncio.timeout(DEADLINE_S):
             await task
+
+
+@contextlib.asynccontextmanager
+async def idle_worker(app: Redrive) -> Any:
+    """As :func:`running_worker`, but the block starts once the worker has found nothing due and is waiting."""
+    next_due, results = app.ledger.next_due, []
+
+    async def recording_next_due(*arguments: Any, **options: Any) -> int | None:
+        results.append(await next_due(*arguments, **options))
+        return results[-1]
+
+    with mock.patch.object(app.ledger, "next_due", recording_next_due):
+        async with running_worker(app) as stop:
+            await until(lambda: results)
+            yield stop
 
 
 async def until(condition: Callable[[], Any]) -> None:

@@ -25,7 +25,7 @@ def test_ledger_time_does_not_go_back_with_a_hosts_clock(bench: Bench) -> None:
 
 @pytest.mark.promise("ledger-clock-monotonic", "ledger-conformance", "postgres-clock")
 def test_host_clock_an_hour_behind_does_not_affect_due_times_or_leases(bench: Bench) -> None:
-    """O-22: what is due, leased or expired is judged by ledger time, whoever asks."""
+    """What is due, leased or expired is judged by ledger time, whoever asks."""
     slow_host = bench.host(skew=-HOUR)
     retried, fresh = bench.enqueue("retried"), bench.enqueue("fresh")
     lease, fresh_lease = slow_host.reserve()

@@ -74,7 +74,7 @@ def test_round_robin_continues_from_the_previous_claim(queue: QueueHarness, size
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.full_except("postgres")
 def test_tenant_with_many_destinations_does_not_starve_a_tenant_with_one(queue: QueueHarness) -> None:
-    """O-57: it gets its share as one tenant, however many destinations it has."""
+    """It gets its share as one tenant, however many destinations it has."""
     queue.add_each({"tenant": "big", "destination": f"d{number}"} for number in range(1000))
     queue.add(200, tenant="small")
     served = [lease for _ in range(15) for lease in queue.take(20)]

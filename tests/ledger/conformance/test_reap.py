@@ -86,7 +86,7 @@ def test_attempt_lost_to_a_worker_crash_gets_the_same_backoff_as_an_error(bench:
 
 @pytest.mark.promise("budget-survives-lease-expiry")
 def test_repeated_worker_crashes_use_exactly_max_attempts(bench: Bench) -> None:
-    """O-01: each start was charged before it began; there is no fourth."""
+    """Each start was charged before it began; there is no fourth."""
     job = bench.enqueue()
     for number in (1, 2, 3):
         bench.advance_until_due(job.seq)
@@ -104,7 +104,7 @@ def test_repeated_worker_crashes_use_exactly_max_attempts(bench: Bench) -> None:
 
 @pytest.mark.promise("dead-uses-no-capacity")
 def test_crash_on_the_last_attempt_does_not_block_later_jobs(bench: Bench) -> None:
-    """O-36: the exhausted item leaves, and what came after it is served."""
+    """The exhausted item leaves, and what came after it is served."""
     bench.enqueue("poison", policy=replace(PATIENT, max_attempts=1))
     behind = bench.enqueue("behind", destination="dst_1")
     (poison,) = bench.reserve(1)
@@ -115,7 +115,7 @@ def test_crash_on_the_last_attempt_does_not_block_later_jobs(bench: Bench) -> No
 
 @pytest.mark.promise("reaper-fenced")
 def test_each_lease_expires_after_its_own_duration(bench: Bench) -> None:
-    """O-12: a short one comes back after its own time, whatever else the worker holds."""
+    """A short one comes back after its own time, whatever else the worker holds."""
     bench.enqueue_all([work("short"), work("long")])
     (short,) = bench.reserve(1, lease_us=3 * SECOND)
     (long,) = bench.reserve(1, lease_us=30 * SECOND)
@@ -128,7 +128,6 @@ def test_each_lease_expires_after_its_own_duration(bench: Bench) -> None:
 @pytest.mark.promise("reaper-fenced")
 @pytest.mark.parametrize("outcome", [DELIVERED, RETRYABLE, PERMANENT])
 def test_lease_recovery_skips_an_attempt_whose_outcome_is_already_recorded(bench: Bench, outcome: Outcome) -> None:
-    """O-33."""
     job = bench.enqueue()
     lease = bench.lease()
     bench.advance(LEASE)
@@ -142,7 +141,6 @@ def test_lease_recovery_skips_an_attempt_whose_outcome_is_already_recorded(bench
 def test_after_an_expired_lease_is_recovered_its_success_is_accepted_but_its_failure_is_only_logged(
     bench: Bench,
 ) -> None:
-    """O-33, the other way round."""
     job = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
@@ -211,7 +209,7 @@ def test_worker_crash_dead_letters_the_job_when_on_unknown_is_set_to_hold(bench:
 
 
 def test_restarted_worker_does_not_inherit_leases(bench: Bench) -> None:
-    """O-35: a worker that restarts on the same host is another worker, and its orphans come back in time."""
+    """A worker that restarts on the same host is another worker, and its orphans come back in time."""
     job = bench.enqueue()
     lease = bench.lease()
     restarted_worker = bench.join()

@@ -50,7 +50,7 @@ def test_job_is_not_claimed_before_it_is_due(bench: Bench) -> None:
 
 @pytest.mark.promise("retry-not-early")
 def test_job_delayed_longer_than_a_lease_is_claimed_once_when_due(bench: Bench) -> None:
-    """O-31: the wait is a due time on the ledger; no lease runs during it."""
+    """The wait is a due time on the ledger; no lease runs during it."""
     job = bench.enqueue(delay_us=6 * HOUR)
     for _ in range(6):
         assert bench.reserve(lease_us=HOUR) == []

@@ -9,11 +9,13 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from itertools import takewhile
 from typing import Any
 
 import psycopg
 import pytest
-from tests.support.engine_support import DEADLINE_S, HOOK_POLICY, assert_verified, drain, until
+from tests.support.engine_support import DEADLINE_S, HOOK_POLICY, assert_verified, drain
 from tests.support.postgres_callers import application, count, ledger, query
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
@@ -301,23 +303,23 @@ def test_enqueues_from_many_threads_are_batched_into_fewer_queries(url: str) -> 
 @pytest.mark.promise("postgres-notify-hint")
 def test_notifications_are_coalesced_and_one_follows_the_last_enqueue(url: str) -> None:
     with application(url) as app, psycopg.connect(url, autocommit=True) as listener:
-        app.enqueue("job", 0, key="first")
-        time.sleep(0.05)
         listener.execute("LISTEN redrive")
         started_at = time.monotonic()
         for n in range(100):
             app.enqueue("job", n, key=n)
+        app.close()
         elapsed_s = time.monotonic() - started_at
-        # What was owed comes within moments of the last commit; nothing comes after that.
-        channels = [notification.channel for notification in listener.notifies(timeout=0.5)]
-        assert 1 <= len(channels) <= elapsed_s / 0.01 + 2
-        for burst in range(3):
-            for n in range(2):
-                app.enqueue("job", n, key=(burst, n))
-            # The second of two in a row comes too soon to carry one: it is made up for.
-            asyncio.run(until(lambda: next(listener.notifies(timeout=0.1, stop_after=1), None)))
-            time.sleep(0.03)
-            list(listener.notifies(timeout=0))
+        query(url, "SELECT pg_notify('redrive', 'end')")
+        notifications = listener.notifies(timeout=DEADLINE_S)
+        with closing(notifications):
+            received = list(takewhile(lambda notification: notification.payload != "end", notifications))
+        assert 1 <= len(received) <= elapsed_s / 0.01 + 2
+
+        # On a stopped clock, every enqueue but the first comes too soon to carry a notification.
+        app.ledger._coalescer._clock = lambda: started_at
+        for n in range(3):
+            app.enqueue("job", n, key=("late", n))
+            assert list(listener.notifies(timeout=DEADLINE_S, stop_after=1))
 
 
 # --- lost answers ---------------------------------------------------------------------------------------

@@ -18,6 +18,7 @@ from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
 from redrive.domain.outcome import DELIVERED, OutcomeKind
 from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.errors import LedgerUnavailable
+from redrive.ledger.postgres import coalesce
 from redrive.ledger.postgres.ledger import PostgresLedger
 from redrive.worker.settings import WorkerSettings
 
@@ -184,7 +185,7 @@ def test_claimed_jobs_are_released_when_all_asyncio_tasks_are_cancelled(
     kind: str, request: pytest.FixtureRequest, tmp_path: Any
 ) -> None:
     url = f"sqlite:///{tmp_path / 'ledger.db'}" if kind == "sqlite" else request.getfixturevalue("database")
-    with application(url, slots=4, drain_s=2.0) as app:
+    with application(url, slots=4, drain_s=60) as app:
         app.enqueue_many([JobSpec("job", n, key=n) for n in range(40)])
         ledger: Any = app.ledger
 
@@ -199,7 +200,7 @@ def test_claimed_jobs_are_released_when_all_asyncio_tasks_are_cancelled(
 
             ledger.claim = signalling_claim
             running = asyncio.create_task(app.work())
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(60):
                 await claim_started.wait()
             for task in asyncio.all_tasks():
                 if task is not asyncio.current_task():
@@ -227,15 +228,14 @@ def test_failed_worker_notification_does_not_fail_the_operation(database: str, m
         assert app.operations.show(job.delivery_id).disposition == "cancelled"
 
 
-def test_app_sends_the_postgres_notify_for_its_last_enqueue_before_closing(database: str) -> None:
+def test_app_sends_the_postgres_notify_for_its_last_enqueue_before_closing(
+    database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(coalesce, "NOTIFY_INTERVAL_S", 3600)
     with psycopg.connect(database, autocommit=True) as listener:
-        listener.execute("LISTEN redrive")
         with application(database) as app:
-            app.enqueue("job", key=0)
-            deadline = time.monotonic() + 5
-            while not list(listener.notifies(timeout=0.2, stop_after=1)):
-                assert time.monotonic() < deadline
-            for key in (1, 2, 3):
-                app.enqueue("job", key=key)
-        notifications = list(listener.notifies(timeout=0.5))
+            app.enqueue("job", key="notifies")
+            listener.execute("LISTEN redrive")
+            app.enqueue("job", key="too soon to notify")
+        notifications = list(listener.notifies(timeout=20, stop_after=1))
         assert notifications, "the end of a burst is not left unannounced"

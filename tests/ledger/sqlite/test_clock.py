@@ -37,7 +37,7 @@ def test_fast_host_clock_advances_ledger_time_and_warns_once(bench: Bench, caplo
 
 
 def test_clock_jump_expires_leases_without_duplicating_effects(bench: Bench) -> None:
-    """O-22 on a ledger without a clock of its own: the lease is gone, the fence still holds."""
+    """On a ledger without a clock of its own: the lease is gone, the fence still holds."""
     job = bench.enqueue()
     lease = bench.lease()
     fast_host = bench.host(skew=HOUR)

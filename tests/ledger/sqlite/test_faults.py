@@ -138,7 +138,7 @@ def reaping(subject: SqliteSubject, time: ManualTime) -> Operation:
 def test_crash_at_any_statement_leaves_all_or_nothing(
     subject: SqliteSubject, time: ManualTime, make_operation: Callable[[SqliteSubject, ManualTime], Operation]
 ) -> None:
-    """O-39: a change of state is one transaction; there is no step at which work is in two places or in none."""
+    """A change of state is one transaction; there is no step at which work is in two places or in none."""
     operation = make_operation(subject, time)
     before = all_rows(subject)
     for at in range(1, 200):
@@ -203,7 +203,7 @@ def test_an_enqueue_on_a_full_disk_is_refused_whole_and_works_later(subject: Sql
 
 @pytest.mark.promise("attempt-not-written-not-sent", "ledger-full")
 def test_claim_on_a_full_disk_uses_no_attempt(subject: SqliteSubject) -> None:
-    """O-50: nothing is handed out whose attempt could not be written."""
+    """Nothing is handed out whose attempt could not be written."""
     accept(subject, *(f"k{n}" for n in range(700)))
     fill_up(subject)
     before = all_rows(subject)

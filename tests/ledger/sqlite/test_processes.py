@@ -65,7 +65,7 @@ def test_a_ledger_made_by_four_processes_at_once_is_made_once(tmp_path: Path) ->
 
 @pytest.mark.promise("identity-concurrent-one-delivery")
 def test_duplicate_enqueue_waits_for_the_first_and_succeeds_if_it_rolls_back(tmp_path: Path) -> None:
-    """O-30: no enqueue is skipped for the sake of one that never committed."""
+    """No enqueue is skipped for the sake of one that never committed."""
     subject = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
     other_ledgers = [open_sqlite(tmp_path, HostClock(ManualTime()), fresh=False) for _ in range(5)]
     decided: list[str] = []
@@ -130,7 +130,7 @@ def test_reading_and_writing_do_not_wait_for_each_other(tmp_path: Path) -> None:
 
 @pytest.mark.promise("ledger-all-or-nothing")
 def test_claim_is_invisible_to_other_readers_until_it_commits(tmp_path: Path) -> None:
-    """O-41: before the commit others see it waiting and uncharged, after it leased and charged."""
+    """Before the commit others see it waiting and uncharged, after it leased and charged."""
     from redrive.domain import identity
     from redrive.ledger.sqlite import reserve as hot
 
@@ -161,7 +161,7 @@ def test_claim_is_invisible_to_other_readers_until_it_commits(tmp_path: Path) ->
 
 
 def test_enqueue_after_a_read_in_a_deferred_transaction_gives_an_explanatory_error(tmp_path: Path) -> None:
-    """O-49: SQLite refuses it at once, whatever the wait; as the first statement the tick takes the lock."""
+    """SQLite refuses it at once, whatever the wait; as the first statement the tick takes the lock."""
     subject = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
     path = tmp_path / "ledger.db"
     caller_conn = connect(path)
