@@ -4,6 +4,7 @@ import asyncio
 import gc
 import hashlib
 import hmac
+import re
 import threading
 import urllib.request
 from base64 import b64encode
@@ -17,7 +18,7 @@ import svix.webhooks
 from tests.endpoints.worker_thread import running
 from tests.support.cli_rig import SECRET, until
 
-from redrive import ConfigError, DestinationSettings, InvalidInput, Policy, SignatureFormat, SigningSecret
+from redrive import ConfigError, DestinationSettings, InvalidInput, Policy, SignatureFormat, SigningSecret, Timeouts
 from redrive.rehearsal.deduplication import send_twice
 from redrive.testing.inbox import SandboxReceiver
 from redrive.webhooks.scheme_signer import THREADS_PER_TENANT
@@ -210,24 +211,22 @@ async def hang(webhook):
 
 @on_sqlite
 def test_failing_function_sends_nothing_and_logs_its_location_without_its_message(saas, caplog):
-    saas.app.configure_webhooks(endpoint_template={"timeouts": {"total": 0.3}})
     results = [None, {}, "badger", {"X-A": "badger\r\nX-B: b"}, {"X A": "badger"}, {"X-A": b"badger"}, {1: "badger"}]
     results += [{"X-A": "badgér"}, {"Host": "badger"}, {"Webhook-Signature": "badger"}, {"webhook_id": "badger"}]
-    functions = [
-        raise_with_a_secret,
-        exit_with_a_secret,
-        hang,
-        *(lambda _, result=result: result for result in results),
-    ]
+    functions = [raise_with_a_secret, exit_with_a_secret, *(lambda _, result=result: result for result in results)]
     for number, function in enumerate(functions):
         saas.app.signer(f"broken-{number}")(function)
         endpoint = saas.acme.create(saas.hooks.url("/"), signatures=["standard", f"broken-{number}"])
+    saas.app.signer("hang")(hang)
+    saas.app.destinations.add("crm", ordinary(saas, signatures=("hang",), timeouts=Timeouts(total=0.01)), tenant="acme")
     deliveries = saas.publish().deliveries
     saas.work()
     with pytest.raises(SecretUnavailable):
         saas.app.destinations.test(endpoint.id)
     views = list(map(saas.app.operations.show, deliveries))
-    assert [(view.disposition, view.attempt, view.deferrals) for view in views] == [("waiting", 0, 1)] * len(functions)
+    assert len(views) == len(functions) + 1
+    assert {(view.disposition, view.attempt, view.deferrals) for view in views} == {("waiting", 0, 1)}
+    assert set(re.findall(r"cannot sign with (\S+): the function did not return", caplog.text)) == {"hang"}
     assert saas.hooks.seen == []
     assert all(f"cannot sign with broken-{number}:" in caplog.text for number in range(len(functions)))
     assert f"test_signatures.py:{raise_with_a_secret.__code__.co_firstlineno + 1} in raise_with_a_secret" in caplog.text
@@ -281,20 +280,25 @@ def test_function_that_hangs_for_one_tenant_holds_few_threads_and_delays_no_othe
             raise RuntimeError("badger")
         return {"X-Token": webhook.tenant}
 
-    saas.app.configure_webhooks(endpoint_template={"signatures": ["token"], "timeouts": {"total": 1}})
-    for endpoints in (*[saas.acme] * 20, saas.zenith):
-        endpoints.create(saas.hooks.url("/"))
+    # Only the endpoints whose calls hang have a short timeout.
+    saas.app.configure_webhooks(endpoint_template={"signatures": ["token"], "timeouts": {"total": 0.1}})
+    for _ in range(20):
+        saas.acme.create(saas.hooks.url("/"), event_types=["order.paid"])
+    for tenant in ("acme", "zenith"):
+        settings = ordinary(saas, signatures=("token",), event_types=("order.shipped",))
+        saas.app.destinations.add("crm", settings, tenant=tenant)
     with running(saas.app):
         try:
             deliveries = saas.publish().deliveries + saas.publish().deliveries
             until(lambda: all(saas.app.operations.show(delivery).deferrals for delivery in deliveries))
-            saas.publish(tenant="zenith")
-            until(lambda: saas.hooks.seen, 10)
+            saas.publish("order.shipped", tenant="zenith")
+            until(lambda: saas.hooks.seen and len(hung_threads) >= THREADS_PER_TENANT)
             assert len(hung_threads) == THREADS_PER_TENANT
         finally:
             released.set()
-        saas.publish()
-        until(lambda: len(saas.hooks.seen) == 21)
+        saas.publish("order.shipped")
+        until(lambda: len(saas.hooks.seen) == 2)
+    assert [headers["x-token"] for _, headers, _ in saas.hooks.seen] == ["zenith", "acme"]
     gc.collect()
     assert "badger" not in caplog.text
 

@@ -96,12 +96,12 @@ class Drip(Step):
 
     data: bytes
     every_s: float
-    stopped: threading.Event = field(default_factory=threading.Event)
+    over: threading.Event = field(default_factory=threading.Event)
 
     def run(self, peer: Peer) -> None:
         for code in self.data:
             peer.send(bytes((code,)))
-            self.stopped.wait(self.every_s)
+            self.over.wait(self.every_s)
 
 
 @dataclass
@@ -126,6 +126,16 @@ class Wait(Step):
     def run(self, peer: Peer) -> None:
         if not self.event.wait(STEP_TIMEOUT_S):
             raise AssertionError("the event of a script was never set")
+
+
+@dataclass
+class Signal(Step):
+    """Set ``event``."""
+
+    event: threading.Event
+
+    def run(self, peer: Peer) -> None:
+        self.event.set()
 
 
 class StopReading(Step):
@@ -201,7 +211,13 @@ class ScriptedServer:
         self.errors: list[BaseException] = []
         self._threads: list[threading.Thread] = []
 
+    def _stop_events(self) -> list[threading.Event]:
+        steps = [step for script in self._scripts for step in script]
+        return [step.over for step in steps if isinstance(step, StopReading | Drip)]
+
     def __enter__(self) -> ScriptedServer:
+        for event in self._stop_events():
+            event.clear()  # the cases of a parametrized test share their steps
         family = socket.AF_INET6 if ":" in self._host else socket.AF_INET
         self._listener = socket.socket(family, socket.SOCK_STREAM)
         self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -216,12 +232,8 @@ class ScriptedServer:
         self._listener.shutdown(socket.SHUT_RDWR)  # wakes the thread that waits in accept
         self._acceptor.join(STEP_TIMEOUT_S)
         self._listener.close()
-        for script in self._scripts:
-            for step in script:
-                if isinstance(step, StopReading):
-                    step.over.set()
-                elif isinstance(step, Drip):
-                    step.stopped.set()
+        for event in self._stop_events():
+            event.set()
         for peer in list(self.peers):
             try:
                 peer.sock.shutdown(socket.SHUT_RDWR)  # wakes a thread that waits in recv

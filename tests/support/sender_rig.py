@@ -10,17 +10,97 @@ from typing import Any
 
 import pytest
 import uvloop
+from tests.support.engine_support import until
 
 from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
 from redrive.webhooks.sender import HttpEndpoint, IPAddress, Proxy, Request, Sender, Timeouts, Tls
+from redrive.webhooks.sender.pool import DEADLINE_CHECK_INTERVAL_S
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
-both_loops = pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 
 BODY = b'{"a": "\\u001B", "b": 1.0}\n'
-SHORT = Timeouts(dns=0.2, connect=0.2, tls=0.2, first_byte=0.2, total=0.4)
-LATE_S = 1.0
-"""How late a deadline may be seen on a busy machine before a test fails."""
+LONG = Timeouts(dns=1000, connect=2000, tls=3000, first_byte=4000, total=5000)
+"""Timeouts that expire only when a test calls :func:`skip_time`."""
+_MARGIN_S = 30
+"""More real time than a request needs to reach the point where it waits."""
+
+
+class _AsyncioLoop(asyncio.SelectorEventLoop):
+    """The standard event loop, with a clock that can jump forward."""
+
+    _skipped_s = 0.0
+
+    def time(self) -> float:
+        return super().time() + self._skipped_s
+
+    def skip(self, seconds: float) -> None:
+        self._skipped_s += seconds
+
+
+class _UvLoop(uvloop.Loop):
+    """uvloop, with a clock that can jump forward. libuv's timers ignore the jump, so ``skip`` runs the due ones."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._skipped_s = 0.0
+        self._timers: dict[asyncio.TimerHandle, tuple[float, Callable[[], None]]] = {}
+
+    def time(self) -> float:
+        return super().time() + self._skipped_s
+
+    def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> asyncio.TimerHandle:
+        def fire() -> None:
+            del self._timers[timer]
+            callback(*args)
+
+        timer = super().call_at(when, fire, context=context)
+        self._timers[timer] = when, fire
+        return timer
+
+    def skip(self, seconds: float) -> None:
+        self._skipped_s += seconds
+        for timer, (when, fire) in list(self._timers.items()):
+            if when <= self.time() and not timer.cancelled():
+                timer.cancel()
+                fire()
+
+
+def _run_on(loop_factory: Callable[[], asyncio.AbstractEventLoop]) -> Run:
+    def run(main: Coroutine[Any, Any, Any]) -> Any:
+        with asyncio.Runner(loop_factory=loop_factory) as runner:
+            return runner.run(main)
+
+    return run
+
+
+both_loops = pytest.mark.parametrize("run", [_run_on(_AsyncioLoop), _run_on(_UvLoop)], ids=["asyncio", "uvloop"])
+
+
+async def settle() -> None:
+    """Let the event loop read its sockets and the pool check its deadlines, however slow the machine is."""
+    for _ in range(4):
+        await asyncio.sleep(DEADLINE_CHECK_INTERVAL_S / 2)
+
+
+async def skip_time(seconds: float) -> None:
+    """Move the clock of a ``both_loops`` event loop forward, and let everything that became due run."""
+    await settle()
+    asyncio.get_running_loop().skip(seconds)
+    await settle()
+
+
+async def time_out(
+    send: Coroutine[Any, Any, Observation], timeout_s: float, is_waiting: Callable[[], Any] = lambda: True
+) -> Observation:
+    """Run ``send`` until ``is_waiting()``, check that it ends after ``timeout_s``, no sooner, and return the result."""
+    sending = asyncio.create_task(send)
+    await until(lambda: is_waiting() or sending.done())
+    await skip_time(timeout_s - _MARGIN_S)
+    assert not sending.done(), f"ended before its timeout: {sending.result()}"
+    await skip_time(_MARGIN_S)
+    await settle()
+    assert sending.done(), "outlasted its timeout"
+    return sending.result()
 
 
 def allow(address: IPAddress) -> str | None:
@@ -86,8 +166,7 @@ def open_files() -> int:
 
 __all__ = [
     "BODY",
-    "LATE_S",
-    "SHORT",
+    "LONG",
     "FakeResolver",
     "Fault",
     "HttpEndpoint",
@@ -109,4 +188,7 @@ __all__ = [
     "open_files",
     "request",
     "send_once",
+    "settle",
+    "skip_time",
+    "time_out",
 ]  # fmt: skip

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.duties import hurry_duties
 from tests.support.engine_support import (
     DEADLINE_S,
     ManualClock,
@@ -39,7 +40,6 @@ from redrive.domain.units import HOUR
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.errors import RedriveError, TooMuchWaiting
 from redrive.ledger.limits import gates
-from redrive.runtime import periodic
 from redrive.webhooks.disabling import DISABLED, AutoDisabler
 from redrive.worker.settings import WorkerSettings
 
@@ -60,7 +60,9 @@ def app_with_receiver(
     url: str, answer: Callable[[ReceivedRequest, int], Reply], **options: Any
 ) -> Iterator[tuple[Redrive, Receiver]]:
     with Receiver(answer) as receiver:
-        app = Redrive(url, address_policy=loopback_policy(receiver.port), worker=options.pop("worker", QUICK))
+        app = Redrive(
+            url, address_policy=loopback_policy(receiver.port), worker=options.pop("worker", QUICK), **options
+        )
         app.init()
         try:
             yield app, receiver
@@ -81,6 +83,13 @@ def run_disabling(app: Redrive, after_us: int | None = None) -> None:
     AutoDisabler(app.ledger, app.destinations, app.publish_system_event, after_us=after_us).run_once()
 
 
+def work(app: Redrive, clock: ManualClock, after_s: float = 0) -> None:
+    """Move the clock, then run a worker until nothing is due."""
+    clock.advance(after_s)
+    app.run(burst=True)
+    clock.advance(0.001)  # PostgreSQL dates a claim after the previous one, even if the clock stands still
+
+
 # --- blocks ---------------------------------------------------------------------------------------------
 
 
@@ -88,20 +97,22 @@ def run_disabling(app: Redrive, after_us: int | None = None) -> None:
 @pytest.mark.parametrize("status", [429, 503])
 @pytest.mark.full_except("sqlite-429", "postgres-429")
 def test_retry_after_suspends_the_whole_destination_without_using_attempts(url: str, status: int) -> None:
-    """The first request is told to wait a second: no other delivery is sent before, and none is charged for it."""
+    """The first response asks for a minute's wait. No other delivery is sent meanwhile, and none uses an attempt."""
 
     def respond(request: ReceivedRequest, number: int) -> Reply:
-        return (status, {"Retry-After": "1"}, b"") if number == 1 else 200
+        return (status, {"Retry-After": "60"}, b"") if number == 1 else 200
 
-    one_slot = WorkerSettings(slots=1, reap_s=0.05, poll_s=0.2)
-    with app_with_receiver(url, respond, worker=one_slot) as (app, receiver):
+    clock = ManualClock()
+    with app_with_receiver(url, respond, worker=WorkerSettings(slots=1), clock=clock) as (app, receiver):
         destination = app.destinations.add("a", unsigned_settings(receiver))
         app.destinations.add("b", unsigned_settings(receiver, "/b", event_types=("other",)))
         for n in range(8):
             app.publish("order.paid", {"n": n}, event_id=n)
-        drain(app)
-        first, *later = receiver.to("/a")
-        assert min(request.at for request in later) - first.at >= 1.0
+        work(app, clock)
+        work(app, clock, after_s=59)
+        assert len(receiver.got) == 1
+        work(app, clock, after_s=61)
+        assert len(receiver.got) == 9
         views = app.operations.search(limit=50).items
         assert sorted(view.attempt for view in views if view.destination == destination.destination_id) == [1] * 8
         assert history(app, Gate(GateKind.DESTINATION, destination.destination_id)) == ["blocked"]
@@ -135,21 +146,23 @@ def test_throttled_destination_requeues_unstarted_jobs_without_using_an_attempt(
 
 
 def test_ordinary_retry_delays_only_its_own_job(tmp_path: Path) -> None:
-    app = Redrive(f"sqlite:///{tmp_path / 'l.db'}", worker=QUICK)
+    clock = ManualClock()
+    app = Redrive(f"sqlite:///{tmp_path / 'l.db'}", worker=WorkerSettings(slots=1), clock=clock)
     app.init()
-    calls: list[tuple[float, int]] = []
+    calls: list[int] = []
 
     @app.handler("job", policy=POLICY)
     async def job(context: Context, payload: int) -> None:
-        calls.append((time.monotonic(), payload))
+        calls.append(payload)
         if payload == 0 and context.attempt == 1:
-            raise Retry("500ms")
+            raise Retry("60s")
 
     app.enqueue_many([JobSpec("job", n, key=n, destination="acme") for n in range(5)])
-    drain(app)
-    assert sorted(n for _, n in calls[:5]) == [0, 1, 2, 3, 4]
-    assert [n for _, n in calls[5:]] == [0]
-    assert calls[5][0] - next(at for at, n in calls if n == 0) >= 0.5
+    work(app, clock)
+    work(app, clock, after_s=59)
+    assert calls == [0, 1, 2, 3, 4]
+    work(app, clock, after_s=61)
+    assert calls[5:] == [0]
     assert not app.limits.list()
     app.close()
 
@@ -162,27 +175,25 @@ def test_429_suspends_every_destination_that_shares_the_credential(tmp_path: Pat
         if request.path == "/c" or throttled:
             return 200
         throttled.append(request)
-        return 429, {"Retry-After": "1"}, b""
+        return 429, {"Retry-After": "60"}, b""
 
-    url = f"sqlite:///{tmp_path / 'l.db'}"
-    with app_with_receiver(url, respond, worker=WorkerSettings(slots=1, reap_s=0.05, poll_s=0.2)) as (app, receiver):
+    url, clock = f"sqlite:///{tmp_path / 'l.db'}", ManualClock()
+    with app_with_receiver(url, respond, worker=WorkerSettings(slots=1), clock=clock) as (app, receiver):
         for name in "ab":
             app.destinations.add(name, unsigned_settings(receiver, f"/{name}", credential_scope="vendor"))
         app.destinations.add("c", unsigned_settings(receiver, "/c"))
         app.publish("order.paid", {}, event_id=1)
-        drain(app)
-        (first,) = throttled
-        delays_s = [request.at - first.at for request in receiver.got if request.path != "/c" and request is not first]
-        assert len(delays_s) == 2
-        assert min(delays_s) >= 1.0
-        (free,) = receiver.to("/c")
-        assert free.at - first.at < 1.0
+        work(app, clock)
+        work(app, clock, after_s=59)
+        assert sorted(request.path for request in receiver.got) == [throttled[0].path, "/c"]
+        work(app, clock, after_s=61)
+        assert sorted(request.path for request in receiver.got[2:]) == ["/a", "/b"]
         assert history(app, Gate(GateKind.CREDENTIAL, "vendor")) == ["blocked"]
 
 
 # --- the breaker ----------------------------------------------------------------------------------------
 
-RULES = BreakerRules(volume=5, share=0.8, open_us=1_000_000, open_most_us=1_000_000)
+RULES = BreakerRules(volume=5, share=0.8, open_us=HOUR, open_most_us=HOUR)
 
 
 @pytest.mark.promise("breaker")
@@ -194,31 +205,25 @@ def test_breaker_opens_probes_with_one_delivery_and_closes(url: str) -> None:
     def respond(request: ReceivedRequest, number: int) -> Reply:
         return 200 if healthy.is_set() else 500
 
-    settings_ = WorkerSettings(slots=5, reap_s=0.05, poll_s=0.2, breaker=RULES)
-    policy = Policy(max_attempts=50, base="200ms", cap="300ms")
-    with app_with_receiver(url, respond, worker=settings_) as (app, receiver):
+    clock, policy = ManualClock(), Policy(max_attempts=50, base="200ms", cap="300ms")
+    with app_with_receiver(url, respond, worker=WorkerSettings(slots=5, breaker=RULES), clock=clock) as (app, receiver):
         destination = app.destinations.add("a", unsigned_settings(receiver, policy=policy))
         gate = Gate(GateKind.DESTINATION, destination.destination_id)
         for n in range(20):
             app.publish("order.paid", {"n": n}, event_id=n)
-
-        async def main() -> None:
-            async with running_worker(app):
-                await until(lambda: "opened" in history(app, gate))
-                await asyncio.sleep(0.4)  # what was under way ends
-                before = len(receiver.got)
-                await until(lambda: "reopened" in history(app, gate))
-                assert len(receiver.got) - before == 1, "one delivery tries it"
-                healthy.set()
-                await until(lambda: "closed" in history(app, gate))
-                await until(
-                    lambda: all(view.disposition == "delivered" for view in app.operations.search(limit=50).items)
-                )
-
-        asyncio.run(main())
-        events = history(app, gate)
-        assert events[:4] == ["opened", "half_open", "reopened", "half_open"]
-        assert events[-1] == "closed"
+        work(app, clock)
+        work(app, clock, after_s=HEARD_US / 1e6)
+        assert history(app, gate) == ["opened"]
+        before = len(receiver.got)
+        work(app, clock, after_s=600)
+        assert len(receiver.got) == before
+        work(app, clock, after_s=7200)
+        assert len(receiver.got) == before + 1, "one delivery probes the destination"
+        healthy.set()
+        work(app, clock, after_s=7200)
+        work(app, clock)  # the first worker may exit before it has reported the probe's success
+        assert [view.disposition for view in app.operations.search(limit=50).items] == ["delivered"] * 20
+        assert history(app, gate) == ["opened", "half_open", "reopened", "half_open", "closed"]
         assert not app.limits.list(), "a closed breaker leaves no gate behind"
         assert_verified(app)
 
@@ -582,7 +587,7 @@ def test_worker_reports_a_disabled_destination_and_reenables_it_once_it_recovers
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The receiver says 410, later works again: an event tells of it, a try brings it back, nothing is lost."""
-    monkeypatch.setattr(periodic, "AUTO_DISABLE_INTERVAL_S", 0.1)
+    hurry_duties(monkeypatch)
     recovered = asyncio.Event()
 
     def respond(request: ReceivedRequest, number: int) -> Reply:
@@ -615,7 +620,7 @@ def test_worker_reports_a_disabled_destination_and_reenables_it_once_it_recovers
 @pytest.mark.promise("disabled-told-once")
 @pytest.mark.full
 def test_worker_disables_a_destination_whose_breaker_stays_open(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(periodic, "AUTO_DISABLE_INTERVAL_S", 0.1)
+    hurry_duties(monkeypatch)
     rules = BreakerRules(volume=3, open_us=100_000, open_most_us=100_000, disable_us=1_500_000)
     worker = WorkerSettings(slots=5, reap_s=0.05, poll_s=0.1, breaker=rules)
     with app_with_receiver(url, lambda request, number: 200 if request.path == "/ops" else 500, worker=worker) as (

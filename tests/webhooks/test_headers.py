@@ -1,4 +1,4 @@
-"""Static headers: refused at configuration where they could do harm, masked where they are shown (O-71)."""
+"""Static headers: refused at configuration where they could do harm, masked where they are shown."""
 
 from __future__ import annotations
 

@@ -194,8 +194,11 @@ def test_a_disabled_destinations_events_are_held_and_released_by_enable(tmp_path
 
 
 @pytest.mark.promise("disabled-parked")
-def test_delivery_claimed_for_a_disabled_destination_is_held_without_using_an_attempt(tmp_path: Path) -> None:
+def test_delivery_claimed_for_a_disabled_destination_is_held_without_using_an_attempt(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Disabled after the claim, or by a crash between marking and holding: the row itself is not held yet."""
+    monkeypatch.setattr("redrive.webhooks.catalog.CACHE_TTL_S", 0)
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, "/a"))
         first_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
@@ -209,7 +212,6 @@ def test_delivery_claimed_for_a_disabled_destination_is_held_without_using_an_at
                     conn.execute("UPDATE destination SET enabled = 0")
                     conn.execute("UPDATE ledger SET registry = registry + 1")
                     conn.commit()
-                await asyncio.sleep(CACHE_TTL_S + 0.05)
                 second_id = app.publish("order.paid", 1, event_id=2).deliveries[0]
                 with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                     conn.execute("UPDATE delivery_state SET hold = 0 WHERE disposition = 0")

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from tests.support.engine_support import (
     HOOK_POLICY,
-    MS,
+    ManualClock,
     ReceivedRequest,
     Receiver,
     Reply,
@@ -40,7 +40,8 @@ from redrive.webhooks.settings import DestinationSettings
 
 HOLD = Policy(max_attempts=4, base="1ms", cap="5ms", on_unknown=OnUnknown.HOLD)
 CONFIRM = Policy(max_attempts=4, base="1ms", cap="5ms", on_unknown=OnUnknown.CONFIRM)
-SHORT_TIMEOUTS = Timeouts(first_byte=0.15, total=0.3)
+SHORT_TIMEOUTS = Timeouts(first_byte=0.05)
+"""Only for a receiver that never responds."""
 
 
 def unsigned_settings(receiver: Receiver, path: str = "/a", **options: Any) -> DestinationSettings:
@@ -103,19 +104,24 @@ def test_http_status_determines_the_attempt_outcome_and_error_category(
 
 
 @pytest.mark.promise("told-to-wait")
-@pytest.mark.alone
 def test_429_does_not_count_as_an_attempt_and_is_retried_until_max_age(tmp_path: Path) -> None:
-    policy = Policy(max_attempts=1, base="1ms", max_age=1500 * MS)
-    recorded, final_state, requests = deliver(tmp_path, reply_sequence(429), policy=policy)
-    assert recorded[:2] == [("retryable", "http_429")] * 2
-    assert (final_state, requests) == ("dead", len(recorded))
+    clock, policy = ManualClock(), Policy(max_attempts=1, base="1ms", max_age="150m")
+    with rig(tmp_path, reply_sequence(429), clock=clock) as (app, receiver):
+        app.destinations.add("a", unsigned_settings(receiver, policy=policy))
+        delivery_id = app.publish("order.paid", {"n": 1}, event_id=1).deliveries[0]
+        for _ in range(4):
+            app.run(burst=True)
+            clock.advance(3600)
+        assert attempt_outcomes(app, delivery_id) == [("retryable", "http_429")] * 3
+        assert (show_delivery(app, delivery_id).disposition, len(receiver.got)) == ("dead", 3)
+        assert_verified(app)
 
 
 @pytest.mark.promise("budget-last-attempt", "one-attempt-one-request")
 @pytest.mark.parametrize("status", [403, 500])
 @pytest.mark.full_except("403")
 def test_receiver_that_always_fails_gets_exactly_max_attempts_requests(tmp_path: Path, status: int) -> None:
-    """O-03: a receiver that always refuses sees max_attempts requests (one, where a retry cannot help), then none."""
+    """A receiver that always refuses sees max_attempts requests (one, where a retry cannot help), then none."""
     overrides = (("403", "retryable"),)
     recorded, final_state, requests = deliver(tmp_path, reply_sequence(status), overrides=overrides)
     assert (len(recorded), final_state, requests) == (HOOK_POLICY.max_attempts, "dead", HOOK_POLICY.max_attempts)
@@ -251,7 +257,7 @@ def test_retry_after_may_be_a_date(tmp_path: Path) -> None:
 )
 @pytest.mark.full_except("-3")
 def test_malformed_retry_after_is_ignored(tmp_path: Path, text: str) -> None:
-    """O-04. The own backoff applies, and the worker goes on."""
+    """The own backoff applies, and the worker goes on."""
     raw = b"HTTP/1.1 503 No\r\nContent-Length: 0\r\nConnection: close\r\nRetry-After: " + text.encode() + b"\r\n\r\n"
     with rig(tmp_path, reply_sequence(raw, 200)) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver))
@@ -265,7 +271,7 @@ def test_malformed_retry_after_is_ignored(tmp_path: Path, text: str) -> None:
 @pytest.mark.parametrize("text", ["9999999999", "9" * 20, "9" * 400])
 @pytest.mark.full_except("9999999999")
 def test_huge_retry_after_is_capped_and_dead_letters_past_max_age(tmp_path: Path, text: str) -> None:
-    """O-05: clamped before any arithmetic; past the age budget it is a dead letter, at once."""
+    """Clamped before any arithmetic; past the age budget it is a dead letter, at once."""
     with rig(tmp_path, reply_sequence((429, {"Retry-After": text}, b""))) as (app, receiver):
         patient = Policy(max_attempts=3, base="1ms", max_age=60_000_000, retry_after_cap=30_000_000)
         short = Policy(max_attempts=3, base="1ms", max_age=60_000_000, retry_after_cap=90_000_000)
@@ -297,7 +303,7 @@ def test_huge_retry_after_is_capped_and_dead_letters_past_max_age(tmp_path: Path
 @pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
 @pytest.mark.full_except("301")
 def test_redirect_is_not_followed(tmp_path: Path, status: int) -> None:
-    """O-69, O-70: the internal canary sees no connection at all, so no signature and no secret header either."""
+    """The internal canary sees no connection at all, so no signature and no secret header either."""
     with Receiver() as canary:
         location = {"Location": canary.url("/internal")}
         recorded, final_state, requests = deliver(tmp_path, reply_sequence((status, location, b"")))
@@ -322,9 +328,18 @@ def test_redirect_is_not_followed(tmp_path: Path, status: int) -> None:
 )
 @pytest.mark.full_except("closed")
 def test_incomplete_response_is_an_unknown_outcome_and_is_retried(tmp_path: Path, reply: Reply, category: str) -> None:
-    recorded, final_state, _ = deliver(tmp_path, reply_sequence(reply, 200), timeouts=SHORT_TIMEOUTS)
-    assert recorded == [("unknown", category), ("delivered", "ok")]
-    assert final_state == "delivered"
+    clock = ManualClock()
+    with rig(tmp_path, reply_sequence(reply, 200), clock=clock) as (app, receiver):
+        app.destinations.add("a", unsigned_settings(receiver, timeouts=SHORT_TIMEOUTS if reply is None else Timeouts()))
+        delivery_id = app.publish("order.paid", {"n": 1}, event_id=1).deliveries[0]
+        app.run(burst=True)
+        asyncio.run(until(lambda: receiver.got))
+        app.destinations.update("a", unsigned_settings(receiver))
+        clock.advance(1)
+        app.run(burst=True)
+        assert attempt_outcomes(app, delivery_id) == [("unknown", category), ("delivered", "ok")]
+        assert (show_delivery(app, delivery_id).disposition, len(receiver.got)) == ("delivered", 2)
+        assert_verified(app)
 
 
 @pytest.mark.promise("unknown-hold", "destination-registry")
@@ -340,6 +355,7 @@ def test_timed_out_webhook_is_dead_lettered_without_a_retry_when_unknown_is_set_
             True,
             1,
         )
+        asyncio.run(until(lambda: receiver.got))
         assert len(receiver.got) == 1
 
 
@@ -427,9 +443,8 @@ def test_webhook_with_an_unknown_outcome_waits_for_a_worker_that_has_its_confirm
     ids=["short", "chunked", "over the cap"],
 )
 def test_status_line_decides_the_outcome_even_if_the_response_body_is_truncated(tmp_path: Path, raw: bytes) -> None:
-    """O-61."""
     with rig(tmp_path, reply_sequence(raw)) as (app, receiver):
-        app.destinations.add("a", unsigned_settings(receiver, timeouts=Timeouts(total=5)))
+        app.destinations.add("a", unsigned_settings(receiver))
         delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
         drain(app)
         (attempt,) = attempts(app, delivery_id)
@@ -439,7 +454,7 @@ def test_status_line_decides_the_outcome_even_if_the_response_body_is_truncated(
 
 @pytest.mark.promise("body-cap")
 def test_a_compressed_body_is_never_decoded(tmp_path: Path) -> None:
-    """O-62: a bomb is bytes like any other, up to the cap; its head says 200."""
+    """A bomb is bytes like any other, up to the cap; its head says 200."""
     bomb = gzip.compress(b"\x00" * 10_000_000)
     for body, status in ((bomb, 200), (b"\x1f\x8bnot gzip at all", 200), (bomb, 503)):
         folder = tmp_path / str(len(list(tmp_path.iterdir())))

@@ -1,4 +1,4 @@
-"""Retry-After: the grammar of RFC 9110 and nothing else; never raises (O-04, O-05)."""
+"""Retry-After: the grammar of RFC 9110 and nothing else; never raises."""
 
 from __future__ import annotations
 

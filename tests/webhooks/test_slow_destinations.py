@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 from collections import Counter
 from pathlib import Path
 
@@ -22,16 +21,25 @@ from tests.support.engine_support import (
     until,
 )
 
-from redrive import Context
+from redrive import Context, Redrive, Timeouts
 from redrive.app import JobSpec
 from redrive.worker.settings import WorkerSettings
 
 SLOTS = 10
-SLOW_S = 4.0
+SLOW_S = 3 * DEADLINE_S
+"""Longer than a test waits for anything, so a slow attempt ends only when the test releases it."""
+PATIENT = Timeouts(first_byte=SLOW_S, total=SLOW_S)
 
 
 def worker(**options: int) -> WorkerSettings:
     return WorkerSettings(slots=SLOTS, reap_s=0.2, drain_s=0, **options)
+
+
+async def send_quick_webhooks(app: Redrive, receiver: Receiver, count: int) -> None:
+    """Publish events for the tenant ``quick``, each after the previous one has arrived."""
+    for number in range(count):
+        await asyncio.to_thread(app.publish, "order.paid", number, event_id=number, tenant="quick")
+        await until(lambda number=number: len(receiver.to("/quick")) > number)  # type: ignore[misc]
 
 
 @pytest.mark.promise("slow-destinations-leave-room")
@@ -48,7 +56,9 @@ def test_a_slow_receiver_keeps_neither_jobs_nor_other_tenants_webhooks_waiting(t
         make_app(tmp_path, address_policy=loopback_policy(receiver.port), worker=worker()) as app,
     ):
         for tenant in ("slow", "quick"):
-            app.destinations.add("hooks", settings(receiver.url(f"/{tenant}"), secrets=()), tenant=tenant)
+            app.destinations.add(
+                "hooks", settings(receiver.url(f"/{tenant}"), secrets=(), timeouts=PATIENT), tenant=tenant
+            )
 
         @app.handler("job")
         async def job(context: Context, payload: int) -> None:
@@ -57,24 +67,16 @@ def test_a_slow_receiver_keeps_neither_jobs_nor_other_tenants_webhooks_waiting(t
         for number in range(5 * SLOTS):
             app.publish("order.paid", number, event_id=number, tenant="slow")
 
-        async def main() -> list[float]:
-            latencies_s = []
+        async def main() -> None:
             async with running_worker(app):
                 await until(lambda: len(receiver.to("/slow")) == SLOTS)
-                sent_at = time.monotonic()
                 await asyncio.to_thread(app.enqueue, "job", 1, key=1)
                 await until(job_ran.is_set)
-                latencies_s.append(time.monotonic() - sent_at)
-                for number in range(5):
-                    sent_at = time.monotonic()
-                    await asyncio.to_thread(app.publish, "order.paid", number, event_id=number, tenant="quick")
-                    await until(lambda number=number: len(receiver.to("/quick")) > number)  # type: ignore[misc]
-                    latencies_s.append(time.monotonic() - sent_at)
-                assert len(receiver.to("/slow")) == SLOTS, "it has no more than the slots"
+                await send_quick_webhooks(app, receiver, 5)
+                assert len(receiver.to("/slow")) == SLOTS, "no slow request has ended, and none took a spare slot"
                 release.set()
-            return latencies_s
 
-        assert max(asyncio.run(main())) < SLOW_S / 2
+        asyncio.run(main())
         assert_verified(app)
 
 
@@ -109,17 +111,14 @@ def test_slow_destination_does_not_block_the_handlers_other_destinations(tmp_pat
         name = "job" if kind == "async" else "threaded"
         app.enqueue_many([JobSpec(name, n, key=n, destination="slow") for n in range(3 * SLOTS)])
 
-        async def main() -> float:
+        async def main() -> None:
             async with running_worker(app):
                 await until(lambda: running["slow"] == SLOTS)
-                sent_at = time.monotonic()
                 await asyncio.to_thread(app.enqueue, name, 1, key="quick", destination="quick")
                 await until(lambda: peak["quick"])
-                latency_s = time.monotonic() - sent_at
                 release.set()
-            return latency_s
 
-        assert asyncio.run(main()) < SLOW_S / 2
+        asyncio.run(main())
         assert peak["slow"] == SLOTS, "all slots, and none of the spare ones"
 
 
@@ -130,7 +129,7 @@ def test_running_handlers_never_exceed_the_slot_count_while_webhooks_are_still_s
 
     def respond(request: ReceivedRequest, number: int) -> Reply:
         if request.path == "/slow":
-            release.wait(DEADLINE_S)
+            release.wait(SLOW_S)
         return 200
 
     with (
@@ -138,7 +137,9 @@ def test_running_handlers_never_exceed_the_slot_count_while_webhooks_are_still_s
         make_app(tmp_path, address_policy=loopback_policy(receiver.port), worker=worker()) as app,
     ):
         for tenant in ("slow", "quick"):
-            app.destinations.add("hooks", settings(receiver.url(f"/{tenant}"), secrets=()), tenant=tenant)
+            app.destinations.add(
+                "hooks", settings(receiver.url(f"/{tenant}"), secrets=(), timeouts=PATIENT), tenant=tenant
+            )
 
         @app.handler("job")
         async def job(context: Context, payload: int) -> None:
@@ -157,9 +158,7 @@ def test_running_handlers_never_exceed_the_slot_count_while_webhooks_are_still_s
                 jobs = [JobSpec("job", n, key=n, destination=f"d{n}") for n in range(3 * SLOTS)]
                 await asyncio.to_thread(app.enqueue_many, jobs)
                 await until(lambda: running == SLOTS)
-                await asyncio.to_thread(app.publish, "order.paid", 1, event_id=1, tenant="quick")
-                await until(lambda: receiver.to("/quick"))
-                await asyncio.sleep(0.6)  # the spare slots are looked at twice more
+                await send_quick_webhooks(app, receiver, 3)  # each needs a claim for the spare slots
                 assert peak == SLOTS
                 release.set()
 

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from tests.support.engine_support import (
     HOOK_POLICY,
-    FastClock,
+    ManualClock,
     ReceivedRequest,
     Receiver,
     Reply,
@@ -177,28 +177,25 @@ def test_connect_and_dns_failures_are_retried_and_not_marked_as_possibly_deliver
 @pytest.mark.promise("worker-slow-does-not-block")
 @pytest.mark.full
 def test_a_slow_destination_does_not_hold_up_the_others(tmp_path: Path) -> None:
-    """O-59: within the slots there are, a destination that does not answer costs the healthy one nothing."""
+    """Within the slots there are, a destination that does not answer costs the healthy one nothing."""
 
     def respond(request: ReceivedRequest, number: int) -> Reply:
         return None if request.path == "/slow" else 200
 
     with rig(tmp_path, respond, worker=WorkerSettings(slots=30)) as (app, receiver):
         app.destinations.add(
-            "slow", unsigned_settings(receiver, "/slow", timeouts=Timeouts(first_byte=3), event_types=("slow.one",))
+            "slow",
+            unsigned_settings(receiver, "/slow", timeouts=Timeouts(first_byte=60, total=60), event_types=("slow.one",)),
         )
         app.destinations.add("fast", unsigned_settings(receiver, "/fast", event_types=("fast.one",)))
-        for n in range(10):
-            app.publish("slow.one", n, event_id=("slow", n))
+        slow_ids = [app.publish("slow.one", n, event_id=("slow", n)).deliveries[0] for n in range(10)]
         fast_ids = [app.publish("fast.one", n, event_id=n).deliveries[0] for n in range(50)]
 
         async def main() -> None:
             async with running_worker(app):
-                async with asyncio.timeout(2.5):
-                    await until(
-                        lambda: all(
-                            show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in fast_ids
-                        )
-                    )
+                await until(lambda: len(receiver.to("/fast")) == len(fast_ids) and receiver.to("/slow"))
+                await until(lambda: all(show_delivery(app, fast_id).disposition == "delivered" for fast_id in fast_ids))
+                assert not any(attempts(app, slow_id) for slow_id in slow_ids), "no slow request has ended"
                 receiver._over.set()
 
         asyncio.run(main())
@@ -206,17 +203,16 @@ def test_a_slow_destination_does_not_hold_up_the_others(tmp_path: Path) -> None:
 
 @pytest.mark.full
 def test_the_default_policy_spreads_its_retries_over_days(tmp_path: Path) -> None:
-    """The whole default schedule against a receiver that is down, on a fast clock."""
+    """The whole default schedule against a receiver that is down."""
     from redrive.domain.policy import WEBHOOKS
 
-    worker = WorkerSettings(lease_s=3600, reap_s=0.5, poll_s=0.05)
-    with rig(tmp_path, reply_sequence(503), clock=FastClock(40_000), worker=worker, random=lambda: 0.5) as (
-        app,
-        receiver,
-    ):
+    clock = ManualClock()
+    with rig(tmp_path, reply_sequence(503), clock=clock, random=lambda: 0.5) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, policy=WEBHOOKS))
         delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
-        drain(app)
+        for _ in range(WEBHOOKS.max_attempts):
+            clock.now = show_delivery(app, delivery_id).available_at
+            app.run(burst=True)
         recorded_attempts = attempts(app, delivery_id)
         assert len(recorded_attempts) == len(receiver.got) == WEBHOOKS.max_attempts
         for before, after in pairwise(recorded_attempts):

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from tests.support.engine_support import (
     SECRET,
-    FastClock,
+    ManualClock,
     ReceivedRequest,
     Reply,
     assert_verified,
@@ -147,17 +147,19 @@ def test_both_signature_schemes_verify_only_with_the_right_key_and_body(
 
 
 @pytest.mark.promise("signing-rotation")
-def test_a_rotation_signs_with_both_secrets_until_the_old_one_has_run_out(tmp_path: Path) -> None:
-    with rig(tmp_path) as (app, receiver):
+def test_a_rotation_signs_with_both_secrets_until_the_old_one_has_run_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = ManualClock()
+    monkeypatch.setattr("redrive.runtime.handlers.wall_us", clock)  # signing uses the host's clock
+    with rig(tmp_path, clock=clock) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a")))
         app.publish("order.paid", 1, event_id="before")
         drain(app)
-        app.destinations.rotate_secret("a", "env:OTHER_SECRET", overlap_us=1_000_000)
+        app.destinations.rotate_secret("a", "env:OTHER_SECRET", overlap_us=60_000_000)
         app.publish("order.paid", 1, event_id="overlap")
         drain(app)
-        (old,) = [secret for secret in app.destinations.get("a").settings.secrets if secret.until]
-        assert old.until is not None
-        time.sleep(max(0.0, old.until / 1e6 - time.time()) + 0.01)
+        clock.advance(61)
         app.publish("order.paid", 1, event_id="after")
         drain(app)
         assert [
@@ -313,14 +315,14 @@ def test_unusable_secret_defers_without_using_an_attempt(
 def test_every_twentieth_consecutive_deferral_for_a_missing_secret_counts_as_an_attempt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from redrive.worker.settings import WorkerSettings
-
     monkeypatch.delenv("HOOK_SECRET")
-    quick = WorkerSettings(lease_s=3600, reap_s=0.2, poll_s=0.05)
-    with rig(tmp_path, clock=FastClock(500), worker=quick) as (app, receiver):
+    clock = ManualClock()
+    with rig(tmp_path, clock=clock) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), policy=Policy(max_attempts=2, base="1ms")))
         delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
-        drain(app)
+        for _ in range(40):
+            clock.now = show_delivery(app, delivery_id).available_at
+            app.run(burst=True)
         assert [(attempt.outcome, attempt.category, attempt.deferrals) for attempt in attempts(app, delivery_id)] == [
             ("deferred", "own_fault", 19)
         ] * 2

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 import uvicorn
 from aiohttp import web
+from tests.support.engine_support import until
 from tests.support.sender_rig import Response, Sender, both_loops, endpoint, request
 
 BODIES = [
@@ -93,10 +94,7 @@ async def uvicorn_server(received: ReceivedRequests):  # type: ignore[no-untyped
     server.install_signal_handlers = lambda: None  # type: ignore[attr-defined]
     task = asyncio.create_task(server._serve())
     try:
-        for _ in range(1000):
-            if server.started:
-                break
-            await asyncio.sleep(0.005)
+        await until(lambda: server.started)
         yield server.servers[0].sockets[0].getsockname()[1]
     finally:
         server.should_exit = True

@@ -7,14 +7,21 @@ import errno
 import resource
 import socket
 import threading
-import time
 from ipaddress import ip_address
 
 import pytest
-from tests.support.scripted_server import OK, Fin, ReadRequest, Rst, ScriptedServer, Send, StopReading, Tunnel
+from tests.support.scripted_server import (
+    OK,
+    Fin,
+    ReadRequest,
+    Rst,
+    ScriptedServer,
+    Send,
+    StopReading,
+    Tunnel,
+)
 from tests.support.sender_rig import (
-    LATE_S,
-    SHORT,
+    LONG,
     FakeResolver,
     Fault,
     Phase,
@@ -32,6 +39,8 @@ from tests.support.sender_rig import (
     open_files,
     request,
     send_once,
+    skip_time,
+    time_out,
 )
 from tests.support.services.needs import required
 
@@ -59,7 +68,8 @@ SERVE = [ReadRequest(), Send(OK)]
 )
 def test_dns_failure_is_reported_as_request_not_sent(run, dns_result, fault, detail):
     resolver = FakeResolver(a_example=dns_result)
-    result = run(send_once(request(endpoint(80, "a.example"), timeouts=SHORT), resolver=resolver))
+    send = send_once(request(endpoint(80, "a.example"), timeouts=LONG), resolver=resolver)
+    result = run(time_out(send, LONG.dns) if fault is Fault.TIMEOUT else send)
     assert result == TransportFailure(Phase.DNS, fault, False, detail)
     assert resolver.asked == ["a.example."]
 
@@ -72,18 +82,20 @@ def test_hanging_dns_lookup_does_not_block_another(run):
 
         def getaddrinfo(host: str, port: int) -> list[str]:
             if host == "hole.example.":
-                release.wait(10)
+                release.wait(60)
             return ["127.0.0.1"]
 
         sender = Sender(resolver=SystemResolver(getaddrinfo=getaddrinfo, max_lookups=4))
         hanging_sends = [
-            asyncio.create_task(sender.send(request(endpoint(server.port, "hole.example"), timeouts=SHORT)))
+            asyncio.create_task(sender.send(request(endpoint(server.port, "hole.example"), timeouts=LONG)))
             for _ in range(30)
         ]
         await asyncio.sleep(0)
         for _ in range(3):
-            result = await sender.send(request(endpoint(server.port, "a.example"), timeouts=SHORT, fresh=True))
+            result = await sender.send(request(endpoint(server.port, "a.example"), timeouts=LONG, fresh=True))
             assert isinstance(result, Response)
+        assert not any(send.done() for send in hanging_sends)
+        await skip_time(LONG.dns)
         for result in await asyncio.gather(*hanging_sends):
             assert result == TransportFailure(Phase.DNS, Fault.TIMEOUT, False, "dns")
         assert sender.connections == 0
@@ -212,15 +224,18 @@ class FullBacklog:
 @both_loops
 def test_unresponsive_address_causes_a_connect_timeout(run):
     with FullBacklog() as blackhole:
-        started = time.monotonic()
-        result = run(send_once(request(endpoint(blackhole.port, "127.0.0.2"), timeouts=SHORT)))
-        elapsed_s = time.monotonic() - started
+        result = run(time_out(send_once(request(endpoint(blackhole.port, "127.0.0.2"), timeouts=LONG)), LONG.connect))
     assert result == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "connect")
-    assert SHORT.connect - 0.01 <= elapsed_s < SHORT.connect + LATE_S
 
 
 @both_loops
 def test_unresponsive_address_leaves_time_to_try_the_next_address(run):
+    async def main() -> object:
+        outgoing = request(endpoint(blackhole.port, "a.example"), timeouts=LONG)
+        sending = asyncio.create_task(send_once(outgoing, resolver=names))
+        await skip_time(LONG.connect / 2)
+        return await asyncio.wait_for(sending, 30)
+
     names = FakeResolver(a_example=["127.0.0.2", "127.0.0.1"])
     with FullBacklog() as blackhole, socket.socket() as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -236,7 +251,7 @@ def test_unresponsive_address_leaves_time_to_try_the_next_address(run):
 
         thread = threading.Thread(target=serve)
         thread.start()
-        result = run(send_once(request(endpoint(blackhole.port, "a.example"), timeouts=SHORT), resolver=names))
+        result = run(main())
         thread.join(5)
     assert isinstance(result, Response)
 
@@ -336,7 +351,8 @@ def test_ssrf_check_applies_to_the_target_and_not_the_proxy():
 def test_proxy_failures_are_reported_as_unsent(run, steps, fault, detail):
     with ScriptedServer([ReadRequest(), *steps]) as proxy:
         target = endpoint(80, "192.0.2.1", proxy=Proxy("127.0.0.1", proxy.port))
-        result = run(send_once(request(target, timeouts=SHORT)))
+        send = send_once(request(target, timeouts=LONG))
+        result = run(time_out(send, LONG.connect, lambda: proxy.requests) if fault is Fault.TIMEOUT else send)
     assert result == TransportFailure(Phase.PROXY, fault, False, detail)
     assert [raw_request.split(b"\r\n")[0] for raw_request in proxy.requests] == [b"CONNECT 192.0.2.1:80 HTTP/1.1"]
 
@@ -346,7 +362,7 @@ def test_proxy_failures_are_reported_as_unsent(run, steps, fault, detail):
 def test_unreachable_proxy_is_reported_as_a_local_fault(run, host, detail):
     names = FakeResolver(missing_example=socket.gaierror(socket.EAI_NONAME, "x"))
     target = endpoint(80, "192.0.2.1", proxy=Proxy(host, closed_port()))
-    result = run(send_once(request(target, timeouts=SHORT), resolver=names))
+    result = run(send_once(request(target), resolver=names))
     assert result == TransportFailure(Phase.PROXY, Fault.OURS, False, detail)
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 
 import pytest
 from tests.support.scripted_server import (
@@ -18,13 +17,13 @@ from tests.support.scripted_server import (
     Rst,
     ScriptedServer,
     Send,
+    Signal,
     StopReading,
     Wait,
 )
 from tests.support.sender_rig import (
     BODY,
-    LATE_S,
-    SHORT,
+    LONG,
     Fault,
     Phase,
     Response,
@@ -34,12 +33,26 @@ from tests.support.sender_rig import (
     endpoint,
     request,
     send_once,
+    time_out,
 )
 
 from redrive.webhooks.sender import Sender, dial
 from redrive.webhooks.sender.protocol import SenderConnection
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
+
+
+def exchange(run, steps, timeout_s, **options):
+    """Send one request to a server that follows ``steps``, and return the result and the server.
+
+    If the last step stalls, the clock jumps when the server reaches it, and the request must end after ``timeout_s``.
+    """
+    *first_steps, last_step = steps
+    is_at_last_step = threading.Event()
+    with ScriptedServer([*first_steps, Signal(is_at_last_step), last_step]) as server:
+        send = send_once(request(endpoint(server.port), timeouts=LONG, **options))
+        stalls = isinstance(last_step, StopReading | Drip)
+        return run(time_out(send, timeout_s, is_at_last_step.is_set) if stalls else send), server
 
 
 @both_loops
@@ -108,7 +121,7 @@ COMPLETE_HEAD_CASES = [
         b"a" * 50,
         True,
     ),
-    ("drip body", [Send(HEAD + b"Content-Length: 9000\r\n\r\n"), Drip(b"a" * 9000, 0.05)], 200, None, True),
+    ("drip body", [Send(HEAD + b"Content-Length: 9000\r\n\r\na"), Drip(b"a" * 8999, 0.05)], 200, None, True),
     ("silent body", [Send(HEAD + b"Content-Length: 9\r\n\r\nab"), StopReading()], 200, b"ab", True),
     ("surplus", [Send(OK + OK)], 200, b"ok", False),
 ]
@@ -122,10 +135,8 @@ COMPLETE_HEAD_CASES = [
     ids=[case[0] for case in COMPLETE_HEAD_CASES],
 )
 def test_response_status_decides_the_result_despite_errors_in_the_body(run, steps, status, body, truncated):
-    with ScriptedServer([ReadRequest(), *steps]) as server:
-        started = time.monotonic()
-        result = run(send_once(request(endpoint(server.port), timeouts=SHORT, max_response_body=50)))
-        assert time.monotonic() - started < SHORT.total + LATE_S
+    body_cap = 9000 if body is None else 50  # the dripping body must not reach the cap
+    result, server = exchange(run, [ReadRequest(), *steps], LONG.total, max_response_body=body_cap)
     assert isinstance(result, Response)
     assert (result.status, result.truncated) == (status, truncated)
     assert result.body == body or (body is None and set(result.body) == {97})
@@ -166,7 +177,7 @@ MISSING_HEAD_CASES = [
     ("stops mid-head", [ReadRequest(), Send(HEAD), StopReading()], Phase.HEAD, Fault.TIMEOUT, {"total"}, 1),
     (
         "drips its head",
-        [ReadRequest(), Drip(HEAD + b"X" * 500, 0.05)],
+        [ReadRequest(), Send(HEAD[:1]), Drip(HEAD[1:] + b"X" * 500, 0.05)],
         Phase.HEAD,
         Fault.TIMEOUT,
         {"total"},
@@ -220,30 +231,20 @@ MISSING_HEAD_CASES = [
 def test_failure_before_response_headers_arrive_is_reported_as_possibly_delivered(
     run, steps, phase, fault, details, count
 ):
-    with ScriptedServer(steps) as server:
-        started = time.monotonic()
-        result = run(send_once(request(endpoint(server.port), timeouts=SHORT)))
-        elapsed_s = time.monotonic() - started
+    result, server = exchange(run, steps, LONG.first_byte if "first_byte" in details else LONG.total)
     assert isinstance(result, TransportFailure)
     assert (result.phase, result.fault, result.sent) == (phase, fault, True)
-    assert details is None or result.detail in details
+    assert result.detail in details
     assert len(server.requests) == count
     assert server.connections == 1
-    if fault is Fault.TIMEOUT:
-        timeout_s = SHORT.total if result.detail == "total" else SHORT.first_byte
-        assert timeout_s <= elapsed_s + 0.01
-        assert elapsed_s < timeout_s + LATE_S
 
 
 @pytest.mark.promise("unknown-after-write", "deadlines-each")
 @both_loops
 def test_request_to_a_server_that_never_reads_the_body_fails_at_the_total_timeout(run):
-    deaf = StopReading()
-    with ScriptedServer([deaf]) as server:
-        started = time.monotonic()
-        outgoing = request(endpoint(server.port), b"x" * 16_000_000, timeouts=Timeouts(first_byte=5.0, total=0.3))
-        result = run(send_once(outgoing))
-        assert time.monotonic() - started < 0.3 + LATE_S
+    with ScriptedServer([ReadBytes(1), StopReading()]) as server:
+        outgoing = request(endpoint(server.port), b"x" * 16_000_000, timeouts=Timeouts(first_byte=2000, total=1000))
+        result = run(time_out(send_once(outgoing), 1000, lambda: server.requests))
     assert result == TransportFailure(Phase.SEND, Fault.TIMEOUT, True, "total")
 
 

@@ -7,6 +7,7 @@ import socket
 import threading
 
 import pytest
+from tests.support.engine_support import until
 
 from redrive.webhooks.sender.resolver import ResolverBusy, SystemResolver, literal_address, public_name
 
@@ -88,6 +89,7 @@ def test_hanging_lookup_uses_two_threads_and_does_not_block_other_hosts():
             await asyncio.sleep(0.001)
         for number in range(20):
             assert await asyncio.wait_for(resolver.resolve(f"host{number}", 80), 5) == ["192.0.2.1"]
+        await until(lambda: names.calls.count("hole") >= 2)
         assert names.calls.count("hole") == 2
         names.release()
         assert await asyncio.gather(*waiting) == [["192.0.2.1"]] * 20
@@ -100,9 +102,9 @@ def test_second_caller_joins_a_recent_pending_dns_lookup():
         names = Names("slow")
         resolver = SystemResolver(patience_s=60.0, getaddrinfo=names)
         first = asyncio.create_task(resolver.resolve("slow", 80))
-        await asyncio.sleep(0.01)
+        await asyncio.sleep(0)
         second = asyncio.create_task(resolver.resolve("slow", 80))
-        await asyncio.sleep(0.01)
+        await asyncio.sleep(0)
         names.release()
         await asyncio.gather(first, second)
         assert names.calls == ["slow"]

@@ -6,6 +6,7 @@ import asyncio
 import threading
 
 import pytest
+from tests.support.engine_support import until
 from tests.support.scripted_server import (
     OK,
     Fin,
@@ -14,11 +15,12 @@ from tests.support.scripted_server import (
     Rst,
     ScriptedServer,
     Send,
+    Signal,
     StopReading,
     Wait,
 )
 from tests.support.sender_rig import (
-    SHORT,
+    LONG,
     Fault,
     Phase,
     Response,
@@ -30,8 +32,11 @@ from tests.support.sender_rig import (
     endpoint,
     open_files,
     request,
+    settle,
+    skip_time,
 )
 
+from redrive.webhooks.sender import pool
 from redrive.webhooks.sender.pool import SLOT
 
 SERVE = [ReadRequest(), Send(OK)]
@@ -60,10 +65,6 @@ def test_one_connection_serves_many_requests(run):
 def test_a_connection_that_ended_while_idle_is_replaced_within_the_attempt(run, end, loop_knows):
     ended = threading.Event()
 
-    class Say(Wait):
-        def run(self, peer):  # type: ignore[no-untyped-def]
-            self.event.set()
-
     go = threading.Event()
 
     async def main() -> None:
@@ -76,11 +77,7 @@ def test_a_connection_that_ended_while_idle_is_replaced_within_the_attempt(run, 
         if isinstance(end, Fin | Rst):
             assert server.peers[0].closed.wait(10)
         if loop_knows:
-            for _ in range(1000):
-                if sender.connections == 0:
-                    break
-                await asyncio.sleep(0.001)
-            assert sender.connections == 0
+            await until(lambda: sender.connections == 0)
         calls: list[str] = []
         second = await sender.send(request(endpoint(server.port), b"second", on_send=lambda: calls.append("x")))
         assert second == Response(200, ((b"content-length", b"2"),), b"ok")
@@ -89,7 +86,7 @@ def test_a_connection_that_ended_while_idle_is_replaced_within_the_attempt(run, 
         await sender.close()
 
     first_script = (
-        [*SERVE, Wait(go), Say(ended), end] if isinstance(end, Fin | Rst) else [*SERVE, Wait(go), end, Say(ended)]
+        [*SERVE, Wait(go), Signal(ended), end] if isinstance(end, Fin | Rst) else [*SERVE, Wait(go), end, Signal(ended)]
     )
     with ScriptedServer(first_script, SERVE) as server:
         run(main())
@@ -122,8 +119,10 @@ def test_disconnect_during_a_write_on_a_reused_connection_does_not_resend_the_re
 @pytest.mark.parametrize("concurrency", [1, 8])
 @pytest.mark.full_except("1-end0-asyncio")
 def test_at_most_one_request_fails_against_a_server_that_closes_the_connection_after_each_response(
-    run, end, concurrency
+    run, end, concurrency, monkeypatch
 ):
+    monkeypatch.setattr(pool, "EARLY_CLOSE_S", 60)  # a stalled process sees the close late
+
     async def main() -> int:
         sender = Sender()
         lost = 0
@@ -145,11 +144,12 @@ def test_at_most_one_request_fails_against_a_server_that_closes_the_connection_a
 
 @pytest.mark.promise("pool-per-destination")
 @both_loops
-def test_initial_burst_opens_no_more_connections_than_the_pool_keeps(run):
-    """Which each cost a handshake, when a receiver is met first."""
+def test_initial_burst_opens_no_more_connections_than_the_pool_keeps(run, monkeypatch):
+    """Every new connection costs a handshake."""
+    monkeypatch.setattr(pool, "KEEP_ALIVE_TRIAL_S", 60)  # the server may be slow to respond on the trial connection
 
     async def main() -> None:
-        sender = Sender(max_per_endpoint=4)
+        sender = Sender(max_per_endpoint=4, idle_s=60)
         results = await asyncio.gather(*[sender.send(request(endpoint(server.port))) for _ in range(60)])
         assert all(isinstance(result, Response) for result in results)
         await sender.close()
@@ -170,7 +170,8 @@ def test_stalled_first_connection_does_not_block_other_requests():
         other_sends = [asyncio.create_task(sender.send(request(endpoint(server.port)))) for _ in range(9)]
         await first
         answered.set()
-        done, silent = await asyncio.wait(other_sends, timeout=5)
+        await until(lambda: sum(send.done() for send in other_sends) >= 8)
+        done, silent = await asyncio.wait(other_sends, timeout=0)
         assert len(silent) == 1, "the one that the silent connection has taken"
         await sender.close()
         await asyncio.wait(silent)
@@ -184,17 +185,20 @@ def test_stalled_first_connection_does_not_block_other_requests():
 
 
 @pytest.mark.promise("closers-remembered")
-def test_connection_reuse_resumes_once_the_receiver_keeps_a_connection_open():
+@both_loops
+def test_connection_reuse_resumes_once_the_receiver_keeps_a_connection_open(run, monkeypatch):
+    monkeypatch.setattr(pool, "EARLY_CLOSE_S", 60)  # a stalled process sees the close late
+
     async def main() -> list[int]:
-        sender = Sender(idle_s=0.2)
+        sender = Sender(idle_s=60, max_age_s=600)
         counts = []
         for _ in range(3):
             assert isinstance(await sender.send(request(endpoint(server.port))), Response)
             if not counts:
                 assert await asyncio.to_thread(server.peers[0].closed.wait, 5)
             counts.append(server.connections)
-        while sender.connections:
-            await asyncio.sleep(0.01)
+        await skip_time(60)
+        assert sender.connections == 0
         for _ in range(3):
             assert isinstance(await sender.send(request(endpoint(server.port))), Response)
             counts.append(server.connections)
@@ -202,7 +206,7 @@ def test_connection_reuse_resumes_once_the_receiver_keeps_a_connection_open():
         return counts
 
     with ScriptedServer([*SERVE, Fin()], SERVE * 9) as server:
-        assert asyncio.run(main()) == [1, 2, 3, 4, 4, 4]
+        assert run(main()) == [1, 2, 3, 4, 4, 4]
 
 
 @pytest.mark.promise("stale-connection-replaced")
@@ -252,13 +256,11 @@ def test_request_for_a_fresh_connection_bypasses_the_pool(run):
 @both_loops
 def test_an_idle_connection_is_closed_in_time(run):
     async def main() -> None:
-        sender = Sender(idle_s=0.1)
+        sender = Sender(idle_s=60, max_age_s=600)
         await sender.send(request(endpoint(server.port)))
+        await skip_time(30)
         assert sender.connections == 1
-        for _ in range(300):
-            if sender.connections == 0:
-                break
-            await asyncio.sleep(0.01)
+        await skip_time(30)
         assert sender.connections == 0
         assert await asyncio.to_thread(server.peers[0].closed.wait, 5)  # the receiver saw the end
         assert not sender._pools._pools  # type: ignore[union-attr]  # nothing is kept per endpoint
@@ -317,19 +319,16 @@ def test_endpoints_with_different_ssrf_rules_share_no_connection(run):
 def test_pool_limits_hold_and_waiting_counts_toward_the_total_timeout(run):
     async def main() -> None:
         sender = Sender(max_per_endpoint=2, max_connections=2)
-        long_timeouts = Timeouts(first_byte=5.0, total=5.0)
+        short = Timeouts(total=0.05)
         target = endpoint(server.port)
-        busy = [asyncio.create_task(sender.send(request(target, timeouts=long_timeouts))) for _ in range(2)]
-        for _ in range(1000):
-            if len(server.requests) == 2:
-                break
-            await asyncio.sleep(0.005)
-        result = await sender.send(request(target, timeouts=SHORT))
+        busy = [asyncio.create_task(sender.send(request(target, timeouts=LONG))) for _ in range(2)]
+        await until(lambda: len(server.requests) == 2)
+        result = await sender.send(request(target, timeouts=short))
         assert result == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
-        other_host_result = await sender.send(request(endpoint(server.port, "localhost"), timeouts=SHORT))
+        other_host_result = await sender.send(request(endpoint(server.port, "localhost"), timeouts=short))
         assert other_host_result == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
         assert sender.connections == 2
-        waiting = asyncio.create_task(sender.send(request(target, b"late", timeouts=long_timeouts)))
+        waiting = asyncio.create_task(sender.send(request(target, b"late", timeouts=LONG)))
         await asyncio.sleep(0)
         release.set()
         assert all(isinstance(response, Response) for response in await asyncio.gather(*busy, waiting))
@@ -347,7 +346,7 @@ def test_idle_connection_is_evicted_for_another_endpoint(run):
     async def main() -> None:
         sender = Sender(max_connections=1)
         for port in (first_server.port, second_server.port, first_server.port):
-            assert isinstance(await sender.send(request(endpoint(port), timeouts=SHORT)), Response)
+            assert isinstance(await sender.send(request(endpoint(port))), Response)
             assert sender.connections == 1
         await sender.close()
 
@@ -391,10 +390,7 @@ def test_cancelling_closes_the_connection_and_frees_the_slot(run):
     async def main() -> None:
         sender = Sender(max_per_endpoint=1)
         task = asyncio.create_task(sender.send(request(endpoint(server.port))))
-        for _ in range(1000):
-            if server.requests:
-                break
-            await asyncio.sleep(0.005)
+        await until(lambda: server.requests)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
@@ -434,7 +430,7 @@ def test_ten_thousand_cancelled_sends_leak_no_connection_slot(run):
         for n in range(20):
             pools.free_slot(pools.pool(endpoints[n % 3]))
         await sender.close()
-        await asyncio.sleep(0)
+        await settle()
         assert open_files() <= before + server.connections + 8
 
     with ScriptedServer([StopReading()]) as server:
@@ -446,10 +442,7 @@ def test_a_closed_sender_sends_nothing(run):
     async def main() -> None:
         sender = Sender()
         tasks = [asyncio.create_task(sender.send(request(endpoint(server.port)))) for _ in range(2)]
-        for _ in range(1000):
-            if len(server.requests) == 2:
-                break
-            await asyncio.sleep(0.005)
+        await until(lambda: len(server.requests) == 2)
         await sender.close()
         for result in await asyncio.gather(*tasks):
             assert result == TransportFailure(Phase.SEND, Fault.LOST, True, "shutdown")
@@ -467,10 +460,7 @@ def test_closing_the_sender_fails_requests_waiting_for_a_connection(run):
     async def main() -> None:
         sender = Sender(max_connections=1)
         busy = asyncio.create_task(sender.send(request(endpoint(server.port))))
-        for _ in range(1000):
-            if server.requests:
-                break
-            await asyncio.sleep(0.005)
+        await until(lambda: server.requests)
         waiting = asyncio.create_task(sender.send(request(endpoint(server.port))))
         await asyncio.sleep(0)
         await sender.close()

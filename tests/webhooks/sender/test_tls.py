@@ -7,7 +7,6 @@ import os
 import ssl
 import subprocess
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -17,6 +16,7 @@ from tests.support.cli_rig import ok
 from tests.support.scripted_server import (
     OK,
     Fin,
+    ReadBytes,
     ReadRequest,
     Rst,
     ScriptedServer,
@@ -26,15 +26,13 @@ from tests.support.scripted_server import (
     Wait,
 )
 from tests.support.sender_rig import (
-    LATE_S,
-    SHORT,
+    LONG,
     FakeResolver,
     Fault,
     Phase,
     Proxy,
     Response,
     Sender,
-    Timeouts,
     Tls,
     TransportFailure,
     both_loops,
@@ -42,6 +40,7 @@ from tests.support.sender_rig import (
     open_files,
     request,
     send_once,
+    time_out,
 )
 from tests.support.services.needs import required
 from tests.support.wording import mentions
@@ -205,19 +204,19 @@ def test_unanswered_handshake_times_out(run, keys):
         target = https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))
         before = 0
         for number in range(4):
-            started = time.monotonic()
-            result = await sender.send(request(target, timeouts=Timeouts(tls=0.1)))
+            send = sender.send(request(target, timeouts=LONG))
+            result = await time_out(
+                send, LONG.tls, lambda number=number: sum(bool(peer.received) for peer in server.peers) > number
+            )
             assert result == TransportFailure(Phase.TLS, Fault.TIMEOUT, False, "tls")
-            assert 0.09 <= time.monotonic() - started < 0.1 + LATE_S
             assert sender.connections == 0
-            await asyncio.sleep(0.01)  # the transport closes in the loop's next turns
             if number:
                 assert open_files() == before + number  # one each: the server's own end
             else:
                 before = open_files()
         await sender.close()
 
-    with ScriptedServer([StopReading()]) as server:
+    with ScriptedServer([ReadBytes(1), StopReading()]) as server:
         run(main())
     assert server.connections == 4
 
@@ -236,7 +235,7 @@ def test_unanswered_handshake_times_out(run, keys):
 def test_server_that_does_not_speak_tls_is_reported_as_request_not_sent(run, keys, steps, faults):
     with ScriptedServer(steps) as server:
         target = https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))
-        result = run(send_once(request(target, timeouts=SHORT), resolver=FakeResolver(**NAMES)))
+        result = run(send_once(request(target), resolver=FakeResolver(**NAMES)))
     assert isinstance(result, TransportFailure)
     assert not result.sent
     # A reset may come before the first byte of the handshake.
