@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from tests.support.cleanup_rig import Shop, run_worker
+from tests.support.cleanup_rig import Shop
 from tests.support.cli_rig import ok, until
 
 HOLDS = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"}
@@ -30,10 +30,11 @@ def shop(database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iter
 
 @contextmanager
 def uncommitted_change(shop: Shop, change: sa.Executable) -> Iterator[None]:
-    """A change that is committed only once a worker waits for it."""
+    """Commit a change only once a worker waits for it, and let that worker finish the sweep."""
     with shop.engine.connect() as db:
         db.execute(change)
-        worker = threading.Thread(target=run_worker)
+        # Unlike a burst, this retries a batch whose lock timeout expires before the observer has looked.
+        worker = threading.Thread(target=ok, args=("worker", "--until-idle"))
         worker.start()
         waits = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted")
         with shop.engine.connect() as observer:

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import ARCHIVED, AT, add_notes, end_undo_period, run_sweep
+from tests.support.cli_rig import until
+from tests.support.duties import hurry_duties
 from tests.support.swept_support import Swept
-
-from redrive.runtime import periodic
 
 BLOCKED_BY_ME = sa.text(
     "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
@@ -27,9 +26,8 @@ def test_batch_waiting_on_an_update_respects_the_new_legal_hold_and_archives_new
         sweep = app.sweeps.run("notes", AT).id
         with swept.engine.begin() as db:
             db.exec_driver_sql("UPDATE note SET frozen = id = 1, body = 'latest'")
-            worker = pool.submit(app.run, burst=True)
-            while not worker.done() and not db.scalar(BLOCKED_BY_ME):
-                time.sleep(0.01)
+            worker = pool.submit(app.run, until_idle=True)  # retries after a lock timeout
+            until(lambda: worker.done() or db.scalar(BLOCKED_BY_ME))
         worker.result()
         assert [(row["record"], row["row"]["body"]) for row in app.sweeps.export(sweep)] == [("2", "latest")]
     assert swept.notes() == [1]
@@ -39,7 +37,7 @@ def test_batch_waiting_on_an_update_respects_the_new_legal_hold_and_archives_new
 def test_running_worker_erases_expired_archives_even_if_the_policy_has_no_schedule(
     swept: Swept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(periodic, "ARCHIVE_INTERVAL_S", 0.05)
+    hurry_duties(monkeypatch)
     swept.make()
     add_notes(swept, 1)
     with swept.app(notes=ARCHIVED) as app:

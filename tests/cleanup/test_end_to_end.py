@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
+from tests.support.cleanup_rig import AT, POLICY, SHORT_LEASE, SWEEP, Shop, run_worker
 from tests.support.cli_rig import environment, ok, run, spawn, until, wait_for_exit
 from tests.support.services.needs import required
 
@@ -69,7 +69,7 @@ def test_rows_under_legal_hold_survive_while_sweep_workers_are_killed(
     ok("sweep", "run", "notes", "--at", AT)
     with shop.holding(old) as hold_log:
         for kill in range(1, kills + 1):
-            worker = spawn("worker", "--until-idle", cwd=shop.folder)
+            worker = spawn("worker", "--until-idle", cwd=shop.folder, **SHORT_LEASE)
             until(lambda threshold=tenants * rows_each * (1 - kill / (kills + 2)): shop.count("note") < threshold, 120)
             worker.kill()
             worker.communicate()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -17,6 +16,7 @@ from tests.cleanup.archive_support import (
     run_sweep,
     upkeep,
 )
+from tests.support.cli_rig import until
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
@@ -148,8 +148,7 @@ def test_uncommitted_legal_hold_wins_a_race_with_archive_erasure(swept_postgres:
         with swept.engine.begin() as db:
             db.exec_driver_sql("INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
             erasing = pool.submit(upkeep, app)
-            while not erasing.done() and not db.scalar(blocked_count_query):
-                threading.Event().wait(0.01)
+            until(lambda: erasing.done() or db.scalar(blocked_count_query))
         erasing.result()
         end_undo_period(swept)  # the first attempt may have reached its lock timeout
         upkeep(app)

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 import pytest
 import sqlalchemy as sa
-from tests.support.cleanup_rig import AT, SWEEP, Shop
+from tests.support.cleanup_rig import AT, SHORT_LEASE, SWEEP, Shop
 from tests.support.cli_rig import ok, spawn, until, wait_for_exit
 
 BATCH = 16
@@ -104,7 +104,7 @@ def racing_holds(shop: Shop, kinds: dict[str, str], table: str) -> Iterator[dict
 def kill_worker_mid_sweep(shop: Shop) -> None:
     target = shop.count("redrive_receipt") + 5
     # A retry after a kill would otherwise run in an isolated child, which outlives the next kill.
-    worker = spawn("worker", "--until-idle", cwd=shop.folder, REDRIVE_SOLO_CHILDREN="0")
+    worker = spawn("worker", "--until-idle", cwd=shop.folder, REDRIVE_SOLO_CHILDREN="0", **SHORT_LEASE)
     try:
         until(lambda: shop.count("redrive_receipt") >= target, 300)
     finally:

@@ -35,7 +35,6 @@ def test_sweep_batch_waits_for_an_uncommitted_legal_hold(shop: Shop) -> None:
     ok("sweep", "run", "notes", "--at", AT)
     with uncommitted_change(shop, sa.insert(shop.hold).values(tenant_id="acme", note_id=first)):
         assert shop.notes() == {first, second}
-    ok("worker", "--until-idle")
     assert shop.notes() == {first}
 
 
@@ -50,7 +49,6 @@ def test_sweep_batch_waits_for_a_legal_hold_whose_tenant_differs_in_case(shop: S
     ok("sweep", "run", "notes", "--at", AT)
     with uncommitted_change(shop, sa.insert(shop.hold).values(tenant_id="aCME", note_id=held)):
         assert shop.notes() == {held, free}
-    ok("worker", "--until-idle")
     assert shop.notes() == {held}
 
 
@@ -66,7 +64,6 @@ def test_sweep_batch_waits_for_a_legal_hold_whose_tenant_uuid_is_formatted_diffe
         app.sweeps.run("notes", datetime.fromisoformat(AT))
     with uncommitted_change(shop, sa.text(f"INSERT INTO legal_hold VALUES (1, '{tenant}', 1)")):
         assert shop.notes() == {1, 2}
-    ok("worker", "--until-idle")
     assert shop.notes() == {1}
 
 
@@ -92,7 +89,6 @@ def test_sweep_batch_waits_for_a_legal_hold_inserted_into_a_table_partition(
     ok("sweep", "run", "notes", "--at", AT)
     with uncommitted_change(shop, sa.text(f"INSERT INTO part VALUES (1, 'acme', {held})")):
         assert shop.notes() == {held, free}
-    ok("worker", "--until-idle")
     assert shop.notes() == {held}
 
 
@@ -154,7 +150,6 @@ def test_row_whose_timestamp_is_updated_during_a_sweep_is_not_deleted(shop: Shop
     renewal = sa.update(shop.note).where(shop.note.c.id == first).values(created_at=datetime.fromisoformat(AT))
     with uncommitted_change(shop, renewal):
         pass
-    ok("worker", "--until-idle")
     assert shop.notes() == {first}
     assert second not in shop.notes()
     (partition,) = shop.rows("redrive_partition")
@@ -172,7 +167,6 @@ def test_row_that_comes_under_a_legal_hold_by_a_concurrent_update_is_not_deleted
     ok("sweep", "run", "notes", "--at", AT)
     with uncommitted_change(shop, sa.text(f"UPDATE note SET customer = 7 WHERE id = {moved}")):
         pass
-    ok("worker", "--until-idle")
     assert shop.notes() == {moved, held}
     assert free not in shop.notes()
 
@@ -215,7 +209,9 @@ def test_cancelling_a_sweep_waits_for_the_running_batch(shop: Shop) -> None:
         assert started.wait(20)
         cancel = threading.Thread(target=app.sweeps.cancel, args=(sweep,), kwargs={"reason": "now"})
         cancel.start()
-        cancel.join(0.3)
+        with shop.engine.connect() as observer:
+            waits = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted")
+            until(lambda: observer.scalar(waits) or not cancel.is_alive())
         assert cancel.is_alive()
         proceed.set()
         cancel.join()
@@ -445,15 +441,14 @@ def serving(api: ThrottlingApi) -> Iterator[ThrottlingApi]:
 def test_sweep_calling_an_api_respects_its_rate_limit_and_retry_after(
     shop: Shop, tenants: int, refused: int, rate: int
 ) -> None:
-    for number in range(tenants):
-        shop.add(f"t{number}", 200, 1)
+    shop.add_tenants([f"t{number}" for number in range(tenants)], 200)
 
     with serving(ThrottlingApi(refused)) as api:
 
         def forget(db: sa.Connection, keys: Any) -> None:
             tenant = db.execute(sa.select(shop.note.c.tenant_id).where(shop.note.c.id == int(keys[0]))).scalar_one()
             try:
-                urllib.request.urlopen(f"{api.url}/{tenant}", timeout=5).close()
+                urllib.request.urlopen(f"{api.url}/{tenant}", timeout=30).close()
             except urllib.error.HTTPError as exc:
                 exc.close()
                 raise Retry(float(exc.headers["retry-after"]), block=True) from None
@@ -463,10 +458,13 @@ def test_sweep_calling_an_api_respects_its_rate_limit_and_retry_after(
         with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": forget}}, limits=limits) as app:
             app.sweeps.run("notes", datetime.fromisoformat(AT))
             app.run(until_idle=True)
-            attempts = Counter(view.attempt for view in app.operations.search(limit=500).items)
+            views = app.operations.search(limit=500).items
+            attempts = Counter(view.attempt for view in views)
+            # A stalled process bunches its calls up afterwards, so take the times from the ledger.
+            starts = sorted(attempt.started_at for view in views for attempt in app.operations.attempts(view.id))
     assert shop.notes() == set()
-    times = [at for at, _, _ in api.calls]
-    assert max(Counter(int(at - times[0]) for at in times).values()) <= rate + 2
+    assert len(starts) >= len(api.calls)
+    assert max(Counter((at - starts[0]) // 1_000_000 for at in starts).values()) <= rate + 2
     assert Counter(status for _, _, status in api.calls) == {204: tenants, 429: refused}
     for refused_at, tenant, _ in [call for call in api.calls if call[2] == 429]:
         retried_at = next(at for at, path, status in api.calls if path == tenant and status == 204)

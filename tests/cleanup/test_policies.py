@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from tests.support.cleanup_rig import AT, DUE, LINES, POLICY, SWEEP, Shop, run_worker
+from tests.support.cleanup_rig import AT, DUE, LINES, POLICY, SHORT_LEASE, SWEEP, Shop, run_worker
 from tests.support.cli_rig import ok, run, spawn, wait_for_exit
 from tests.support.engine_support import running_worker, until
 from tests.support.wording import mentions
@@ -216,7 +216,9 @@ def test_killed_and_concurrent_sweep_starts_create_one_set_of_partitions(shop: S
 def test_retry_after_a_committed_batch_deletes_nothing_more(shop: Shop) -> None:
     shop.add("acme", 200, 3)
     ok("sweep", "run", "notes", "--at", AT)
-    killed = wait_for_exit(spawn("worker", "--burst", cwd=shop.folder, REDRIVE_FAILPOINT="execute.after:1"))
+    killed = wait_for_exit(
+        spawn("worker", "--burst", cwd=shop.folder, REDRIVE_FAILPOINT="execute.after:1", **SHORT_LEASE)
+    )
     assert (killed.code, shop.notes()) == (-9, set())
     late = shop.add("acme", 200, 3)
     ok("worker", "--until-idle")

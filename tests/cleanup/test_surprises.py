@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import threading
-import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
 import sqlalchemy as sa
+from tests.support.cli_rig import until
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import ConfigError
@@ -37,7 +37,7 @@ def test_child_placed_under_legal_hold_during_a_sweep_is_kept(swept_postgres: Sw
         app.sweeps.run("notes")
         with swept.engine.begin() as db:
             db.exec_driver_sql("UPDATE line SET customer = 7")
-            worker = threading.Thread(target=app.run, kwargs={"burst": True})
+            worker = threading.Thread(target=app.run, kwargs={"until_idle": True})  # retries after a lock timeout
             worker.start()
             _wait_for_blocked_lock(swept)
         worker.join()
@@ -47,12 +47,7 @@ def test_child_placed_under_legal_hold_during_a_sweep_is_kept(swept_postgres: Sw
 def _wait_for_blocked_lock(swept: Swept) -> None:
     blocked_count_query = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted")
     with swept.engine.connect() as db:
-        for _ in range(1000):
-            if db.scalar(blocked_count_query):
-                return
-            db.rollback()
-            time.sleep(0.01)
-    raise AssertionError("the sweep waits for nobody")
+        until(lambda: db.scalar(blocked_count_query))
 
 
 @pytest.mark.promise("retention-check")

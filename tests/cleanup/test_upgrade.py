@@ -96,7 +96,6 @@ def test_old_and_new_workers_respect_legal_holds_across_a_trigger_upgrade(shop: 
     ok("sweep", "run", "notes", "--at", AT)
     with uncommitted_change(shop, sa.insert(shop.hold).values(tenant_id="acme", note_id=held)):
         pass
-    ok("worker", "--until-idle")
     assert shop.notes() == {held}
 
     command, env = [sys.executable, "-c", BATCH, shop.url], {**environment(), "PYTHONPATH": source}

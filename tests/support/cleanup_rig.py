@@ -26,6 +26,8 @@ age = "created_at"
 keep = "180d"
 holds = { table = "legal_hold", object = "note_id", tenant = "tenant_id", released = "released_at" }
 """
+SHORT_LEASE = {"REDRIVE_LEASE": "1s"}
+"""The environment of a worker that will be killed. Any other worker would lose such a lease on a busy machine."""
 LINES = (
     "CREATE TABLE note_line (id INTEGER PRIMARY KEY, note_id INTEGER NOT NULL)",
     "CREATE INDEX note_line_note ON note_line (note_id)",
@@ -79,7 +81,7 @@ class Shop:
 
     def settings(self, policy: str = POLICY, more: str = "") -> None:
         """Write the settings: what ``more`` says, and the policy."""
-        text = f'ledger = "{self.url}"\nlease = "1s"\nreap = "100ms"\n{more}{policy}'
+        text = f'ledger = "{self.url}"\nlease = "6s"\nreap = "100ms"\n{more}{policy}'
         (self.folder / "redrive.toml").write_text(text)
 
     def add(self, tenant: str, days: int, count: int = 1) -> list[int]:
