@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from ipaddress import ip_network
 from itertools import chain
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -209,13 +210,14 @@ def test_body_with_a_byte_order_mark_is_accepted(api_rig: ApiRig, encoding: str)
 
 
 @pytest.mark.promise("api-limits")
-def test_oversized_bodies_and_excess_requests_are_rejected(api_rig: ApiRig) -> None:
+def test_oversized_bodies_and_excess_requests_are_rejected(api_rig: ApiRig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redrive.api.quota.time", SimpleNamespace(monotonic_ns=lambda: 10**15))  # no quota refills
     small = ApiRig(api_rig.night, rate="2/min", most_bytes=1000)
     ada, ben = small.person(), small.person("ben")
     assert ada.post("/events", 413, events=[{**EVENT, "payload": "x" * 1000}])["code"] == "payload_too_large"
     response = ada.ask("GET", "/deliveries")
     assert (response.status_code, response.json()["error"]["code"]) == (429, "too_many_requests")
-    assert 25 <= int(response.headers["retry-after"]) <= 31
+    assert int(response.headers["retry-after"]) == 30
     ben.get("/deliveries")
     viewer = ApiRig(api_rig.night, rate="60/s").person("eve", Role.VIEWER)
     viewer.post("/events", 403, events=[EVENT])

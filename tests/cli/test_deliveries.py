@@ -316,13 +316,14 @@ def test_timeline_explains_waiting_deliveries(folder: Path, local_receiver: Rece
 @pytest.mark.promise("cancel-leased-delivered-wins")
 @pytest.mark.full
 def test_timeline_explains_a_running_delivery(folder: Path) -> None:
-    delivery = ok("enqueue", "hang", "2", "--key", "1", "--app", "shop:app", "-o", "json").json["delivery"]
-    worker = spawn("worker", "--app", "shop:app", "--drain", "10s", cwd=folder)
+    delivery = ok("enqueue", "hang", "0", "--key", "1", "--app", "shop:app", "-o", "json").json["delivery"]
+    worker = spawn("worker", "--app", "shop:app", "--lease", "30s", "--drain", "1m", cwd=folder, HANG_PROCESSES="2")
     until(lambda: (folder / "hanging").exists())
     assert explanation(delivery).startswith("running: 1 of 3 attempts")
     cancellation = ok("delivery", "cancel", delivery, "--reason", "x", "-y", "-o", "json").json
     assert (cancellation["cancelled"], cancellation["requested"]) == (False, True)
     assert "cancelled unless" in explanation(delivery)
+    (folder / "hanging").write_text("two processes")  # lets the job finish
     worker.terminate()
     assert wait_for_exit(worker).code == 0
     assert explanation(delivery).startswith("delivered at attempt 1 of 3")

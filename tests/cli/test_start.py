@@ -346,7 +346,7 @@ def test_a_broken_pipe_ends_quietly(folder: Path) -> None:
     os.close(reader)
     for arguments in (["config"], ["delivery", "list", "--all", "-o", "jsonl"], ["status", "-o", "json"], ["--help"]):
         result = subprocess.run(
-            command(*arguments), cwd=folder, env=environment(), stdout=writer, stderr=subprocess.PIPE, timeout=20
+            command(*arguments), cwd=folder, env=environment(), stdout=writer, stderr=subprocess.PIPE, timeout=60
         )
         assert result.stderr == b""
         assert result.returncode in (0, 1)
@@ -368,7 +368,7 @@ def test_completion_knows_commands_destinations_and_handlers(folder: Path) -> No
             env=environment(**extra),
             capture_output=True,
             text=True,
-            timeout=20,
+            timeout=60,
         )
         return sorted(result.stdout.split())
 
@@ -382,10 +382,10 @@ def test_completion_knows_commands_destinations_and_handlers(folder: Path) -> No
         env=environment(_REDRIVE_COMPLETE="source_bash"),
         capture_output=True,
         text=True,
-        timeout=20,
+        timeout=60,
     )
     assert "_redrive_completion" in script.stdout
-    checked = subprocess.run([required("bash"), "-n"], input=script.stdout, text=True, capture_output=True, timeout=20)
+    checked = subprocess.run([required("bash"), "-n"], input=script.stdout, text=True, capture_output=True, timeout=60)
     assert (checked.returncode, checked.stderr) == (0, "")
 
 

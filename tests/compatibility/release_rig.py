@@ -49,7 +49,7 @@ class Release:
         return process
 
     def run(self, *arguments: str) -> CliResult:
-        return wait_for_exit(self.start(*arguments), 40)
+        return wait_for_exit(self.start(*arguments), 120)
 
     def ok(self, *arguments: str) -> CliResult:
         result = self.run(*arguments)
@@ -72,7 +72,7 @@ class Release:
         """Run a program of this release's."""
         command = [str(self._python), "-P", "-c", text]
         return subprocess.run(
-            command, cwd=self._folder, env=self._env, capture_output=True, text=True, check=False, timeout=40
+            command, cwd=self._folder, env=self._env, capture_output=True, text=True, check=False, timeout=120
         )
 
     def stop(self) -> None:

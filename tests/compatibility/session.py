@@ -91,7 +91,7 @@ def warm_up() -> None:
 
 def wait_for(port: int) -> None:
     """Until something listens there."""
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while True:
         with socket.socket() as sock:
             if sock.connect_ex(("127.0.0.1", port)) == 0:

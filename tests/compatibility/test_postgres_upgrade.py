@@ -24,7 +24,7 @@ import json, os, pathlib, signal
 from redrive import NoOp, Permanent, Policy, Redrive
 from redrive.worker.settings import WorkerSettings
 
-app = Redrive({url!r}, worker=WorkerSettings(slots=2, lease_s=1.0, reap_s=0.05, poll_s=0.1))
+app = Redrive({url!r}, worker=WorkerSettings(slots=2, lease_s=4.0, reap_s=0.05, poll_s=0.1))
 # Early releases accept only integers, which from_spec reads without a warning.
 QUICK = Policy.from_spec(json.dumps(dict(json.loads(Policy().spec()), max_attempts=3, base=1_000, cap=10_000)))
 

@@ -28,7 +28,7 @@ from redrive import Policy, Redrive, __version__
 from redrive.worker.settings import WorkerSettings
 
 WHO = os.environ["WHO"]
-app = Redrive({url!r}, worker=WorkerSettings(slots=1, lease_s=1.0, reap_s=0.05, poll_s=0.1))
+app = Redrive({url!r}, worker=WorkerSettings(slots=1, reap_s=0.05, poll_s=0.1))
 # Early releases accept only integers, which from_spec reads without a warning.
 QUICK = Policy.from_spec(json.dumps(dict(json.loads(Policy().spec()), max_attempts=3, base=1_000, cap=10_000)))
 

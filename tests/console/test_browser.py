@@ -229,7 +229,7 @@ def test_page_refreshes_automatically_and_keyboard_shortcuts_work(chromium: Brow
             page.keyboard.press("t")
         assert page.get_attribute("html", "data-theme") == "light"
         testbed.publish(2)
-        expect(page.locator("#figures dd").first).to_contain_text("2", timeout=20_000)
+        expect(page.locator("#figures dd").first).to_contain_text("2")
         with page.expect_navigation():
             page.keyboard.press("?")
         assert re.search("/help$", page.url)
@@ -262,7 +262,7 @@ def test_background_preview_appears_automatically(
         assert "12 dead letters match" in page.inner_text("h1")
         problems = list(page_problems(page, "a new plan of very many"))
         blocker.go.set()
-        expect(page.locator("h1")).to_contain_text("12 dead letters can be replayed to accounting", timeout=20_000)
+        expect(page.locator("h1")).to_contain_text("12 dead letters can be replayed to accounting")
     assert problems == [], "\n".join(problems)
 
 
@@ -275,14 +275,14 @@ def test_background_plan_error_appears_automatically(
     blocker.go.set()
     with serve_console(testbed) as address, signed_in_page(chromium, testbed, address, "ada", Role.ADMIN) as page:
         page.goto(f"{address}/redrives/new?tenant=acme")
-        expect(page.locator("h1")).to_contain_text("can be replayed to accounting", timeout=20_000)
+        expect(page.locator("h1")).to_contain_text("can be replayed to accounting")
         blocker.go.clear()
         page.fill("[name=reason]", "new secret")
         page.get_by_role("button", name="Request approval to replay 12").click()
         expect(page.locator("h1")).to_contain_text("Creating a plan for 12")
         testbed.app.dead_letters.discard(Selection(DeadLetterFilter(tenant="acme")), reason="a test")
         blocker.go.set()
-        expect(page.locator("main")).to_contain_text("No dead letters to replay", timeout=20_000)
+        expect(page.locator("main")).to_contain_text("No dead letters to replay")
 
 
 @pytest.mark.promise("console-posts")

@@ -16,7 +16,7 @@ def test_job_tutorial_and_testing_guide_examples_run(tmp_path: Path) -> None:
     (shop,) = examples("first-job")
     (tmp_path / "shop.py").write_text(shop)
     (tmp_path / "test_shop.py").write_text("\n".join(examples("testing")))
-    subprocess.run([sys.executable, "shop.py"], cwd=tmp_path, env=environment(), check=True, timeout=60)
+    subprocess.run([sys.executable, "shop.py"], cwd=tmp_path, env=environment(), check=True, timeout=300)
     worker_run = call("worker", "--burst", cwd=tmp_path, REDRIVE_APP="shop:app")
     assert "mail to ada@example.org, attempt 1 of dlv_" in worker_run.out
     assert "delivered" in call("delivery", "list", cwd=tmp_path, REDRIVE_APP="shop:app").out

@@ -10,12 +10,12 @@ import sqlite3
 import stat
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
+from tests.support.cli_rig import until
 from tests.support.pages import examples
 
 from redrive.receiver import verify
@@ -56,7 +56,7 @@ def shell(script: str, folder: Path, environ: dict[str, str]) -> str:
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=300,
         check=False,
     )
     assert process.returncode == 0, process.stdout + process.stderr
@@ -154,7 +154,7 @@ def test_the_tutorial_delivers_one_webhook_and_replays_another(tmp_path: Path, e
         assert post_unsigned(int(port)) == 401
     finally:
         receiver.terminate()
-        out, errors = receiver.communicate(timeout=10)
+        out, errors = receiver.communicate(timeout=60)
     (delivery,) = set(re.findall(r"dlv_[0-9a-z]{26}", printed))
     received = [line.split(" ", 2)[1:] for line in out.splitlines()]
     assert [(delivery_id, json.loads(body)) for delivery_id, body in received] == [
@@ -196,9 +196,7 @@ def test_readme_recovery_example_resends_a_webhook_that_failed_with_404(
         shell(f"redrive init; {add}; redrive publish order.paid --unique; redrive worker --burst", tmp_path, environ)
         with running_worker(tmp_path, environ):
             shell(recovery.rstrip().replace("--handler mail", "--handler webhook") + " --yes", tmp_path, environ)
-            deadline = time.monotonic() + 30
-            while len(inbox.requests) < 2 and time.monotonic() < deadline:
-                time.sleep(0.05)
+            until(lambda: len(inbox.requests) >= 2)
         first, second = (verify(inbox.secret, request.headers, request.body) for request in inbox.requests)
     assert (first.id, first.body) == (second.id, second.body)
 
@@ -220,20 +218,17 @@ def test_readme_sweep_example_keeps_recent_rows_and_rows_under_legal_hold(
 
 
 def wait_for(receiver: subprocess.Popen[str], port: int) -> None:
-    deadline = time.monotonic() + 10
-    while time.monotonic() < deadline and receiver.poll() is None:
-        try:
-            socket.create_connection(("127.0.0.1", port), timeout=1).close()
-        except ConnectionRefusedError:
-            time.sleep(0.02)
-        else:
-            return
-    raise AssertionError("the receiver does not listen")
+    def is_listening() -> bool:
+        assert receiver.poll() is None, "the receiver has exited"
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    until(is_listening)
 
 
 def post_unsigned(port: int) -> int:
     head = b"POST /hooks HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}"
-    with socket.create_connection(("127.0.0.1", port), timeout=5) as sock:
+    with socket.create_connection(("127.0.0.1", port), timeout=30) as sock:
         sock.sendall(head)
         return int(sock.makefile("rb").readline().split()[1])
 

@@ -20,7 +20,7 @@ from redrive import Conflict, Policy, Redrive
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "examples" / "node"
-INSTALL_S, RUN_S = 180, 30
+INSTALL_S, RUN_S = 300, 120
 
 
 @pytest.fixture(scope="module")

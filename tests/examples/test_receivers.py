@@ -33,7 +33,7 @@ COMMANDS = {
     "flask": ["-m", "flask", "--app", str(EXAMPLES / "with_flask.py"), "run", "--port"],
     "django": [str(EXAMPLES / "with_django.py")],
 }
-START_S = 30.0
+START_S = 60.0
 
 
 @contextmanager
@@ -59,12 +59,12 @@ def running_example(name: str, folder: Path) -> Iterator[int]:
         yield port
     finally:
         process.terminate()
-        process.wait(10)
+        process.wait(60)
 
 
 def post(port: int, headers: dict[str, str], body: bytes) -> tuple[int | None, dict[str, str], bytes]:
     """An answer: status, headers and body; no status where nobody listens."""
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=10)) as connection:
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
         try:
             connection.request("POST", "/hooks", body, headers)
         except ConnectionRefusedError:

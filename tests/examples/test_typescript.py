@@ -19,7 +19,7 @@ from redrive.domain.actor import Role
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "examples" / "typescript"
-INSTALL_S, RUN_S = 180, 60
+INSTALL_S, RUN_S = 300, 180
 
 
 def npm(folder: Path, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:

@@ -114,7 +114,7 @@ def test_customer_registers_an_endpoint_fixes_it_recovers_and_rotates(chromium, 
         work(shop, 1)
         if not scripts:
             page.reload()
-        expect(page.locator("#deliveries .badge")).to_have_text(["Succeeded"] * 4, timeout=30_000)
+        expect(page.locator("#deliveries .badge")).to_have_text(["Succeeded"] * 4)
         expect(page.locator(".title .badge")).to_have_text("Active")
         assert {headers["webhook-id"] for path, headers, _ in shop.hooks.seen if path == "/fixed"} == missed
 

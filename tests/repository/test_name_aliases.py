@@ -30,9 +30,9 @@ OTHER_LIBRARIES = {"Connection", "Queue", "Session"}
 """Old names that the manual also uses for the classes of other libraries."""
 
 
-@functools.cache
-def source_nodes() -> list[tuple[Path, ast.AST]]:
-    return [(file, node) for file in SOURCES for node in ast.walk(ast.parse(file.read_bytes()))]
+def source_nodes() -> Iterator[ast.AST]:
+    for file in SOURCES:
+        yield from ast.walk(ast.parse(file.read_bytes()))
 
 
 def test_every_alias_is_the_same_object_as_its_new_name() -> None:
@@ -59,10 +59,12 @@ def test_every_alias_is_the_same_object_as_its_new_name() -> None:
 
 def test_no_two_classes_in_the_package_have_the_same_name() -> None:
     counts = Counter(
-        node.name
-        for file, node in source_nodes()
-        if isinstance(node, ast.ClassDef) and not NAMED_BY_DJANGO.search(file.as_posix())
+        name
+        for file in SOURCES
+        if not NAMED_BY_DJANGO.search(file.as_posix())
+        for name in re.findall(r"^ *class (\w+)[(:\[]", file.read_text(encoding="utf-8"), re.MULTILINE)
     )
+    assert counts["Redrive"] == 1
     assert [name for name, count in counts.items() if count > 1] == []
 
 
@@ -78,8 +80,8 @@ def documents() -> Iterator[tuple[Path, str]]:
 @pytest.mark.full
 def test_the_manual_examples_and_source_use_only_new_names() -> None:
     """An old name that still means something else is searched for only with its module or service."""
-    in_use = {getattr(node, "name", None) or getattr(node, "id", None) for _, node in source_nodes()}
-    in_use |= {node.asname for _, node in source_nodes() if isinstance(node, ast.alias)}
+    in_use = {getattr(node, "name", None) or getattr(node, "id", None) for node in source_nodes()}
+    in_use |= {node.asname for node in source_nodes() if isinstance(node, ast.alias)}
     patterns = {r"(?!)"}
     for module, old, _ in ROWS:
         owner, _, name = old.rpartition(".")

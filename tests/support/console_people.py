@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import Browser, Locator, Page, sync_playwright
+from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
 from tests.support.console_rig import (
     ConsoleRig,
 )
@@ -28,6 +28,7 @@ COLOR_SCHEMES: Final[dict[int, Any]] = {1280: "light", 390: "dark"}
 def launch_browser() -> Iterator[Browser]:
     """Launch the system's Chromium."""
     chromium = required("Chromium")
+    expect.set_options(timeout=30_000)  # the default of 5 s is too short on a busy machine
     with sync_playwright() as playwright:
         # Containers have no user namespaces for its sandbox, and it visits nothing but the console that is served here.
         browser = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"])

@@ -119,13 +119,11 @@ def test_unavailable_ledger_fills_a_bounded_buffer_and_every_loss_is_logged(
     assert until(lambda: len(app.operations.dead_letters().items) == 2)
 
 
-def stop_without_ledger(
-    app: Redrive, backup: BrokerBackup, folder: Path, *failures: TaskFailure, broker_timeout_s: float = 60
-) -> None:
+def stop_without_ledger(app: Redrive, backup: BrokerBackup, folder: Path, *failures: TaskFailure) -> None:
     """Report failures from a worker whose ledger is unavailable, and stop that worker."""
     with Redrive(f"sqlite:///{folder}/unavailable.db") as unavailable, pytest.MonkeyPatch.context() as patch:
         patch.setattr(writer, "FLUSH_TIMEOUT_S", 0.1)
-        patch.setattr(writer, "BROKER_TIMEOUT_S", broker_timeout_s)
+        patch.setattr(writer, "BROKER_TIMEOUT_S", 60)
         stopping = writer.ReportWriter(unavailable, app.queues["celery"], lambda task: "acme", backup)
         for failure in failures:
             stopping.add(failure)
@@ -139,16 +137,32 @@ def stop_without_ledger(
 def test_stopping_worker_waits_for_a_slow_broker_until_it_stops_responding(
     app: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    has_stopped = threading.Event()
+    publishing: list[threading.Event] = []
+    start_thread = writer.start_thread
 
     def publish_slowly(letter):
-        has_stopped.wait(60 if letter.key == "task-29" else 0.05)
+        publishing.append(accepted := threading.Event())
+        accepted.wait(60)
 
+    def pass_one_timeout(timeout_s):
+        """Let the broker accept one failure during each wait, except for the last failure."""
+        assert timeout_s == writer.BROKER_TIMEOUT_S
+        if (count := until(lambda: len(publishing))) < len(failures):
+            publishing[-1].set()
+            until(lambda: len(publishing) > count)
+
+    def start_stepped_thread(target, name):
+        thread = start_thread(target, name)
+        if name == "redrive-celery-backup":
+            thread.join = pass_one_timeout
+        return thread
+
+    monkeypatch.setattr(writer, "start_thread", start_stepped_thread)
     monkeypatch.setattr(NO_BACKUP, "open", lambda: contextlib.nullcontext(publish_slowly))
-    failures = [replace(FAILURE, id=f"task-{number}", report_id=str(number)) for number in range(30)]
-    stop_without_ledger(app, NO_BACKUP, tmp_path, *failures, broker_timeout_s=1)
-    has_stopped.set()
-    assert lost_ids(caplog) == ["task-29"]
+    failures = [replace(FAILURE, id=f"task-{number}", report_id=str(number)) for number in range(4)]
+    stop_without_ledger(app, NO_BACKUP, tmp_path, *failures)
+    publishing[-1].set()
+    assert lost_ids(caplog) == ["task-3"]
 
 
 def sqs_backup(sqs_url: str) -> BrokerBackup:

@@ -27,7 +27,8 @@ from tests.support.services.postgres import PostgresServer
 
 from redrive import Redrive
 
-SHORT_LEASE = ("--lease", "2s", "--reap", "0.1s")
+SHORT_LEASE = ("--lease", "4s", "--reap", "0.1s")
+"""Soon over after a kill, but longer than a live worker stalls on a busy machine."""
 IN_WORKER = ["django_sync", "django_async", "typed_sync", "typed_async", "plain_sync", "plain_async"]
 EVERY_KIND = [*IN_WORKER, "django_isolated", "typed_isolated"]
 DJANGO_TASKS = ["django_sync", "django_async", "django_isolated"]

@@ -31,8 +31,8 @@ def work(*options, **variables):
 @row("Tasks are acknowledged before they run")
 def test_job_runs_again_after_its_worker_is_killed(shop):
     job = shop.crash_once.enqueue()
-    assert work("--burst") != 0
-    assert work("--until-idle") == 0
+    assert work("--burst", "--lease", "1s") != 0
+    assert work("--until-idle", "--lease", "6s") == 0
     assert job.result(timeout=1) == 2
 
 
@@ -45,12 +45,12 @@ def test_worker_runs_only_its_pool(shop):
 
 @row("`worker --concurrency`")
 def test_concurrency_is_slots_times_processes(shop):
-    jobs = [shop.report.enqueue(seconds=3, processes=2) for _ in range(5)]
+    jobs = [shop.report.enqueue(together=4) for _ in range(5)]
     assert work("--burst", "--slots", "2", "--processes", "2") == 0
     runs = [job.result(timeout=1) for job in jobs]
     assert len({pid for pid, _, _ in runs}) == 2
-    for pid, moment, _ in runs:
-        assert sum(other == pid and start <= moment < end for other, start, end in runs) <= 2
+    running = [sum(other == pid and start <= moment < end for other, start, end in runs) for pid, moment, _ in runs]
+    assert max(running) == 2
 
 
 @row("`--max-tasks-per-child`, `--max-memory-per-child`")
@@ -58,7 +58,7 @@ def test_concurrency_is_slots_times_processes(shop):
     ("limit", "leak_mib"), [(("--max-jobs", "1"), 0), (("--max-memory", "256MiB"), 256)], ids=["jobs", "memory"]
 )
 def test_process_is_replaced_at_its_limit(shop, limit, leak_mib):
-    jobs = [shop.report.enqueue(seconds=1.5, leak_mib=leak_mib) for _ in range(2)]
+    jobs = [shop.report.enqueue(leak_mib=leak_mib) for _ in range(2)]
     assert work("--burst", "--slots", "1", *limit) == 0
     assert len({job.result(timeout=1)[0] for job in jobs}) == 2
 

@@ -7,21 +7,20 @@ import signal
 import time
 from pathlib import Path
 
-from redrive import Context, Redrive, WorkerSettings
+from redrive import Context, Redrive
 
-app = Redrive("sqlite:///shop.db", worker=WorkerSettings(lease_s=3))
+app = Redrive("sqlite:///shop.db")
 leaked: list[bytes] = []
 
 
 @app.task(name="report")
-def report(seconds: float = 0, leak_mib: int = 0, processes: int = 1) -> tuple[int, float, float]:
-    """Return the process ID, and the start and end times. First wait until ``processes`` processes have a job."""
+def report(ctx: Context, leak_mib: int = 0, together: int = 1) -> tuple[int, float, float]:
+    """Wait until ``together`` jobs have started. Return the process ID, and the start and end times."""
     started_at = time.time()
-    Path(f"{os.getpid()}.pid").touch()
-    while len(list(Path().glob("*.pid"))) < processes and time.time() < started_at + 30:
+    Path(f"{ctx.delivery_id}.started").touch()
+    while len(list(Path().glob("*.started"))) < together and time.time() < started_at + 40:
         time.sleep(0.02)
     leaked.append(b"x" * leak_mib * 2**20)
-    time.sleep(seconds)
     return os.getpid(), started_at, time.time()
 
 
