@@ -226,6 +226,12 @@ def test_retry_after_a_committed_batch_deletes_nothing_more(shop: Shop) -> None:
     assert (delivery["disposition"], delivery["attempt"], shop.notes()) == ("delivered", 2, set(late))
 
 
+def retry_without_backoff() -> None:
+    (job,) = ok("delivery", "list", "-o", "json").json["items"]
+    ok("retry", job["id"], "--reason", "fixed", "--yes")
+    ok("worker", "--until-idle")
+
+
 @pytest.mark.promise("sweep-fails-closed")
 @pytest.mark.full_except("sqlite")
 def test_nothing_is_deleted_while_the_legal_hold_table_is_unreadable(shop: Shop) -> None:
@@ -235,7 +241,7 @@ def test_nothing_is_deleted_while_the_legal_hold_table_is_unreadable(shop: Shop)
     run_worker()
     assert shop.notes() == set(notes)
     shop.do("ALTER TABLE cases RENAME TO legal_hold")
-    ok("worker", "--until-idle")
+    retry_without_backoff()
     assert shop.notes() == set()
 
 
@@ -255,7 +261,7 @@ def test_nothing_is_deleted_while_the_legal_hold_trigger_is_missing(
     refused = run("sweep", "run", "notes")
     assert (refused.code, "legal_hold lacks the triggers" in refused.err) == (2, True)
     ok("retention", "install")
-    ok("worker", "--until-idle")
+    retry_without_backoff()
     assert shop.notes() == set()
     shop.engine.dispose()
 
