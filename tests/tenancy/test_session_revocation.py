@@ -125,7 +125,7 @@ def test_sign_in_that_is_under_way_does_not_survive_revocation(shop, database, m
     waiting = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
     with (
         ThreadPoolExecutor(2) as executor,
-        Redrive(database) as other_server,
+        shop.application() as other_server,
         psycopg.connect(database, autocommit=True) as observer,
     ):
         session = executor.submit(shop.app.tokens.sign_in, link, source="portal")
