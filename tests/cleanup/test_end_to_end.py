@@ -145,7 +145,7 @@ def test_sweep_run_suggests_retention_install_when_the_bookkeeping_tables_are_mi
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
+    Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path).engine.dispose()
     ok("init")
     refused = run("sweep", "run", "notes")
     assert (refused.code, "redrive sweep install" in refused.err) == (2, True)
@@ -154,6 +154,7 @@ def test_sweep_run_suggests_retention_install_when_the_bookkeeping_tables_are_mi
 def test_unopenable_database_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
+    shop.engine.dispose()
     ok("init")
     shop.settings(POLICY + 'database = "sqlite:///missing.db"\n')
     for command in (("retention", "install"), ("sweep", "plan", "notes"), ("sweep", "list")):

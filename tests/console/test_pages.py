@@ -1181,6 +1181,7 @@ def test_sweeps_page_shows_the_result_of_each_run(tmp_path: Path, monkeypatch: p
     shop.add("acme", 200, 5)
     shop.place("acme", shop.add("acme", 300)[0])
     shop.add("other", 100, 3)
+    shop.engine.dispose()
     ok("sweep", "run", "notes", "--at", AT)
     run_worker()
     rules = tomllib.loads(POLICY)["cleanup"]
@@ -1234,6 +1235,7 @@ def test_disabled_sweep_is_not_shown_as_complete(tmp_path: Path, monkeypatch: py
     ok("init")
     ok("retention", "install")
     shop.add("acme", 200, 3)
+    shop.engine.dispose()
     ok("sweep", "run", "notes", "--at", AT)
     shop.settings(POLICY + "enabled = false\n")
     run_worker()

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 import time
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -345,7 +346,8 @@ def test_closing_the_app_with_pending_work_leaves_the_ledger_intact(tmp_path: Pa
         enqueue_jobs(app, 10)
         path = app.ledger.path
         app.close()
-        assert sqlite3.connect(path).execute("PRAGMA integrity_check").fetchone() == ("ok",)
+        with closing(sqlite3.connect(path)) as connection:
+            assert connection.execute("PRAGMA integrity_check").fetchone() == ("ok",)
         drain(app)  # it opens again
         assert_verified(app)
 
