@@ -37,6 +37,8 @@ _FIRST_USER_OID = 16384
 _IS_TOUCHED = f"""
 SELECT EXISTS (SELECT FROM pg_depend WHERE objid >= {_FIRST_USER_OID})
     OR EXISTS (SELECT FROM pg_namespace WHERE oid >= {_FIRST_USER_OID})
+    OR NOT EXISTS (SELECT FROM pg_namespace n, pg_init_privs WHERE n.oid = objoid AND nspname = 'public'
+                   AND nspacl = initprivs)
     OR EXISTS (SELECT FROM pg_publication)
     OR EXISTS (SELECT FROM pg_default_acl)
     OR EXISTS (SELECT FROM pg_db_role_setting WHERE setdatabase = d.oid)
