@@ -76,7 +76,10 @@ def test_a_slow_receiver_keeps_neither_jobs_nor_other_tenants_webhooks_waiting(t
                 assert len(receiver.to("/slow")) == SLOTS, "no slow request has ended, and none took a spare slot"
                 release.set()
 
-        asyncio.run(main())
+        try:
+            asyncio.run(main())
+        finally:
+            release.set()
         assert_verified(app)
 
 
@@ -118,7 +121,10 @@ def test_slow_destination_does_not_block_the_handlers_other_destinations(tmp_pat
                 await until(lambda: peak["quick"])
                 release.set()
 
-        asyncio.run(main())
+        try:
+            asyncio.run(main())
+        finally:
+            release.set()
         assert peak["slow"] == SLOTS, "all slots, and none of the spare ones"
 
 
@@ -162,5 +168,8 @@ def test_running_handlers_never_exceed_the_slot_count_while_webhooks_are_still_s
                 assert peak == SLOTS
                 release.set()
 
-        asyncio.run(main())
+        try:
+            asyncio.run(main())
+        finally:
+            release.set()
     assert WorkerSettings(slots=1).spare == 0
