@@ -13,7 +13,7 @@ from tests.support.mechanism_rig import new_queue
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.errors import LedgerBusy
 from redrive.ledger.maintenance import purge
-from redrive.ledger.stats.duties import DutyKind
+from redrive.ledger.stats.duties import Duties, DutyKind
 from redrive.recovery.driver import ReplayDriver
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
@@ -189,6 +189,18 @@ def test_only_a_temporary_failure_of_a_duty_keeps_an_idle_worker(scene, monkeypa
     monkeypatch.setattr(ReplayDriver, "step_all", fail_once)
     run_to_exit(scene, burst=True)
     assert (errors, scene.count("delivery_state WHERE disposition = 2")) == ([], runs)
+
+
+@pytest.mark.parametrize("url", ["sqlite"], indirect=True)
+def test_burst_that_is_stopped_during_a_duty_has_no_result(scene, monkeypatch):
+    app, stop = scene.open(), asyncio.Event()
+
+    async def stop_during_the_check(duties):
+        stop.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(Duties, "has_more", stop_during_the_check)
+    assert asyncio.run(asyncio.wait_for(app.work(burst=True, stop=stop), DEADLINE_S)) is None
 
 
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)

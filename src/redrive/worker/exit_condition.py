@@ -110,9 +110,8 @@ class ExitCondition:
         should_exit = partial(self._burst.should_exit, blocked_claim, solo=self._is_isolated_child)
         if not await should_exit():
             return False
-        if await self._check_for_more_work() or not await should_exit():
-            self._burst.resume()
-        return self._burst.is_finished
+        self._burst.resume()  # a worker that is stopped during the check has not run out of work
+        return not await self._check_for_more_work() and await should_exit()
 
     async def _check_for_more_work(self) -> bool:
         return self._has_more_work is not None and await self._has_more_work()
