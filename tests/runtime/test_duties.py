@@ -1,9 +1,12 @@
 """Every background duty runs in every kind of worker, and an autoscaler learns of the ones that need a worker."""
 
 import asyncio
+import secrets
 import socket
+import time
 
 import pytest
+import redis
 from tests.runtime.duty_cases import CASES, Scene
 from tests.support.duties import hurry_duties
 from tests.support.engine_support import DEADLINE_S, until
@@ -13,13 +16,13 @@ from tests.support.mechanism_rig import new_queue
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.errors import LedgerBusy
 from redrive.ledger.maintenance import purge
-from redrive.ledger.stats.duties import Duties, DutyKind
+from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.driver import ReplayDriver
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.runtime import dedicated_relay, periodic, runner
 from redrive.worker import maintenance
-from redrive.worker.duties import Duty
+from redrive.worker.duties import Duties, Duty
 
 
 def run_until(scene, is_done, work):
@@ -189,6 +192,27 @@ def test_only_a_temporary_failure_of_a_duty_keeps_an_idle_worker(scene, monkeypa
     monkeypatch.setattr(ReplayDriver, "step_all", fail_once)
     run_to_exit(scene, burst=True)
     assert (errors, scene.count("delivery_state WHERE disposition = 2")) == ([], runs)
+
+
+def test_burst_exits_although_it_cannot_send_the_probe_that_it_has_released(scene):
+    is_probed = CASES[DutyKind.DISABLING].arrange(scene)
+    scene.app.operations.pausing.pause(Gate(GateKind.TENANT, "default"), reason="maintenance")
+    assert (run_to_exit(scene, burst=True).kept_back.count, is_probed()) == (1, True)
+
+
+@pytest.mark.parametrize("url", ["sqlite"], indirect=True)
+def test_burst_imports_the_failed_bullmq_jobs_and_exits_although_they_stay_in_the_broker(scene, redis_url):
+    queue = secrets.token_hex(6)
+    with redis.Redis.from_url(redis_url) as client:
+        now_ms = int(time.time() * 1000)
+        client.hset(
+            f"bull:{queue}:1", mapping={"name": "mail", "data": "{}", "timestamp": now_ms, "finishedOn": now_ms}
+        )
+        client.zadd(f"bull:{queue}:failed", {"1": now_ms})
+    scene.open(queues={"mail": {"kind": "bullmq", "url": redis_url, "queue": queue, "import": True}})
+    for _ in range(2):
+        run_to_exit(scene, 0.001, burst=True)
+        assert scene.count("dead_letter") == 1
 
 
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)

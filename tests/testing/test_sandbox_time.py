@@ -1,5 +1,6 @@
 """A sandbox runs replays, rate limits and schedules on its manual clock."""
 
+import asyncio
 from datetime import UTC, datetime
 
 import pytest
@@ -75,3 +76,22 @@ def test_drain_moves_the_clock_for_a_rate_limit_that_opens_within_a_second(sandb
         sandbox.app.enqueue("job", key=key)
     sandbox.drain()
     assert (len(runs), (sandbox.clock.now - START).total_seconds()) == (3, 1)
+
+
+def test_drain_reports_a_delivery_that_fails_again_in_a_replay(sandbox):
+    sandbox.app.enqueue("job", "fail", key=1)
+    sandbox.drain(may_die=True)
+    sandbox.drain()
+    sandbox.app.plans.create(Selection(), reason="fixed", start=True)
+    with pytest.raises(UnexpectedDeadLetters):
+        sandbox.drain()
+
+
+def test_blocking_call_in_an_event_loop_names_the_async_method(sandbox):
+    async def main():
+        with pytest.raises(RuntimeError, match="run_for_async"):
+            sandbox.run_for("1m")
+        await sandbox.run_for_async("1m")
+
+    asyncio.run(main())
+    assert sandbox.clock.now == START.replace(minute=31)

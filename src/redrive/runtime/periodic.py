@@ -82,8 +82,8 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
         FunctionDuty(DutyKind.STATISTICS, REPORT_S, host.report, urgent=host.report_requested),
         FunctionDuty(DutyKind.DISABLING, AUTO_DISABLE_INTERVAL_S, in_thread(create_auto_disabler(app).run_once)),
         _Endpoints(app),
-        FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, in_thread(app.destinations.reconcile)),
-        FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, in_thread(partial(_clean_up_limits, ledger))),
+        FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(app.destinations.reconcile)),
+        FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
         FunctionDuty(DutyKind.FAILURES, FAILURES_INTERVAL_S, in_thread(partial(_count_failures, ledger))),
     ]
 
@@ -161,8 +161,13 @@ def _has_retention_period(app: Application) -> bool:
     return app.retention is not None and app.retention.shortest is not None
 
 
-def _clean_up_limits(ledger: Ledger, stop: threading.Event) -> None:
-    clean_up(ledger, stop)  # its result is no reason for an idle worker to stay
+def _housekeeping(function: Callable[[threading.Event], object]) -> Callable[[], Awaitable[None]]:
+    """Wrap a blocking function whose result is no reason for an idle worker to stay."""
+
+    async def run() -> None:
+        await in_thread(function)()
+
+    return run
 
 
 def _count_failures(ledger: Ledger, stop: threading.Event) -> None:

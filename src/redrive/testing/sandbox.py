@@ -155,6 +155,7 @@ class Sandbox:
             UnexpectedDeadLetters: A delivery was dead-lettered and ``may_die`` is False.
             AssertionError: A handler is still running after its timeout, or work remains after 1,000 clock advances.
         """
+        _refuse_in_event_loop("drain")
         run_in_shared_loop(self.drain_async(may_die=may_die))
 
     async def drain_async(self, *, may_die: bool = False) -> None:
@@ -164,7 +165,7 @@ class Sandbox:
     def run_for(self, duration: float | timedelta | str, *, may_die: bool = False) -> None:
         """Advance the clock by ``duration``, running schedules, replays and deliveries at each time that one is due.
 
-        Work that is due later stays pending. Schedules that the test has paused stay paused.
+        Work that is due later stays pending.
 
         Args:
             duration: Seconds, a timedelta, or a duration such as ``"2d"``.
@@ -174,6 +175,7 @@ class Sandbox:
             UnexpectedDeadLetters: A delivery was dead-lettered and ``may_die`` is False.
             AssertionError: A handler is still running after its timeout.
         """
+        _refuse_in_event_loop("run_for")
         run_in_shared_loop(self.run_for_async(duration, may_die=may_die))
 
     async def run_for_async(self, duration: float | timedelta | str, *, may_die: bool = False) -> None:
@@ -217,13 +219,15 @@ class Sandbox:
         raise AssertionError(f"there is still work after the clock has moved {MAX_ITEMS} times")
 
     async def _run(self, ends_at: int | None, may_die: bool) -> None:
-        already_dead = {dead_letter.delivery for dead_letter in await asyncio.to_thread(self.dead_letters)}
+        already_dead = {
+            (dead_letter.delivery, dead_letter.generation) for dead_letter in await asyncio.to_thread(self.dead_letters)
+        }
         with _ExceptionRecorder() as exception_recorder:
             await self._work_until(ends_at)
         new_dead_letters = [
             dead_letter
             for dead_letter in await asyncio.to_thread(self.dead_letters)
-            if dead_letter.delivery not in already_dead
+            if (dead_letter.delivery, dead_letter.generation) not in already_dead
         ]
         if new_dead_letters and not may_die:
             listing = "\n".join(
@@ -363,6 +367,14 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
     "_secret_keys",
 )
 """Application attributes that a sandbox replaces and restores."""
+
+
+def _refuse_in_event_loop(method: str) -> None:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return
+    raise RuntimeError(f"{method}() would block the running event loop; use: await sandbox.{method}_async()")
 
 
 def _without_tags(payload: Any) -> Any:

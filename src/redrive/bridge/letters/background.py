@@ -68,20 +68,23 @@ class _Import(Duty):
                 return IDLE
             self._importer = Importer(self._ledger, self._source, SYSTEM_ACTOR)
         try:
-            return await self._import_batch(self._importer, 0.0 if final else self._idle_wait_s)
+            return await self._import(self._importer, final)
         except Exception:
             await self._disconnect()  # the role expires, which spaces out the attempts
             raise
 
-    async def _import_batch(self, importer: Importer, wait_s: float) -> DutyResult:
-        if await self._renew_and_check_replay(self._source):
-            if (drained_at := await importer.read_batch()) is None:
-                return DutyResult(worked=True, again_s=0.0)
+    async def _import(self, importer: Importer, final: bool) -> DutyResult:
+        """Import a batch. BullMQ returns imported jobs again, so a ``final`` run reads on to a new one or the end."""
+        is_watched = await self._renew_and_check_replay(self._source)
+        if not (is_watched or any(queue.auto_import for queue in self._source.origins)):
+            return DutyResult(again_s=CHECK_INTERVAL_S)
+        imported_count = importer.counts["imported"]
+        while (drained_at := await importer.read_batch(0.0 if is_watched or final else self._idle_wait_s)) is None:
+            if (has_imported := importer.counts["imported"] > imported_count) or not final:
+                return DutyResult(has_imported, again_s=0.0)
+        if is_watched:
             await importer.mark_drained(drained_at)
-            return DutyResult(again_s=POLL_INTERVAL_S)
-        if any(queue.auto_import for queue in self._source.origins):
-            return DutyResult(worked=await importer.read_batch(wait_s) is None, again_s=0.0)
-        return DutyResult(again_s=CHECK_INTERVAL_S)
+        return DutyResult(again_s=POLL_INTERVAL_S if is_watched else 0.0)
 
     async def _close(self) -> None:
         """Disconnect, and give up the role, so that the next worker can import at once."""

@@ -68,8 +68,8 @@ class DjangoSandbox(Sandbox):
         if self._given is not None:
             app.init()
 
-    async def drain_async(self, *, may_die: bool = False) -> None:
-        """Run :meth:`drain` on the current event loop."""
+    async def _work_until(self, ends_at: int | None) -> None:
+        """Run the jobs on the test's connections, if the test is in a transaction."""
         with contextlib.ExitStack() as stack:
             if app.savepoint_mirror is not None:
                 if app.savepoint_mirror.is_open:
@@ -80,7 +80,7 @@ class DjangoSandbox(Sandbox):
                 stack.enter_context(shared_with_all_threads(self._test_connections))
                 for job in app.job_handlers.values():  # a child process cannot share a connection
                     stack.enter_context(patch.object(job, "isolate", False))
-            await super().drain_async(may_die=may_die)
+            await super()._work_until(ends_at)
 
 
 def sandbox_for_current_test() -> Sandbox:

@@ -205,9 +205,12 @@ def next_step(tx: Tx, now: int, view: RedriveView) -> tuple[int, int] | None:
         return None
     since_resume = progress.since(*view.resumed_from)
     allowed, blocked_scopes = allowance(tx, now, view, progress, since_resume, count_watched(tx, view, progress))
-    if not allowed or (blocked_scopes and not Scanner().next(tx, view, view.reached, blocked_scopes, 1).items):
+    if not allowed:
         return None
-    return max(now, next_batch_at(view, view.full_ns)), allowed
+    if (batch_at := next_batch_at(view, view.full_ns)) > now:
+        return batch_at, allowed
+    is_blocked = blocked_scopes and not Scanner().next(tx, view, view.reached, blocked_scopes, 1).items
+    return None if is_blocked else (now, allowed)
 
 
 def list_live(tx: Tx) -> list[RedriveView]:

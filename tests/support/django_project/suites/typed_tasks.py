@@ -98,6 +98,11 @@ class Sandboxed(TestCase):
         self.box.drain()
         assert (names(), list(inbox.requests)) == ({"staff", "kept", "explicit"}, [])
 
+    def test_jobs_of_a_period_use_the_connection_of_the_test(self):
+        rename.enqueue(self.group.pk, UUID(int=2))
+        self.box.run_for("1m")
+        assert names() == {repr(UUID(int=2))}
+
     async def test_async_test_can_drain(self):
         await create_group.enqueue_async("async")
         await self.box.drain_async()
