@@ -21,6 +21,7 @@ from redrive.recovery.driver import ReplayDriver
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.runtime import dedicated_relay, periodic, runner
+from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.worker import maintenance
 from redrive.worker.duties import Duties, Duty
 
@@ -192,6 +193,19 @@ def test_only_a_temporary_failure_of_a_duty_keeps_an_idle_worker(scene, monkeypa
     monkeypatch.setattr(ReplayDriver, "step_all", fail_once)
     run_to_exit(scene, burst=True)
     assert (errors, scene.count("delivery_state WHERE disposition = 2")) == ([], runs)
+
+
+def test_exit_check_leaves_a_lock_with_the_job_that_the_background_run_has_just_unblocked(scene):
+    app = scene.open()
+    first, _ = (app.enqueue("job", key=pool, lock=1, pool=pool).delivery_id for pool in ("default", "unserved"))
+
+    async def main():
+        keeper = TurnKeeper(app.ledger)
+        assert (await keeper.run_once()).worked
+        await keeper.run_once(final=True)
+
+    asyncio.run(main())
+    assert app.operations.show(first).hold is None
 
 
 def test_burst_exits_although_it_cannot_send_the_probe_that_it_has_released(scene):

@@ -287,7 +287,9 @@ def test_http_410_dead_letters_one_delivery_and_disables_the_destination(tmp_pat
 
     with rig(tmp_path, respond, worker=WorkerSettings(slots=1)) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, "/a"))
-        app.destinations.add("b", unsigned_settings(receiver, "/b", overrides=(("410", "delivered"),)))
+        app.destinations.add(
+            "b", unsigned_settings(receiver, "/b", event_types=("order.*",), overrides=(("410", "delivered"),))
+        )
         publications = [app.publish("order.paid", n, event_id=n) for n in range(4)]
         drain(app)
         destination = app.destinations.get("a")

@@ -54,8 +54,8 @@ class TurnKeeper(Duty):
 
     async def _run(self, final: bool) -> DutyResult:
         result = await self._advance()
-        if final:
-            return DutyResult(bool(result.unblocked) or await self._expedite(result))
+        if final:  # the worker must first try to start any holder that was unblocked since its last check
+            return DutyResult(self.has_worked or bool(result.unblocked) or await self._expedite(result))
         return DutyResult(bool(result.unblocked), *self._pace(result))
 
     async def _expedite(self, result: turns.AdvanceResult) -> bool:
