@@ -31,6 +31,7 @@ def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHa
         yield instance
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tokens")
 def test_token_resolves_to_its_actor_and_is_stored_only_as_a_digest(harness: LedgerHarness) -> None:
     tokens = Tokens(harness.ledger)

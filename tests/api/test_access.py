@@ -55,6 +55,7 @@ def allows_restricted_token(route: ApiRoute, restriction: str) -> bool:
     return {"all": True, "tenant": route.allows_tenant_scope, "event type": route.allows_event_scope}[restriction]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-access", "api-event-types")
 def test_every_route_enforces_its_role_and_scope(access_rig: ApiRig) -> None:
     mismatches = []
@@ -127,6 +128,7 @@ def test_host_application_can_authenticate_requests(access_rig: ApiRig) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-tenants", "api-event-types")
 @pytest.mark.parametrize("restriction", ["tenant", "event type"])
 def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_types(
@@ -221,6 +223,7 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
     assert access_rig.night.desk.ask("SELECT * FROM @dead_letter ORDER BY dead_letter") == dead_letters
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-tenants")
 def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
     outputs = []

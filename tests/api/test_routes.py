@@ -440,6 +440,7 @@ def test_schedules_can_be_run_paused_and_backfilled(api_rig: ApiRig) -> None:
     assert ada.get("/schedules/other/runs", 404)["code"] == "not_found"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("api-operates")
 def test_api_previews_and_runs_a_sweep_and_paginates_its_results(tmp_path: Path) -> None:
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)

@@ -45,6 +45,7 @@ def address(rig):
         yield server.address
 
 
+@pytest.mark.slow
 def test_seconds_and_milliseconds_are_refused_in_every_policy_duration(rig):
     ada = rig.person()
     created = ada.post("/destinations", name="books", settings={"url": URL})

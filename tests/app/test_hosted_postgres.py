@@ -110,6 +110,7 @@ def test_pasted_url_serves_the_ledger_and_sweeps(database: str, monkeypatch: pyt
         assert connection.execute("SELECT id FROM note").fetchall() == []
 
 
+@pytest.mark.slow
 def test_fsync_off_fails_the_check_except_on_neon(database: str) -> None:
     def check() -> tuple[int, str]:
         result = run("check", "--ledger", database, "-o", "json")

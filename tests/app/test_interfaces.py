@@ -37,6 +37,7 @@ def client(testbed: ConsoleRig) -> Iterator[Client]:
     server.close()
 
 
+@pytest.mark.slow
 def test_every_interface_selects_the_same_deliveries(testbed: ConsoleRig, client: Client) -> None:
     (early,) = testbed.publish()
     testbed.work(INVALID)

@@ -62,6 +62,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
+@pytest.mark.slow
 @pytest.mark.promise("logs-as-json")
 def test_json_log_lines_identify_their_delivery(shop: Path) -> None:
     assert 'app = "shop:app"' in ok("init", "--app", "shop:app").err

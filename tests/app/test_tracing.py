@@ -116,6 +116,7 @@ def test_replay_starts_a_new_trace_linked_to_the_first(endpoint: Receiver, spans
     assert attributes_of(process)["redrive.generation"] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("traces-from-publish-to-request")
 def test_worker_traces_only_the_deliveries_that_were_sampled_at_publish(
     endpoint: Receiver, spans: Spans, provider: TracerProvider
@@ -133,6 +134,7 @@ def test_worker_traces_only_the_deliveries_that_were_sampled_at_publish(
     assert (flags.count("01"), len(flags)) == (len(sent), 20)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("traces-from-publish-to-request")
 def test_a_handlers_own_spans_are_inside_its_attempt(
     tmp_path: Path, spans: Spans, provider: TracerProvider, monkeypatch: pytest.MonkeyPatch

@@ -76,6 +76,7 @@ def publish_groups(source: Source, groups: list[str]) -> None:
         )
 
 
+@pytest.mark.slow
 @both_ledgers
 def test_handler_sees_the_route_headers_properties_and_raw_body(request: pytest.FixtureRequest, app: Redrive) -> None:
     source = Source("rabbitmq", request)
@@ -170,6 +171,7 @@ def test_order_published_twice_through_sns_runs_once_with_its_envelope(
     assert (len(jobs), source.remaining(), source.dead_bodies()) == (1, 0, [json.dumps(changed)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", ["json", pytest.param("bytes", marks=pytest.mark.full)])
 def test_unwrap_sns_passes_the_inner_message_and_its_attributes(
     request: pytest.FixtureRequest, app: Redrive, body: str

@@ -94,6 +94,7 @@ def imports(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Imports]
         assert report.ok, report.problems
 
 
+@pytest.mark.slow
 def test_imported_dead_letters_are_excluded_from_replay_by_default_unless_the_consumer_is_idempotent(
     imports: Imports,
 ) -> None:

@@ -68,6 +68,7 @@ def replay_all(app: Redrive) -> RedriveView:
     return app.plans.show(replay)
 
 
+@pytest.mark.slow
 def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(rabbit: Rabbit, app: Redrive) -> None:
     bodies = [b"\xff\x00binary", b"twin", b"twin"]
     headers = {"task": "<b>charge</b>", "id": "1", "price": 1766622000.123, "nested": {"list": [1, "two"]}}

@@ -130,6 +130,7 @@ def test_exchange_bindings_configured_after_import_determine_where_spring_amqp_m
     assert (counts["failed_again"], counts["unknown_origin"]) == (1, 0)
 
 
+@pytest.mark.slow
 def test_import_is_refused_when_two_queues_are_marked_as_the_default_source(rabbit: Rabbit) -> None:
     republish(rabbit, rabbit.dead, "no evidence", {})
     configure(a=rabbit.table(default_origin=True), b=rabbit.table(queue=rabbit.sibling, default_origin=True))
@@ -201,6 +202,7 @@ def quorum_delivery_limit(rabbit: Rabbit, queue: str) -> None:
         reject(rabbit, queue, requeue=True)
 
 
+@pytest.mark.slow
 def test_replayed_message_returns_to_its_source_queue_in_every_retry_topology(rabbit: Rabbit, app: Redrive) -> None:
     topologies = [
         retry_loop_then_parking_lot,

@@ -111,6 +111,7 @@ NAMES = st.sampled_from(["a", "é", "$bytes", "$pairs", b"\xff"])
 SCALARS = st.one_of(st.none(), st.text(), st.binary(), st.floats(allow_nan=False), st.datetimes(), st.integers())
 
 
+@pytest.mark.slow
 @given(
     st.binary(), st.dictionaries(NAMES, SCALARS | st.just([TypedHeader("long", 1)]) | st.dictionaries(NAMES, SCALARS))
 )

@@ -73,6 +73,7 @@ def test_start_option_selects_the_first_stream_entry_to_consume(
     ok("check")
 
 
+@pytest.mark.slow
 def test_redis_stream_start_position_is_optional_if_existing_consumer_groups_have_read_nothing(
     stream: Source, app: Redrive
 ) -> None:

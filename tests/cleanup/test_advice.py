@@ -82,6 +82,7 @@ def test_suggested_policy_does_not_mistake_a_poll_closing_date_for_row_expiry(sw
     assert suggested(swept, "polls")["expires"] == "retain_until"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 @pytest.mark.parametrize(
     "options", [{"children": [{"table": "line", "column": "note"}]}, {"soft_delete": "deleted", "where": "id > 0"}]

@@ -13,6 +13,7 @@ from redrive.errors import InvalidInput
 STARTED = "coalesce(note.started, at) -- the start; or else 100% the creation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [

@@ -106,6 +106,7 @@ def test_sweep_deletes_expired_rows_from_django_style_session_and_log_tables(db:
     assert (values(db, "login", "token"), values(db, "edit")) == (["live"], [2, 3])
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_sweep_respects_rails_style_polymorphic_children_and_legal_holds(db: Swept) -> None:
     db.do(

@@ -17,6 +17,7 @@ BLOCKED_BY_ME = sa.text(
 )
 
 
+@pytest.mark.slow
 def test_batch_waiting_on_an_update_respects_the_new_legal_hold_and_archives_new_values(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
@@ -33,6 +34,7 @@ def test_batch_waiting_on_an_update_respects_the_new_legal_hold_and_archives_new
     assert swept.notes() == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_running_worker_erases_expired_archives_even_if_the_policy_has_no_schedule(
     swept: Swept, monkeypatch: pytest.MonkeyPatch

@@ -59,6 +59,7 @@ def removable_keys(swept: Swept, policies: dict[str, Any], cutoffs: list[datetim
     return keys
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["age", "expires"])
 @pytest.mark.full_except("sqlite-age", "postgres-age")
 def test_row_expires_only_when_its_timestamp_is_before_the_cutoff(swept: Swept, option: str) -> None:
@@ -76,6 +77,7 @@ def test_row_expires_only_when_its_timestamp_is_before_the_cutoff(swept: Swept, 
     assert removable_keys(swept, policies, CUTOFFS) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["column", "released"])
 @pytest.mark.full_except("sqlite-released", "postgres-released")
 def test_legal_hold_ends_at_a_past_timestamp_but_not_at_a_zero_date(swept: Swept, option: str) -> None:
@@ -110,6 +112,7 @@ FLAGS = [
 """A hold option, its column, the column's values, and the positions of those that leave a row unheld."""
 
 
+@pytest.mark.slow
 def test_boolean_and_integer_legal_hold_flags_protect_the_same_rows(swept: Swept) -> None:
     policies, expected = {}, {}
     for number, (option, column, values, unheld) in enumerate(FLAGS):

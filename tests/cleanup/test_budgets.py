@@ -28,6 +28,7 @@ def deliveries(app: Redrive) -> list[Any]:
     return list(app.operations.search(limit=100).items)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "budget"),
     [({}, (24, 365 * DAY)), ({"max_attempts": 3}, (3, 365 * DAY)), ({"max_age": "6h"}, (24, 6 * HOUR))],
@@ -45,6 +46,7 @@ def test_sweep_partitions_use_the_retry_budget_of_their_cleanup_policy(
     assert (delivery.max_attempts, delivery.deadline_at - delivery.first_due_at) == budget
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
 def test_failing_sweep_partition_is_dead_lettered_after_max_attempts(swept: Swept) -> None:
     add_notes(swept, 1)
@@ -65,6 +67,7 @@ def test_cleanup_policy_with_a_zero_max_age_is_rejected_at_startup() -> None:
     assert raised.value.param == "max_age"
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_deletion_rate_limit_is_shared_by_partitions_and_workers_and_uses_no_attempts(swept: Swept) -> None:
     add_notes(swept, 60)
@@ -83,6 +86,7 @@ def test_deletion_rate_limit_is_shared_by_partitions_and_workers_and_uses_no_att
         assert db.scalar(sa.text("SELECT max(deleted) FROM redrive_receipt")) == 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
 def test_small_partitions_consume_rate_limit_only_for_the_rows_they_delete(swept: Swept) -> None:
     swept.make()
@@ -117,6 +121,7 @@ def test_concurrent_workers_never_exceed_the_deletion_rate_limit(swept: Swept) -
         assert reserve(app.ledger, "notes", Rate.parse("10/s"), 10) <= SECOND, "a higher rate applies at once"
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_sweep_duration_forecast_accounts_for_the_rate_limit(swept: Swept) -> None:
     add_notes(swept, 60)

@@ -23,6 +23,7 @@ def create_tokens(swept: Swept, action: str = CASCADE) -> None:
     table(swept, "token", columns, *rows, indexes=("note",))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("upgrade-deletes-no-more")
 @pytest.mark.parametrize("action", [{}, {"anonymise": ["revoked"]}, {"soft_delete": "revoked"}])
 @pytest.mark.full_except("postgres-action0", "sqlite-action1")
@@ -75,6 +76,7 @@ def test_repost_that_no_other_policy_selects_is_deleted_with_its_post(swept: Swe
     assert swept.notes() == [2, 12]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("declared", [False, True])
 @pytest.mark.full_except("sqlite-False")
 def test_delete_unexpired_option_removes_children_unless_they_are_under_legal_hold(
@@ -95,6 +97,7 @@ def test_delete_unexpired_option_removes_children_unless_they_are_under_legal_ho
     assert (swept.notes(), swept.notes("token")) == ([6], [6])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["CASCADE", "NO ACTION"])
 @pytest.mark.full_except("sqlite-CASCADE", "postgres-CASCADE")
 def test_post_is_deleted_with_its_reposts_unless_one_is_under_legal_hold(swept: Swept, action: str) -> None:

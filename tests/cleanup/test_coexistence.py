@@ -46,6 +46,7 @@ def test_adaptive_batch_size_converges_without_overshooting(per_call_s: float, p
     assert size == settled
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-function")
 def test_custom_delete_function_runs_without_an_idle_timeout_that_would_release_its_lock(shop: Shop) -> None:
     calls = []

@@ -27,6 +27,7 @@ NOTES: dict[str, Any] = {
 YEAR = datetime(2026, 1, 1, tzinfo=UTC)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-divided")
 @pytest.mark.parametrize("own_function", [False, True])
 @pytest.mark.full_except("sqlite-True", "postgres-False")

@@ -117,6 +117,7 @@ def assert_refused_until_retired(swept: Swept, policies: Policies) -> None:
         assert not any(finding.stops for finding in app.sweeps.check())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", CHANGES)
 @pytest.mark.full_except("postgres-inherited", "sqlite-flag", "sqlite-child")
 def test_sweep_is_refused_until_a_removed_hold_source_is_retired(swept: Swept, change: str) -> None:
@@ -126,6 +127,7 @@ def test_sweep_is_refused_until_a_removed_hold_source_is_retired(swept: Swept, c
         assert_refused_until_retired(swept, after)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["same_policy", "other_policy", "child", "view"])
 @pytest.mark.full_except("sqlite-same_policy")
 def test_a_source_outlives_the_name_of_its_table(swept: Swept, change: str) -> None:
@@ -175,6 +177,7 @@ def test_holds_can_move_to_a_renamed_or_disabled_policy(swept: Swept) -> None:
     assert swept.notes("line") == swept.notes() == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_two_applications_sweep_one_database(swept: Swept) -> None:
     create_tables(swept)
@@ -230,6 +233,7 @@ def test_hold_sources_of_an_earlier_release_are_found(
     assert_refused_until_retired(swept, after)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["parent", "child"])
 @pytest.mark.parametrize("column", ["note", "record_id"])
 @pytest.mark.full_except("sqlite-record_id-child")

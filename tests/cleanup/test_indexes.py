@@ -42,6 +42,7 @@ def apply(swept: Swept, statement: str) -> None:
         db.exec_driver_sql(statement)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-check")
 @pytest.mark.parametrize("statistics", ["none", "current"])
 @pytest.mark.full_except("sqlite-none", "postgres-current")
@@ -63,6 +64,7 @@ def test_query_planner_decides_whether_the_expiry_query_has_a_usable_index(swept
         swept.do("DROP INDEX candidate")
 
 
+@pytest.mark.slow
 def test_query_planner_decides_whether_child_and_hold_lookups_have_a_usable_index(swept: Swept) -> None:
     make_notes(swept, "CREATE INDEX note_age ON note (tenant, at)")
     swept.do(
@@ -84,6 +86,7 @@ def test_query_planner_decides_whether_child_and_hold_lookups_have_a_usable_inde
     assert index_findings(swept, children=children, holds={"table": "hold", "object": "note"}) == []
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_missing_index_is_only_a_warning_for_small_tables_or_when_scans_are_allowed(swept: Swept) -> None:
     make_notes(swept)
@@ -101,6 +104,7 @@ def test_allow_scans_option_does_not_change_the_policy_version() -> None:
     assert len({(policy.version, policy.subject) for policy in policies}) == 1
 
 
+@pytest.mark.slow
 def test_index_left_invalid_by_a_failed_concurrent_build_counts_as_missing(swept_postgres: Swept) -> None:
     make_notes(swept_postgres)
     fill_notes(swept_postgres)
@@ -130,6 +134,7 @@ def test_only_large_table_partitions_require_an_index(swept_postgres: Swept) -> 
     assert index_findings(swept_postgres, **READ) == []
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_an_age_expression_needs_an_index_on_the_expression(swept: Swept) -> None:
     make_notes(swept, f"ALTER TABLE note ADD started {swept.time}")

@@ -44,6 +44,7 @@ def tables_with_keys(swept: Swept) -> list[str]:
     return [name for name, dump in dumps.items() if "@example" in dump or b"@example".hex().upper() in dump]
 
 
+@pytest.mark.slow
 def test_new_sweep_supersedes_earlier_sweeps_that_await_confirmation(swept: Swept) -> None:
     swept.make()
     swept.do("INSERT INTO note VALUES (0, 'acme', '2020-01-01')")
@@ -62,6 +63,7 @@ def test_new_sweep_supersedes_earlier_sweeps_that_await_confirmation(swept: Swep
             app.sweeps.confirm(first, reason="too late")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("renamed", ["before the sweep", "during the sweep"])
 def test_scheduled_sweep_is_reported_as_failing_after_a_column_is_renamed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, renamed: str
@@ -87,6 +89,7 @@ def test_scheduled_sweep_is_reported_as_failing_after_a_column_is_renamed(
     assert ("sweep check notes" if renamed == "before the sweep" else "created_at") in listing.out
 
 
+@pytest.mark.slow
 def test_finished_sweep_stores_no_primary_keys_of_deleted_rows(swept: Swept) -> None:
     add_people(swept)
     with swept.app(notes=BY_MAIL) as app:
@@ -98,6 +101,7 @@ def test_finished_sweep_stores_no_primary_keys_of_deleted_rows(swept: Swept) -> 
     assert tables_with_keys(swept) == []
 
 
+@pytest.mark.slow
 def test_next_sweep_erases_row_keys_stored_by_an_earlier_release(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(positions, "PAGE_SIZE", 2)
     add_people(swept)
@@ -113,6 +117,7 @@ def test_next_sweep_erases_row_keys_stored_by_an_earlier_release(swept: Swept, m
         assert (tables_with_keys(swept), list(app.sweeps.tenants(sweep))) == ([], report)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_primary_key_ranges_stored_by_a_cancelled_sweep_are_erased_after_a_later_sweep_completes(swept: Swept) -> None:
     add_people(swept)

@@ -34,6 +34,7 @@ def only_hint(findings: dict[str, str | None]) -> str:
     return hint
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_a_misspelled_quoted_column_is_refused(swept: Swept) -> None:
     make_notes(swept, "\"payState\" TEXT DEFAULT 'open'")
@@ -44,6 +45,7 @@ def test_a_misspelled_quoted_column_is_refused(swept: Swept) -> None:
     assert swept.notes() == [2, 3, 4]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_legal_hold_start_date_column_is_not_mistaken_for_its_end_date(swept: Swept) -> None:
     swept.retires_holds = True
@@ -57,6 +59,7 @@ def test_legal_hold_start_date_column_is_not_mistaken_for_its_end_date(swept: Sw
     assert swept.notes() == [2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("column", "kind", "options"),
     [("target_object_id", "target_content_type_id", {}), ("record_id", "record_type", {"where": "id > 0"})],
@@ -77,6 +80,7 @@ def test_polymorphic_child_table_requires_a_condition_on_its_type_column(
     assert swept.notes("file") == [2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["customer (id)", "note (customer) ON DELETE SET NULL"])
 def test_legal_hold_on_a_non_key_column_requires_naming_that_column(swept: Swept, target: str) -> None:
     swept.do("CREATE TABLE customer (id INTEGER PRIMARY KEY)", "INSERT INTO customer VALUES (1)")
@@ -94,6 +98,7 @@ def test_legal_hold_on_a_non_key_column_requires_naming_that_column(swept: Swept
     assert swept.notes() == [3]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_general_policy_cannot_delete_rows_that_a_narrower_policy_keeps_longer(swept: Swept) -> None:
     make_notes(swept, "kind TEXT")
@@ -105,6 +110,7 @@ def test_general_policy_cannot_delete_rows_that_a_narrower_policy_keeps_longer(s
     assert not swept.findings(notes=NOTES, invoices=invoices | {"keep": "7d"})
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_max_percentage_of_rows_to_delete_also_counts_rows_that_become_deletable_during_the_sweep(swept: Swept) -> None:
     make_notes(swept, "previous INTEGER REFERENCES note")
@@ -114,6 +120,7 @@ def test_max_percentage_of_rows_to_delete_also_counts_rows_that_become_deletable
     assert swept.count("note") == 12
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("expired", "days_ago", "live", "waits"),
     [(1, 400, 2, True), (10, 400, 2, True), (100, 400, 900, True), (99, 400, 900, False), (100, 181, 900, False)],
@@ -130,6 +137,7 @@ def test_max_percentage_of_rows_to_delete_applies_to_each_table_and_to_a_tenant_
         assert app.sweeps.run("notes").awaits_confirmation is waits
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_deferred_foreign_key_to_a_rows_own_child_does_not_prevent_deletion(swept: Swept) -> None:
     make_notes(swept)
@@ -146,6 +154,7 @@ def test_deferred_foreign_key_to_a_rows_own_child_does_not_prevent_deletion(swep
     assert (swept.notes(), swept.notes("draft")) == ([4, 5], [4])
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_soft_delete_writes_times_in_the_format_of_the_age_column(swept: Swept) -> None:
     kind = "BIGINT" if swept.url.startswith("postgres") else "DATETIME"  # Prisma stores milliseconds in DATETIME
@@ -159,6 +168,7 @@ def test_soft_delete_writes_times_in_the_format_of_the_age_column(swept: Swept) 
         assert db.exec_driver_sql("SELECT deleted_at - at FROM note").scalar_one() > 0
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_null_parts_of_a_composite_legal_hold_key_match_any_value(swept: Swept) -> None:
     make_notes(swept)

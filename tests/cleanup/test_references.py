@@ -47,6 +47,7 @@ def test_child_column_that_references_another_table_is_refused(swept: Swept) -> 
     assert [["line.agency" in message for message in findings] for findings in findings_per_column] == [[True], []]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held", "retention-check")
 @pytest.mark.full_except("sqlite")
 def test_legal_hold_table_cannot_be_declared_as_a_child_table(swept: Swept) -> None:
@@ -58,6 +59,7 @@ def test_legal_hold_table_cannot_be_declared_as_a_child_table(swept: Swept) -> N
     assert problem.startswith("hold cannot be a child")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-dead-tenant", "sweep-keeps-what-is-held")
 @pytest.mark.parametrize(("action", "left"), [("", [1, 3]), ("ON DELETE CASCADE", [1, 3]), ("ON DELETE SET NULL", [3])])
 @pytest.mark.full_except("sqlite--left0", "postgres--left0")
@@ -80,6 +82,7 @@ def test_released_legal_hold_with_a_foreign_key_is_kept_and_does_not_stall_the_s
         assert swept.count("redrive_hold_change") == changes_before, "a case that forgets its row is no new hold"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("sqlite")
 def test_row_is_kept_if_its_child_is_under_legal_hold(swept: Swept) -> None:
@@ -100,6 +103,7 @@ def test_row_is_kept_if_its_child_is_under_legal_hold(swept: Swept) -> None:
     assert (swept.notes(), swept.notes("line")) == ([1, 4], [10, 40]), "whoever's child it is"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-narrows")
 @pytest.mark.full_except("postgres")
 def test_sweep_deletes_nothing_if_legal_holds_are_removed_from_its_policy_midway(swept: Swept) -> None:
@@ -112,6 +116,7 @@ def test_sweep_deletes_nothing_if_legal_holds_are_removed_from_its_policy_midway
     assert swept.notes() == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.parametrize("is_set", [True, False])
 @pytest.mark.full_except("postgres-True")
@@ -131,6 +136,7 @@ def test_legal_holds_apply_when_another_policy_aliases_the_database_and_table(
     assert swept.notes() == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.parametrize(
     ("hold", "tenant", "holds"), [("eu_hold", "tenant", False), ("hold", "tenant", False), ("hold", "org", HOLDS)]
@@ -151,6 +157,7 @@ def test_policy_for_a_same_named_table_in_another_database_does_not_interfere(
     other_database.engine.dispose()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
 def test_long_tenant_name_is_not_truncated_to_match_another_tenant(swept: Swept) -> None:
@@ -161,6 +168,7 @@ def test_long_tenant_name_is_not_truncated_to_match_another_tenant(swept: Swept)
     assert swept.notes() == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
 def test_legal_hold_declared_by_one_policy_applies_to_all_policies_on_the_table(swept: Swept) -> None:

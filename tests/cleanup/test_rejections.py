@@ -24,6 +24,7 @@ def run_sweep(app: Redrive) -> tuple[str, TenantView]:
     return sweep, tenant
 
 
+@pytest.mark.slow
 def test_row_that_fails_to_delete_is_reported_and_is_deleted_when_the_failed_sweep_job_is_replayed(
     swept: Swept, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -46,6 +47,7 @@ def test_row_that_fails_to_delete_is_reported_and_is_deleted_when_the_failed_swe
     assert (swept.notes(), view.is_whole, view.problem, proof.deleted, proof.problems) == ([], True, None, 20, ())
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_child_row_that_fails_to_delete_keeps_its_parent_and_siblings(swept: Swept) -> None:
     add_notes(swept, 20)
@@ -62,6 +64,7 @@ def test_child_row_that_fails_to_delete_keeps_its_parent_and_siblings(swept: Swe
     assert mentions(tenant.problem, "keep_signed on line")
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_row_that_fails_to_delete_blocks_deleting_its_ancestors_but_no_other_row(swept: Swept) -> None:
     add_notes(swept, 6)
@@ -77,6 +80,7 @@ def test_row_that_fails_to_delete_blocks_deleting_its_ancestors_but_no_other_row
     assert mentions(tenant.problem, "1 row")
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_sweep_stops_retrying_rows_after_a_hundred_consecutive_delete_failures(swept: Swept) -> None:
     add_notes(swept, 3000)
@@ -91,6 +95,7 @@ def test_sweep_stops_retrying_rows_after_a_hundred_consecutive_delete_failures(s
     assert mentions(tenant.problem, "keep_signed", "100 consecutive")
 
 
+@pytest.mark.slow
 def test_row_that_violates_a_deferred_constraint_does_not_prevent_anonymising_the_other_rows(swept: Swept) -> None:
     add_notes(swept, 20)
     swept.do(

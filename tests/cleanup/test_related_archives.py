@@ -63,6 +63,7 @@ def test_legal_hold_placed_after_archiving_protects_descendants_in_every_archive
         assert kept_by_hold_on_note_1(app, records, sweeps[0]) == [100]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_legal_hold_protects_related_archives_that_use_another_tenant_column(records):
     records.do("ALTER TABLE file ADD region TEXT DEFAULT 'eu'")
@@ -79,6 +80,7 @@ def test_legal_hold_placed_after_archiving_protects_referenced_archived_rows(rec
         assert kept_by_hold_on_note_1(app, records, sweeps[0]) == [7, 10]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_legal_hold_protects_related_archived_rows_from_the_same_batch(swept):
     swept.make()
@@ -102,6 +104,7 @@ def test_nulled_foreign_keys_are_restored_whatever_the_order_of_restores(records
     assert contents(records) == before
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_restore_nulls_an_optional_foreign_key_only_if_its_parent_is_unrecoverable(records):
     with records.app(**POLICIES) as app:
@@ -120,6 +123,7 @@ def conflict_kinds(report):
     return {conflict.key: conflict.kind for conflict in report.conflicts}
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_restore_report_names_the_sweeps_that_archived_parents_and_children(records):
     with records.app(**POLICIES) as app:
@@ -129,6 +133,7 @@ def test_restore_report_names_the_sweeps_that_archived_parents_and_children(reco
         assert app.sweeps.restore(lines, reason="mistake", allow_cross_tenant=True).related_sweeps == ()
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_restore_does_not_attach_a_child_to_a_new_row_that_reuses_its_parents_key(records):
     with records.app(**POLICIES) as app:
@@ -139,6 +144,7 @@ def test_restore_does_not_attach_a_child_to_a_new_row_that_reuses_its_parents_ke
     assert records.notes("line") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("child", ["line", "file"])
 @pytest.mark.full_except("sqlite-line", "postgres-file")
 def test_restore_attaches_a_row_to_another_tenants_parent_only_when_allowed(records, child):
@@ -151,6 +157,7 @@ def test_restore_attaches_a_row_to_another_tenants_parent_only_when_allowed(reco
         assert app.sweeps.restore(sweep, reason="shared", allow_cross_tenant=True).restored == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("earlier_row", ["deleted", "archived"])
 @pytest.mark.full_except("sqlite-deleted", "postgres-archived")
 def test_restore_does_not_set_a_foreign_key_on_a_new_row_with_a_reused_key(records, earlier_row):

@@ -76,6 +76,7 @@ def conflicts(report: RestoreReport) -> dict[str, tuple[str, str]]:
     return {conflict.key: (conflict.table, conflict.kind) for conflict in report.conflicts}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", ["note", "line"])
 @pytest.mark.filterwarnings("ignore:Did not recognize type")  # SQLAlchemy does not reflect composite types
 @pytest.mark.full_except("sqlite-line", "postgres-note")
@@ -150,6 +151,7 @@ def test_restore_recovers_child_rows_trees_and_nulled_foreign_keys(swept: Swept)
     assert contents(swept) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deferral", ["", " DEFERRABLE INITIALLY DEFERRED"], ids=["immediate", "deferred"])
 @pytest.mark.full_except("sqlite-deferred", "postgres-immediate")
 def test_row_that_conflicts_on_restore_stays_in_the_archive_with_its_children(swept: Swept, deferral: str) -> None:
@@ -183,6 +185,7 @@ def test_row_that_conflicts_on_restore_stays_in_the_archive_with_its_children(sw
     assert contents(swept) == before
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_archive_includes_newly_added_columns_and_restore_reports_schema_conflicts(swept: Swept) -> None:
     swept.make()
@@ -206,6 +209,7 @@ def test_archive_includes_newly_added_columns_and_restore_reports_schema_conflic
         assert restore(app, sweep, discard_dropped_columns=True).rows == {"line": 1, "note": 1}
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_restore_does_not_overwrite_a_foreign_key_that_the_application_changed(swept: Swept) -> None:
     swept.make()
@@ -228,6 +232,7 @@ def test_restore_does_not_overwrite_a_foreign_key_that_the_application_changed(s
         assert ["keyless" in finding.what for finding in app.sweeps.check() if finding.stops] == [True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", [ARCHIVED, {**POLICY, "holds": False}], ids=["archive", "plain"])
 @pytest.mark.full_except("sqlite-plain", "postgres-archive")
 def test_sweep_batch_is_rolled_back_if_a_cascading_foreign_key_was_added_mid_sweep(swept: Swept, policy: Any) -> None:
@@ -274,6 +279,7 @@ def run_batch(app: Redrive, sweep: str, tenant: str, size: int) -> Any:
         return process_batch(db, rows, policy, delivery, 0, size, app.ledger.estimate)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_restoring_a_tenant_stops_its_running_sweep_and_is_audited(swept: Swept) -> None:
     swept.make()

@@ -33,6 +33,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     shop.engine.dispose()
 
 
+@pytest.mark.slow
 def test_sweep_reports_show_when_archived_rows_are_erased_and_export_lists_them(shop: Shop, tmp_path: Path) -> None:
     day = ok("sweep", "show", SWEEP, "-o", "json").json["archive"]["expires_at"][:7]
     ok("sweep", "report", SWEEP, "--html", "report.html")

@@ -56,6 +56,7 @@ def browser(app: Redrive) -> TestClient:
     return client
 
 
+@pytest.mark.slow
 def test_sweep_preview_counts_affected_rows_in_every_table_and_legal_holds(shop: Shop) -> None:
     shop.settings(CHILDREN)
     planned = ok("sweep", "plan", "notes", "--at", AT, "-o", "json").json["impact"]
@@ -68,6 +69,7 @@ def test_sweep_preview_counts_affected_rows_in_every_table_and_legal_holds(shop:
     assert shop.count("note") == 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keep", ['"84m"', "3650"])
 @pytest.mark.full_except("3650")
 def test_retention_period_under_one_day_triggers_a_warning_in_every_command(shop: Shop, keep: str) -> None:
@@ -78,6 +80,7 @@ def test_retention_period_under_one_day_triggers_a_warning_in_every_command(shop
         assert all(part in result.out for part in ("cutoff 20", "50%", "75%", "2 open"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("interface", ["cli", "api", "console"])
 @pytest.mark.full_except("api")
 def test_scheduled_sweep_that_would_delete_too_much_of_a_table_waits_for_confirmation(
@@ -110,6 +113,7 @@ def test_scheduled_sweep_that_would_delete_too_much_of_a_table_waits_for_confirm
     ok("schedule", "list", "--fail")
 
 
+@pytest.mark.slow
 def test_sweep_exactly_at_the_maximum_deletion_ratio_needs_no_confirmation(shop: Shop) -> None:
     shop.settings(CHILDREN + "max_share = 0.75\n")
     ok("sweep", "run", "notes")
@@ -117,6 +121,7 @@ def test_sweep_exactly_at_the_maximum_deletion_ratio_needs_no_confirmation(shop:
     assert shop.count("note") == 5
 
 
+@pytest.mark.slow
 def test_resuming_or_editing_a_policy_does_not_bypass_sweep_confirmation(shop: Shop) -> None:
     with application(shop, LIMITED) as app:
         app.sweeps.run("notes", DUE)
@@ -166,6 +171,7 @@ def test_sweep_with_an_undeletable_row_is_shown_as_incomplete_in_every_interface
     ok("schedule", "list", "--fail")
 
 
+@pytest.mark.slow
 def test_schedule_is_reported_as_failing_when_part_of_its_sweep_is_dead_lettered(shop: Shop) -> None:
     shop.settings(CHILDREN + SCHEDULE)
     shop.do("CREATE TRIGGER refuse BEFORE DELETE ON note BEGIN SELECT RAISE(ABORT, 'frozen'); END")

@@ -114,6 +114,7 @@ def test_bad_json_is_refused_and_changes_nothing(folder: Path, payload: str) -> 
     assert ok("delivery", "list", "-o", "json").json == {"items": [], "next": None}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("bad-json")
 def test_invalid_utf8_and_nul_payloads_are_rejected(folder: Path) -> None:
     for stdin in (b"\xff", b'"\xed\xa0\x80"', b'{"a": "\x00"}'):

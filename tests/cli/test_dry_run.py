@@ -130,6 +130,7 @@ def operator(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest
     shop.engine.dispose()
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 @pytest.mark.promise("cli-dry-run")
 def test_dry_run_of_every_changing_command_predicts_it_and_changes_nothing(operator: Operator) -> None:

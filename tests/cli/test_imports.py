@@ -85,6 +85,7 @@ def test_help_version_and_completion_import_no_subcommand_or_database_modules(
     assert modules & {*unused, "sqlalchemy", "sqlite3", "psycopg", "asyncio", *OPTIONAL_FEATURES} == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
 def test_status_imports_only_its_own_command(folder: Path, dialect: str, request: pytest.FixtureRequest) -> None:
     url = "sqlite:///redrive.db" if dialect == "sqlite" else request.getfixturevalue("database")
@@ -106,6 +107,7 @@ def test_status_imports_only_its_own_command(folder: Path, dialect: str, request
     assert modules & {*unused, *OPTIONAL_FEATURES} == set()
 
 
+@pytest.mark.slow
 def test_objects_of_the_application_are_finalized_at_exit(folder: Path) -> None:
     write(folder, [("shop.py", APP_WITH_FINALIZER)])
     ok("init")

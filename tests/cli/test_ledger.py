@@ -121,6 +121,7 @@ def test_migrate_does_not_create_the_schema_but_prints_its_sql(ledger: str) -> N
     assert assert_no_password(run("migrate", "--sql", "-o", "json")).json == {"pending": False, "sql": ""}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-two-phases")
 def test_migrate_runs_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch) -> None:
     ok("init")
@@ -352,6 +353,7 @@ def test_check_detects_a_transaction_pooler(ledger: str, postgres: PostgresServe
         assert initialized["created"], "migrations go through it too"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-settings-hold")
 @pytest.mark.parametrize("settings", [{}, {"ignore_startup_parameters": "options"}], ids=["refuses", "drops"])
 @pytest.mark.full_except("refuses")

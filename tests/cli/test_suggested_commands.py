@@ -59,6 +59,7 @@ def usage_error(line: str) -> str | None:
     return None
 
 
+@pytest.mark.slow
 def test_commands_suggested_in_messages_are_valid_cli_syntax() -> None:
     lines = {
         match[1].removesuffix("."): path.name

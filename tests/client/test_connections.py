@@ -115,6 +115,7 @@ def test_client_raises_without_retrying_on_a_response_that_is_not_from_the_api(
         client.get("/")
 
 
+@pytest.mark.slow
 def test_only_idempotent_requests_wait_for_a_restart_behind_a_proxy() -> None:
     with client_of((502, b"<html>"), (502, b"<html>"), (200, b"{}")) as client:
         with pytest.raises(errors.LedgerUnavailable, match="HTTP 502"):

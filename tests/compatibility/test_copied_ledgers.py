@@ -46,6 +46,7 @@ def test_sqlite_ledger_written_by_each_build_since_0_4_0_can_be_copied_to_postgr
     check("0.3.0", description, database)
 
 
+@pytest.mark.slow
 def test_replays_schedules_and_sweeps_continue_after_a_ledger_copy(
     tmp_path: Path, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

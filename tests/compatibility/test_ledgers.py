@@ -20,6 +20,7 @@ from tests.compatibility.upgrades import (
 from redrive import Redrive
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.full_except("0.3.0")
@@ -31,6 +32,7 @@ def test_sqlite_ledger_of_an_earlier_version_upgrades_intact_and_its_pending_job
     check(release, (HERE / release / "sqlite.json").read_text(encoding="utf-8"), f"sqlite:///{tmp_path / 'ledger.db'}")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("release", RELEASES[1:])
 @pytest.mark.full_except("0.3.0")
@@ -58,6 +60,7 @@ def test_ledger_written_by_each_build_after_0_3_0_upgrades_intact(
     check("0.3.0", record.run(source, "evidence", url), url)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
 def test_job_results_and_deduplication_keys_survive_an_upgrade_from_0_5_0(

@@ -146,6 +146,7 @@ def fresh_catalogue(postgres: PostgresServer) -> Iterator[dict[str, list[Any]]]:
     postgres.drop_database(name)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-earlier-ledger", "postgres-functions")
 @pytest.mark.full_except(DEFAULT_BUILD)
 def test_upgraded_ledger_has_the_same_schema_as_a_new_one(
@@ -173,6 +174,7 @@ def test_upgraded_ledger_has_the_same_schema_as_a_new_one(
     assert ledger_state(database) == ({"delivered": 4, "no_op": 1, "dead": 1, "cancelled": 1}, {"schema": "ok"})
 
 
+@pytest.mark.slow
 @pytest.mark.promise("online-migrations")
 @pytest.mark.full_except(DEFAULT_BUILD)
 def test_older_version_keeps_working_between_the_steps_of_an_upgrade(
@@ -199,6 +201,7 @@ def test_older_version_keeps_working_between_the_steps_of_an_upgrade(
     assert len(delivered) > len(applied)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-functions")
 @pytest.mark.full_except(DEFAULT_BUILD)
 def test_older_version_runs_jobs_on_the_current_schema_without_altering_it(

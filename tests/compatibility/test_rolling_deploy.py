@@ -196,6 +196,7 @@ def test_old_and_new_versions_can_share_one_ledger(
         release.ok("verify", "-q")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-old-worker-leaves")
 @pytest.mark.full_except(DEFAULT_BUILD)
 def test_worker_refuses_to_start_after_a_newer_breaking_migration(old: Release, new: Release, folder: Path) -> None:

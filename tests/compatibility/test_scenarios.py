@@ -34,6 +34,7 @@ def check(scenario: Path, dialect: str, folder: Path, request: pytest.FixtureReq
     assert not unexpected, f"users of {scenario.parent.name} would miss:\n" + "\n".join(unexpected)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("earlier-programs")
 @pytest.mark.parametrize(("scenario", "dialect"), CASES)
 @pytest.mark.full_except("client-sqlite")
@@ -54,6 +55,7 @@ def test_current_code_interoperates_with_processes_running_an_earlier_version(
     check(scenario, dialect, tmp_path / "project", request, RELEASED_SOURCE=str(tmp_path / "released" / "src"))
 
 
+@pytest.mark.slow
 def test_compatibility_script_runner_uses_the_old_version_only_for_commands_prefixed_with_released(
     tmp_path: Path,
 ) -> None:

@@ -21,6 +21,7 @@ def check(release: str, folder: Path, ledger: str) -> None:
     assert not missed, f"users of {release} would miss:\n" + "\n".join(missed)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("earlier-programs")
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.full_except("0.3.0+35eea32", "0.5.0")

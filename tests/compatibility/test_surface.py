@@ -62,6 +62,7 @@ def changes_since(folder: Path) -> dict[str, str]:
     return changes | dict(differences.command_line(commands, surface.command_line(app)))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("earlier-names")
 def test_released_python_and_cli_interfaces_are_unchanged() -> None:
     changes: dict[str, str] = {}
@@ -80,6 +81,7 @@ def test_public_interfaces_of_releases_since_0_6_0_are_unchanged(path: Path) -> 
     assert changes_since(path.parent) == {}
 
 
+@pytest.mark.slow
 def test_public_api_snapshot_excludes_engine_and_console_internals() -> None:
     imports = [("redrive", "Redrive"), ("redrive.console", "Console")]
     everything = surface.library(imports, {"Redrive", "Console"})
@@ -102,6 +104,7 @@ def test_python_api_and_cli_stay_compatible_with_the_source_of_the_latest_versio
     assert changes_since(tmp_path).keys() <= allowed
 
 
+@pytest.mark.slow
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("version", record.commits(since="0.6.0.dev0+1167db8"))
 @pytest.mark.full_except("0.6.0.dev0+1167db8")

@@ -12,6 +12,7 @@ from tests.compatibility import record, transcript
 from tests.compatibility.upgrades import BASELINE, check_upgrade
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-earlier-ledger")
 def test_unfinished_replays_schedules_and_sweeps_continue_after_an_upgrade_on_sqlite(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -21,6 +22,7 @@ def test_unfinished_replays_schedules_and_sweeps_continue_after_an_upgrade_on_sq
     check_upgrade("sqlite", f"sqlite:///{tmp_path}/shop.db", monkeypatch)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-earlier-ledger")
 def test_unfinished_replays_schedules_and_sweeps_continue_after_an_upgrade_on_postgres(
     database: str, monkeypatch: pytest.MonkeyPatch

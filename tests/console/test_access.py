@@ -40,6 +40,7 @@ def audit_count(rig: ConsoleRig) -> int:
     return rig.app.audit.checkpoint().entry
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-closed")
 def test_every_page_requires_sign_in(testbed: ConsoleRig) -> None:
     testbed.destination("unseen")
@@ -183,6 +184,7 @@ def test_malformed_posts_are_rejected(testbed: ConsoleRig) -> None:
     assert testbed.app.operations.pausing.active_pauses().pauses == ()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-refusals")
 def test_viewer_is_read_only(testbed: ConsoleRig) -> None:
     testbed.destination("portal")

@@ -65,6 +65,7 @@ def address(testbed: ConsoleRig, tmp_path: Path) -> Iterator[str]:
     server.communicate()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-mounts")
 def test_django_and_the_console_share_one_address(testbed: ConsoleRig, address: str) -> None:
     testbed.destination("portal")
@@ -128,6 +129,7 @@ with Redrive() as app:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-mounts")
 def test_synchronous_authentication_callback_can_read_a_django_session(tmp_path: Path) -> None:
     command = [sys.executable, "-c", SESSION_AUTHENTICATION]

@@ -40,6 +40,7 @@ def report(
     asyncio.run(rig.desk.ledger.report(worker, WorkerReport(handlers=counters.handlers()), BreakerRules()))
 
 
+@pytest.mark.slow
 def test_a_workers_attempts_appear_in_every_range(scenario: ConsoleRig) -> None:
     def invoice(ctx: Context, order: str) -> None:
         if order != "ok":

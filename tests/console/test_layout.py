@@ -305,6 +305,7 @@ def test_background_replay_layout(chromium: Browser, tmp_path: Path, monkeypatch
     assert problems == []
 
 
+@pytest.mark.slow
 def test_search_box_suggests_keys_and_values(page: Page, address: str) -> None:
     page.goto(f"{address}/deliveries")
     page.keyboard.press("/")

@@ -656,6 +656,7 @@ def test_plan_excludes_dead_letters_newer_than_the_preview(
     assert testbed.app.plans.list()[0].selected == 3
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-late")
 def test_replay_plan_page_can_check_for_matching_dead_letters_added_since_the_plan_was_created(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch

@@ -118,6 +118,7 @@ def form_rig(tmp_path: Path, endpoint: Receiver, monkeypatch: pytest.MonkeyPatch
         yield FormRig(rig, endpoint)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-refusals")
 def test_every_form_enforces_its_role_and_scope(form_rig: FormRig, endpoint: Receiver) -> None:
     assert {path for path, *_ in FORMS} == ACTIONS.keys()

@@ -35,6 +35,7 @@ def test_malformed_search_is_rejected(text: str) -> None:
         list(split_terms(text))
 
 
+@pytest.mark.slow
 @given(st.text("ab:\\\"'“” \t<", min_size=1).map(str.strip).filter(bool))
 def test_quoted_value_is_read_back_unchanged(value: str) -> None:
     assert [(term.key, term.value) for term in split_terms(f"key:{quote_value(value)}")] == [("key", value)]

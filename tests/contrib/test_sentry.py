@@ -42,6 +42,7 @@ def exceptions(events):
     return [event for event in events if "exception" in event and "logger" not in event]
 
 
+@pytest.mark.slow
 def test_exceptions_and_dead_letters_are_reported_without_payloads(capture):
     events = capture()
     assert CARD not in json.dumps(events)

@@ -21,6 +21,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("REDRIVE_SECRET_KEY", "any text of 32 characters or more")
 
 
+@pytest.mark.slow
 def test_endpoint_examples_deliver_resend_and_erase_a_webhook(capsys: pytest.CaptureFixture[str]) -> None:
     start, *steps, erase = examples("endpoints")
     names: dict[str, Any] = {}

@@ -49,6 +49,7 @@ def test_jobs_example_deduplicates_by_key_and_distinguishes_int_from_string_keys
     assert all(app.enqueue("invoice", {}, key=key).created for key in (7, "7"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("lookups", "charges"), [([True], 1), ([False], 2), ([None, True], 1)])
 def test_payment_example_checks_for_an_existing_charge_before_retrying(
     load: Load, lookups: list[bool | None], charges: int
@@ -96,6 +97,7 @@ def test_a_destination_is_registered_and_changed(load: Load) -> None:
     assert page.app.publish("order.item.added", {}, event_id="item", tenant="acme").deliveries == ()
 
 
+@pytest.mark.slow
 def test_fastapi_enqueues_one_job_per_customer(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
     page = load("fastapi")
     with TestClient(page.api) as client:

@@ -41,6 +41,7 @@ def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     return str(published["deliveries"][0])
 
 
+@pytest.mark.slow
 def test_every_command_in_the_limits_docs_runs(ledger: str) -> None:
     commands = [line[2:] for block in blocks("console") for line in block.splitlines() if line.startswith("$ ")]
     assert len(commands) >= 13

@@ -74,6 +74,7 @@ def outline(command: Any) -> Any:
     return options, {name: outline(subcommand) for name, subcommand in getattr(command, "commands", {}).items()}
 
 
+@pytest.mark.slow
 def test_lazily_loaded_command_has_all_its_options() -> None:
     assert set(ROOT_COMMAND.commands) == {*MODULES, "policy"}
     for word in MODULES:

@@ -78,6 +78,7 @@ def free_port() -> int:
         return int(sock.getsockname()[1])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("readme-example")
 def test_readme_job_example_runs(tmp_path: Path, environ: dict[str, str]) -> None:
     (code,) = blocks("Run a job", "python")
@@ -93,6 +94,7 @@ def test_readme_celery_example_runs(tmp_path: Path, environ: dict[str, str]) -> 
     assert shell("python example.py", tmp_path, environ) == "celery\n"
 
 
+@pytest.mark.slow
 def test_readme_job_example_runs_on_postgres_with_only_the_url_changed(
     tmp_path: Path, environ: dict[str, str], database: str
 ) -> None:
@@ -167,6 +169,7 @@ def test_the_tutorial_delivers_one_webhook_and_replays_another(tmp_path: Path, e
     assert "204" in timeline
 
 
+@pytest.mark.slow
 def test_the_webhook_example_runs_unchanged_and_repeatedly(tmp_path: Path, environ: dict[str, str]) -> None:
     (code,) = blocks("Send a webhook", "python")
     (tmp_path / "example.py").write_text(code)
@@ -174,6 +177,7 @@ def test_the_webhook_example_runs_unchanged_and_repeatedly(tmp_path: Path, envir
     assert printed == "{'order': 'A-1', 'total_cents': 4200} signed: True\n" * 2
 
 
+@pytest.mark.slow
 def test_the_endpoint_example_prints_a_signing_secret(tmp_path: Path, environ: dict[str, str]) -> None:
     (code,) = blocks("Let customers manage their webhooks", "python")
     (tmp_path / "example.py").write_text(f"from redrive import Redrive\n{code}")

@@ -68,6 +68,7 @@ def test_reference_docs_list_every_error_code_exit_code_and_outcome_category() -
     assert keys("errors.md", "Categories") == set(Category)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("link", "status"), [("../example.py", 0), ("../missing.py", 1), ("index.md#missing", 1)])
 @pytest.mark.full_except("../missing.py-1")
 def test_docs_site_build_fails_on_a_broken_link(tmp_path: Path, link: str, status: int) -> None:

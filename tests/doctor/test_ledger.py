@@ -76,6 +76,7 @@ def test_rate_limited_retries_are_not_reported_as_a_loop(where: Path | str) -> N
         assert examine_ledger(harness.ledger).suspects == ()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("unique", [False, True])
 @pytest.mark.full_except("sqlite-True")
@@ -90,6 +91,7 @@ def test_doctor_reports_a_job_that_is_reenqueued_under_new_keys(app: Redrive, un
     assert (suspect.attempts, suspect.delivery.destination) == (12, "pay")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.full_except("sqlite")
 def test_doctor_reports_a_replay_of_a_replay(app: Redrive) -> None:

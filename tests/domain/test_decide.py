@@ -44,6 +44,7 @@ def judge(state: DeliverySnapshot, outcome: Outcome, on_unknown: OnUnknown = OnU
     return decide(state, outcome, replace(SIX_ATTEMPT_POLICY, on_unknown=on_unknown), NOW, 0.5)
 
 
+@pytest.mark.slow
 @pytest.mark.promise(
     "unknown-charged",
     "decide-total",

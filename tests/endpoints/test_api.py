@@ -152,6 +152,7 @@ def transcript(saas, endpoints, tenant, actor):
     return outcomes
 
 
+@pytest.mark.slow
 @pytest.mark.promise("client-as-library")
 @pytest.mark.parametrize("role", [Role.CUSTOMER, Role.ADMIN], ids=["customer", "admin"])
 def test_client_gives_the_same_results_and_errors_as_the_library(saas, connect, role):
@@ -176,6 +177,7 @@ def test_rate_limit_gives_429_with_retry_after_and_the_client_does_not_wait(saas
     assert 1 <= raised.value.retry_after_s <= 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["proxy", "ledger"])
 def test_client_does_not_repeat_a_call_that_may_have_taken_effect(saas, connect, monkeypatch, fault):
     endpoint = saas.acme.create(saas.hooks.url("/acme"))

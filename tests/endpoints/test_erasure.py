@@ -26,6 +26,7 @@ def purge(saas, after, **rules):
     return counts
 
 
+@pytest.mark.slow
 def test_erasure_deletes_the_bytes_and_nothing_more_is_sent(saas):
     saas.configure(overrides={"400": "permanent"})
     saas.hooks.answers.update({"/delivered": 200, "/retrying": 500, "/dead": 400, "/held": 200})
@@ -59,6 +60,7 @@ def test_erasure_deletes_the_bytes_and_nothing_more_is_sent(saas):
     assert (len(saas.audited("event.payload_erased")), saas.app.operations.dead_letters().items) == (1, [])
 
 
+@pytest.mark.slow
 @on_sqlite_by_default
 @pytest.mark.parametrize(("response", "status"), [(200, "succeeded"), (500, "cancelled")])
 def test_attempt_that_runs_during_the_erasure_is_the_last(saas, response, status):
@@ -71,6 +73,7 @@ def test_attempt_that_runs_during_the_erasure_is_the_last(saas, response, status
     assert (saas.acme.delivery(delivery_id).status, saas.received()) == (status, [delivery_id])
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_resend_that_races_with_the_erasure_is_refused_or_cancelled(saas):
     saas.acme.create(saas.hooks.url("/acme"))
@@ -99,6 +102,7 @@ def test_only_staff_can_erase_an_event_that_a_staff_destination_needs(saas):
     assert [path for path, *_ in saas.hooks.seen] == ["/crm"]
 
 
+@pytest.mark.slow
 def test_retention_keeps_an_erased_event_until_its_last_delivery_is_deleted(saas):
     saas.acme.create(saas.hooks.url("/delivered"))
     saas.publish()

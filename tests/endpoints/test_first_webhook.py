@@ -6,6 +6,7 @@ from standardwebhooks import Webhook
 from redrive import NotFound
 
 
+@pytest.mark.slow
 def test_standard_webhooks_library_verifies_a_webhook_to_a_new_endpoint(saas):
     endpoint = saas.acme.create(saas.hooks.url("/acme"), event_types=["order.paid"], headers={"X-Api-Key": "env:HOME"})
     (delivery_id,) = saas.publish().deliveries
@@ -21,6 +22,7 @@ def test_standard_webhooks_library_verifies_a_webhook_to_a_new_endpoint(saas):
     assert [headers["webhook-id"] for _, headers, _ in saas.hooks.seen] == [delivery_id, copy.id]
 
 
+@pytest.mark.slow
 def test_customer_recovers_the_events_that_failed_during_a_bad_deployment(saas):
     notices = []
     saas.app.handler("notice")(lambda context, payload: notices.append(payload["status"]))

@@ -62,6 +62,7 @@ def key_check(saas, **variables):
     return check
 
 
+@pytest.mark.slow
 def test_no_secret_is_in_a_dump_log_audit_entry_error_or_repr(saas, caplog):
     caplog.set_level(logging.DEBUG)
     secret, new_secret, user, password = "plover sign", "walrus sign", "heron", 'otter&"/\u00e9'
@@ -188,6 +189,7 @@ def test_running_worker_sends_once_the_key_file_appears(saas, tmp_path):
     assert_signed(saas, endpoint.secret)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_rekey_under_a_running_worker_loses_no_concurrent_change(saas, monkeypatch):
     monkeypatch.setattr("redrive.webhooks.stored_secrets._BATCH_SIZE", 5)
@@ -256,6 +258,7 @@ def test_rekey_keeps_a_secret_that_replaced_the_one_that_it_read(saas, monkeypat
     assert [headers["x-a"] for _, headers, _ in saas.hooks.seen] == ["new"]
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_after_a_key_is_lost_new_secrets_release_the_waiting_deliveries(saas):
     url = saas.hooks.url("/").replace("://", "://user:password@")
@@ -273,6 +276,7 @@ def test_after_a_key_is_lost_new_secrets_release_the_waiting_deliveries(saas):
     assert_signed(saas, secret)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_check_reports_missing_and_older_keys(saas, monkeypatch):
     monkeypatch.setenv("NEW_KEY", NEW_KEY)
@@ -306,6 +310,7 @@ def test_secrets_are_deleted_when_they_are_replaced_or_their_endpoint_is_removed
     assert count() == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
 def test_backup_and_ledger_copy_keep_the_secrets_encrypted_and_usable(saas, tmp_path, database):
     endpoint = saas.acme.create(saas.hooks.url("/"), headers={"X-A": "badger"})

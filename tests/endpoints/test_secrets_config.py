@@ -19,6 +19,7 @@ on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
 NETBOX = '[signature_formats.netbox]\nheader = "X-Hook-Signature"\nalgorithm = "sha512"\n'
 
 
+@pytest.mark.slow
 @on_sqlite
 @pytest.mark.parametrize("source", ["toml", "variable", "app"])
 @pytest.mark.full_except("toml")

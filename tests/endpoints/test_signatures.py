@@ -56,6 +56,7 @@ def ordinary(saas, **options):
     return DestinationSettings(saas.hooks.url("/"), allow_http=True, **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("preset", "verify", "error"),
     [
@@ -166,6 +167,7 @@ def test_test_requests_and_the_deduplication_rehearsal_are_signed_like_deliverie
         assert headers["authorization"] == "Bearer redrive.test"
 
 
+@pytest.mark.slow
 @on_sqlite
 @pytest.mark.parametrize("is_async", [False, True])
 def test_function_adds_an_oauth2_token_once_the_token_server_responds(saas, is_async):
@@ -247,6 +249,7 @@ def test_worker_without_the_function_never_uses_the_retry_budget(saas):
     assert [headers["x-token"] for _, headers, _ in saas.hooks.seen] == ["1"]
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_function_that_fails_after_a_confirm_function_uses_no_attempt(saas):
     tokens = iter(["first", None, "second"])
@@ -268,6 +271,7 @@ def test_function_that_fails_after_a_confirm_function_uses_no_attempt(saas):
     assert categories == ["connection_lost", "own_fault", "ok"]
 
 
+@pytest.mark.slow
 @on_sqlite
 def test_function_that_hangs_for_one_tenant_holds_few_threads_and_delays_no_other_tenant(saas, caplog):
     released, hung_threads = threading.Event(), []

@@ -52,6 +52,7 @@ def probes_pass(platform: str, port: int) -> bool:
     return {httpx.get(f"http://127.0.0.1:{port}{path}", trust_env=False).status_code for path in paths} == {200}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-examples")
 @pytest.mark.parametrize("platform", ["systemd", "docker", "kubernetes"])
 def test_example_command_runs_a_job_and_shuts_down_gracefully_on_sigterm(platform: str, tmp_path: Path) -> None:

@@ -17,6 +17,7 @@ from redrive.queues.broker import TicketBroker
 EXAMPLE = Path(__file__).parents[2] / "examples" / "scale-from-zero"
 
 
+@pytest.mark.slow
 def test_scale_from_zero_example_runs_its_relay_and_workers(
     redis_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -127,6 +127,7 @@ def test_new_version_offers_recovery_until_the_job_fails_on_it(rig: ConsoleRig) 
     assert not groups(rig)[0].can_recover
 
 
+@pytest.mark.slow
 def test_destination_keeps_its_backlog_and_retry_button_after_one_success(rig: ConsoleRig) -> None:
     crm = rig.destination("crm", policy=RETRIES)
     rig.publish(6)
@@ -309,6 +310,7 @@ def test_large_backlog_is_incomplete_until_a_worker_stores_a_snapshot(
     assert rig.desk.ask("SELECT part FROM @failure_snapshot") == []
 
 
+@pytest.mark.slow
 def test_every_failing_destination_is_assessed(rig: ConsoleRig) -> None:
     for number in range(120):
         enqueue(rig, 1, destination=f"service {number}")

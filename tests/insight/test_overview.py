@@ -79,6 +79,7 @@ def test_overview_status_shows_the_most_severe_current_problem(harness: LedgerHa
     assert get_situation(harness).cause is OverallStatus.NO_WORKER
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-says-why")
 def test_overview_flags_long_waiting_work_and_paused_tenants(harness: LedgerHarness) -> None:
     harness.attempt(OK, harness.enqueue("done").seq)
@@ -188,6 +189,7 @@ def test_tenant_backlog_count_is_independent_of_other_tenants(
     assert get_situation(harness, "zoe").running == Count(1, more=True), "however much waits"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("console-tenants")
 @pytest.mark.full_except("postgres")
 def test_tenant_overview_excludes_other_tenants(harness: LedgerHarness) -> None:
@@ -220,6 +222,7 @@ def test_deliveries_are_found_by_key_or_event_id(harness: LedgerHarness) -> None
     assert operations.find_by_key(event, ["zoe"]) == operations.find_by_key("A-2", ["acme", "zoe"]) == []
 
 
+@pytest.mark.slow
 def test_overview_lists_a_destination_as_failing_only_for_unresolved_failures_in_the_time_window(
     harness: LedgerHarness,
 ) -> None:

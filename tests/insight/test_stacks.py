@@ -81,6 +81,7 @@ def test_every_interface_shows_the_frames_and_none_stores_values(
     assert "look_up" not in ok("timeline", ids[0], "-o", "json").out
 
 
+@pytest.mark.slow
 def test_an_async_timeout_shows_where_the_handler_waited_and_a_snooze_has_no_stack(scenario: ConsoleRig) -> None:
     async def wait(ctx: Context, snooze: bool) -> None:
         if snooze:
@@ -111,6 +112,7 @@ def test_retention_deletes_a_stack_only_after_its_last_attempt(scenario: Console
     assert scenario.app.operations.attempts(again)[0].stack[0].frames[0].function == "own"
 
 
+@pytest.mark.slow
 def test_identical_attempts_are_collapsed_except_in_machine_readable_output(scenario: ConsoleRig) -> None:
     delivery = history(scenario, "a", [failure_in("<old>")] * 2 + [BUSY] * 4 + [failure_in("new")] * 8)
     operations = scenario.app.operations
@@ -149,6 +151,7 @@ def test_a_pause_between_identical_attempts_stays_visible(scenario: ConsoleRig) 
     ]
 
 
+@pytest.mark.slow
 def test_ledger_copy_keeps_stacks_and_handler_statistics(tmp_path: Path, database: str) -> None:
     def fail_once(url: str, key: str) -> str:
         with Redrive(url, environment="test") as app:

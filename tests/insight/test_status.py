@@ -29,6 +29,7 @@ def scenario(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest
         yield instance
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outcome", [INVALID, BUSY], ids=["dead", "waiting"])
 def test_status_reports_a_destination_as_failing_until_a_delivery_succeeds(
     scenario: ConsoleRig, outcome: Outcome
@@ -57,6 +58,7 @@ def test_status_shows_how_many_due_deliveries_can_start_under_the_limits(scenari
         assert "(2 can start)" in text
 
 
+@pytest.mark.slow
 def test_status_and_failures_name_a_broken_handler_beside_a_more_serious_problem(scenario: ConsoleRig) -> None:
     bug = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR, error="KeyError", location="shop.py:4 in bill")
     scenario.desk.attempt(bug, scenario.desk.enqueue("first").seq)

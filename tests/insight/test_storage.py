@@ -112,6 +112,7 @@ def test_estimated_growth_is_close_to_the_measured_growth(unvacuumed_location: P
     assert storage.daily_growth == pytest.approx(storage.size - size_before, rel=0.3)
 
 
+@pytest.mark.slow
 def test_storage_report_names_sessions_and_prepared_transactions_that_hold_an_old_snapshot(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -139,6 +140,7 @@ def test_storage_report_names_sessions_and_prepared_transactions_that_hold_an_ol
         assert holders() == []
 
 
+@pytest.mark.slow
 def test_storage_report_blames_an_old_write_in_another_database_and_not_the_readers_that_follow_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -17,6 +17,7 @@ from redrive.testing import Clock
 from redrive.worker.settings import WorkerSettings
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-handler-timeout")
 @pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
 @pytest.mark.full_except("sqlite")

@@ -81,6 +81,7 @@ def flaky_destination(deployment, policy=QUICK, hopeless=0):
         send(deployment, *([BUSY] if number % 3 else [UNSURE, BUSY]), OK)
 
 
+@pytest.mark.slow
 def test_retry_tuning_recommends_enough_attempts_to_cover_transient_failures(deployment):
     run_jobs(deployment, [[1, 0, needed] for needed in [2] * 20 + [99] * 2 + [3] * 8 + [4] * 2])
     finding = run_tune(deployment, "--handler", "export")
@@ -117,6 +118,7 @@ def test_real_workers_lose_no_recovery_under_the_recommended_policy(deployment, 
     assert saved == finding["recommendation"]["attempts_saved"] > 0
 
 
+@pytest.mark.slow
 def test_retry_tuning_makes_no_recommendation_from_permanent_failures(deployment):
     run_jobs(deployment, [[1, 0, 0]] * 3)
     finding = run_tune(deployment)
@@ -193,6 +195,7 @@ def test_retry_tuning_counts_queue_wait_towards_age_except_during_a_pause(deploy
     assert (totals["longest_wait_us"], totals["queued_us"], totals["executing_us"]) == (MINUTE, 62 * MINUTE, 25_000)
 
 
+@pytest.mark.slow
 def test_retry_tuning_treats_a_successful_replay_as_a_sign_of_too_few_retries(deployment):
     flaky_destination(deployment)
     send(deployment, *[BUSY] * 8)
@@ -207,6 +210,7 @@ def test_retry_tuning_treats_a_successful_replay_as_a_sign_of_too_few_retries(de
     assert (before["totals"], before["by_attempt"]) == (after["totals"], after["by_attempt"])
 
 
+@pytest.mark.slow
 def test_retry_success_rate_is_not_skewed_when_successes_are_purged_sooner_than_dead_letters(deployment):
     deployment.destination("crm", policy=replace(QUICK, max_attempts=2))
     send(deployment, BUSY, OK)
@@ -284,6 +288,7 @@ def test_error_names_the_invalid_option(deployment):
         assert run(*arguments(deployment, "-o", "json", f"--{name.replace('_', '-')}", value)).error["param"] == name
 
 
+@pytest.mark.slow
 def test_console_plots_retry_success_by_attempt_from_a_bounded_sample_of_deliveries(deployment, monkeypatch):
     flaky_destination(deployment)
     browser, path = deployment.browser(tenants=["acme"]), f"/destinations/{deployment.ids['crm']}"

@@ -101,6 +101,7 @@ def client(shop: Shop) -> Iterator[Client]:
         server.close()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-options-survive")
 @pytest.mark.full_except("sqlite-client", "postgres-sync")
 @pytest.mark.parametrize("interface", ["sync", "async", "client"])
@@ -120,6 +121,7 @@ def test_members_and_callbacks_keep_every_option(shop: Shop, interface: str, req
     assert [shop.stored(job.delivery) for job in (*batch.members(), *batch.status().callbacks)] == [STORED] * 5
 
 
+@pytest.mark.slow
 def test_cancelled_batch_releases_its_members_keys(shop: Shop) -> None:
     batch = shop.app.batch([spec(1), spec(2)], on_complete=spec("complete"))
     shop.app.enqueue_many([spec("follower")])
@@ -162,6 +164,7 @@ def test_new_lock_replaces_a_pending_job_that_has_the_same_payload(shop: Shop) -
     assert sorted(map(str, shop.ran)) == ["1", "changed"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("pool-without-worker")
 def test_lock_passes_over_jobs_of_the_same_handler_in_pools_without_a_worker(shop: Shop) -> None:
     for pool in ("first", "first", "second", "default", "default"):
@@ -229,6 +232,7 @@ def test_retention_empties_every_table(shop: Shop) -> None:
     assert shop.count_rows() == dict.fromkeys(TABLES, 0)
 
 
+@pytest.mark.slow
 def test_copied_ledger_has_every_table_and_continues(tmp_path: Path, database: str) -> None:
     with opened(tmp_path / "ledger.db") as harness:
         with (source := Shop(harness)).app:

@@ -285,6 +285,7 @@ def test_unknown_handlers_and_versions_are_left_for_other_workers(url: str) -> N
         assert_verified(old)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-old-worker-leaves")
 def test_running_worker_shuts_down_gracefully_after_a_breaking_migration(url: str) -> None:
     """It drains, what runs is recorded, nothing more is claimed, and the error says what to do."""

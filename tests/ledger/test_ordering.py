@@ -342,6 +342,7 @@ class Model:
         self.random.choice(3 * common + rare)()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("lock-exclusive")
 @pytest.mark.promise("sequence-order")
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 9))])

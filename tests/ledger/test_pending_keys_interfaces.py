@@ -39,6 +39,7 @@ def pending_payloads(app: Redrive) -> list[bytes]:
     return [app.operations.payload(job.id)[1] for job in app.operations.search().items if job.disposition == "waiting"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("asyncpg", "Django")
 def test_update_to_a_pending_job_commits_or_rolls_back_with_the_postgres_transaction(url: str, driver: str) -> None:

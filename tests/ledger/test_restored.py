@@ -176,6 +176,7 @@ def test_job_in_a_subprocess_detects_that_a_database_restore_erased_its_lease(re
     assert [guard.holds() for guard in guards] == [False, True]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-registers-again")
 def test_pre_restore_worker_cannot_act_as_a_new_worker_with_the_same_id(ledger: Rewindable) -> None:
     with Redrive(ledger.url) as app:
@@ -229,6 +230,7 @@ def test_busy_worker_reregisters_and_reapplies_its_limits_after_a_database_resto
         assert rows(app, "SELECT name, concurrency FROM @gate") == [("job", 7)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("failover-runs-new-work")
 def test_producer_stores_retry_policies_again_after_a_database_restore(ledger: Rewindable) -> None:
     with Redrive(ledger.url) as app:
@@ -297,6 +299,7 @@ def test_replacing_the_sqlite_file_stops_workers_and_producers(tmp_path: Path) -
             app.enqueue("job", key=1, policy=Policy(), allow_unknown=True)
 
 
+@pytest.mark.slow
 def test_preview_made_before_a_database_restore_cannot_discard_or_replay_a_different_dead_letter(
     ledger: Rewindable,
 ) -> None:
@@ -321,6 +324,7 @@ def test_preview_made_before_a_database_restore_cannot_discard_or_replay_a_diffe
         assert app.releases.list_running() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", ["filter", "id"])
 def test_a_bulk_cancellation_across_a_restore_cancels_no_other_delivery(ledger, monkeypatch, by) -> None:
     with Redrive(ledger.url) as app:

@@ -423,6 +423,7 @@ def dump_tables(ledger_harness: LedgerHarness) -> dict[str, list[Any]]:
     return {table: sorted(map(repr, ledger_harness.ask(f"SELECT * FROM @{table}"))) for table in tables}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-by-disposition", "retention-spares-dead-letters")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-1")
@@ -863,6 +864,7 @@ def test_only_one_worker_runs_retention_per_hour(ledger_harness: LedgerHarness) 
         other_ledger.close()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-in-chunks")
 def test_worker_runs_retention_automatically_and_stops_promptly(
     ledger_harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
@@ -888,6 +890,7 @@ def test_worker_runs_retention_automatically_and_stops_promptly(
     assert_verifies(ledger_harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retention-is-a-sweep")
 @pytest.mark.full_except("postgres")
 def test_scheduled_purge_of_old_deliveries_appears_in_the_same_reports_as_application_table_cleanups(

@@ -117,6 +117,7 @@ def test_first_use_is_recorded_unless_a_live_worker_would_mishandle_it(app: Redr
     assert app.operations.verify().problems == ()
 
 
+@pytest.mark.slow
 def test_recorded_feature_excludes_older_workers_and_check_reports_it(app: Redrive) -> None:
     def check() -> tuple[dict, str]:
         report = run("check", "--ledger", app.url, "-o", "json").json
@@ -146,6 +147,7 @@ def test_running_older_worker_can_still_start_its_child_processes(app: Redrive) 
             register(app, "0.5.0", host=host)
 
 
+@pytest.mark.slow
 def test_backfill_finds_unfinished_work_behind_any_number_of_newer_deliveries(app: Redrive) -> None:
     for name in ("type_tags", "pools"):
         USES[name](app)

@@ -133,6 +133,7 @@ class History:
         assert sorted(enqueued) == sorted((model.name, name) for model in self.batches for name in model.callbacks)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("batch-callbacks")
 @pytest.mark.parametrize("seed", range(12))
 @pytest.mark.parametrize("place", LEDGERS)

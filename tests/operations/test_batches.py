@@ -222,6 +222,7 @@ def test_discarding_a_dead_member_closes_the_batch(rig):
     assert (batch.status().state, batch.status().closed_at) == ("failed", rig.desk.now)
 
 
+@pytest.mark.slow
 def test_batch_commits_or_rolls_back_with_the_callers_transaction(rig):
     engine = sqlalchemy.create_engine(engine_url(rig), poolclass=sqlalchemy.NullPool)
     with engine.connect() as connection:
@@ -266,6 +267,7 @@ def test_verify_reports_a_batch_that_disagrees_with_its_members(rig):
     rig.desk.change("UPDATE @batch SET succeeded_at = NULL")
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_client_cli_and_console_follow_and_cancel_a_batch(rig, monkeypatch):
     server = AsgiServer(Api(rig.app, read_config=False), "127.0.0.1", 0, only=True)

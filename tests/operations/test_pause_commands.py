@@ -54,6 +54,7 @@ def state(delivery: str) -> str:
     return str(ok("delivery", "show", delivery, "-o", "json").json["disposition"])
 
 
+@pytest.mark.slow
 def test_running_worker_skips_a_paused_tenants_job_until_the_tenant_is_resumed(folder: Path) -> None:
     paused, free = enqueue("a"), enqueue("b", "--tenant", "other")
     result = ok("pause", "--tenant", "default", "--reason", "maintenance", "--for", "2h", "--actor", "ada")

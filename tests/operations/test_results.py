@@ -74,6 +74,7 @@ def expire(scenario: ConsoleRig) -> None:
     assert asyncio.run(scenario.desk.ledger.reap(1, [0.5], ROUTES)).expired_leases == 1
 
 
+@pytest.mark.slow
 def test_results_are_stored_unless_none_or_disabled_and_deleted_by_retention(
     scenario: ConsoleRig, app: Redrive
 ) -> None:
@@ -97,6 +98,7 @@ def test_results_are_stored_unless_none_or_disabled_and_deleted_by_retention(
         app.results.wait(ids[0])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-result")
 def test_a_result_that_cannot_be_stored_does_not_repeat_the_job(app: Redrive) -> None:
     values = ["x" * 99, object(), float("nan"), "\ud800"]
@@ -158,6 +160,7 @@ def test_a_superseded_attempt_stores_neither_progress_nor_result(scenario: Conso
     assert app.results.wait(job) == "new"
 
 
+@pytest.mark.slow
 def test_completing_a_job_in_the_handlers_transaction_stores_its_result(app: Redrive) -> None:
     url = sqlalchemy.make_url(app.url.replace("postgresql:", "postgresql+psycopg:")).set(query={})
 
@@ -172,6 +175,7 @@ def test_completing_a_job_in_the_handlers_transaction_stores_its_result(app: Red
     assert [app.operations.result(delivery_id).value for delivery_id in ids] == [7, None]
 
 
+@pytest.mark.slow
 def test_waiting_for_a_result_raises_on_timeout_dead_letter_or_cancellation(app: Redrive) -> None:
     app.handler("job", store_result=True, policy=Policy(max_attempts=1))(lambda ctx, number: 6 // number)
     dead, cancelled, good = (enqueue(app, number) for number in range(3))
@@ -192,6 +196,7 @@ def test_waiting_for_a_result_raises_on_timeout_dead_letter_or_cancellation(app:
         app.results.wait(cancelled)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_result_needs_the_operator_role_and_each_view_is_audited(
     scenario: ConsoleRig, app: Redrive, request: pytest.FixtureRequest
@@ -223,6 +228,7 @@ def test_result_needs_the_operator_role_and_each_view_is_audited(
     assert views == [("console",), ("api",), ("cli",)]
 
 
+@pytest.mark.slow
 def test_progress_is_throttled_and_visible_while_the_job_runs(app: Redrive) -> None:
     @app.handler("job", store_result=True, timeout=60)
     async def job(ctx: Context, payload: None) -> list[float]:
@@ -267,6 +273,7 @@ def test_snoozed_job_is_delayed_without_jitter_uses_no_attempt_and_is_dead_lette
     assert health_signal(outcome_of(Snooze(1))) is None  # the circuit breaker ignores it
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_running_job_sees_its_cancellation(app: Redrive, is_async: bool) -> None:
     @app.handler("job", timeout=30)

@@ -24,6 +24,7 @@ def last_actor(shop):
     return entry.actor, entry.role, entry.source
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scheme", ["http", "https"])
 def test_link_opens_one_session_and_leaves_the_address_bar(shop, scheme):
     visitor, other = (Visitor(shop.app, None, f"{scheme}://testserver", resolve_tenant=None) for _ in range(2))

@@ -81,6 +81,7 @@ def test_first_tab_keeps_its_account_or_is_refused(shop, browser, first, second,
     assert (len(shop.acme.list()), shop.zenith.list()) == (int(status == 200), [])
 
 
+@pytest.mark.slow
 def test_every_page_names_the_account_and_keeps_it_in_every_url(shop, browser):
     endpoint = shop.acme.create(shop.hooks.url("/a"), headers={"X-Key": "1"})
     (delivery,) = shop.publish().deliveries
@@ -103,6 +104,7 @@ def test_url_without_an_account_offers_each_signed_in_account(shop, browser):
     assert not any("<b>" in page.text for page in pages)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["released", "link", "host"])
 def test_page_from_the_previous_release_does_not_act_in_a_later_account(shop, browser, method):
     fields = {"account": form_account(open_form(browser, sign_in(shop, browser, "acme", "released")))}
@@ -114,6 +116,7 @@ def test_page_from_the_previous_release_does_not_act_in_a_later_account(shop, br
     assert ("portal_session" in browser.cookies) is (method != "link")
 
 
+@pytest.mark.slow
 def test_browser_keeps_a_bounded_number_of_sessions(shop, browser):
     tabs = [sign_in(shop, browser, f"org-{number:02}") for number in range(MAX_ACCOUNTS + 1)]
     assert len(browser.cookies) == MAX_ACCOUNTS

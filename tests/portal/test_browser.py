@@ -171,6 +171,7 @@ def test_any_brand_colour_keeps_text_readable(chromium, shop, color):
         check(page, f"color-{color[1:]}")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("portal-tab-account")
 @pytest.mark.full_except("with-scripts")
 @pytest.mark.parametrize("mode", ["with-scripts", "with-axe", "without-scripts"])

@@ -7,16 +7,19 @@ import subprocess
 import sys
 
 import httpx2
+import pytest
 from starlette.testclient import TestClient
 from tests.support.cli_rig import environment
 from tests.support.django_rig import Project
 from tests.support.pages import ROOT, examples
 
 
+@pytest.mark.slow
 def test_portal_is_served_behind_djangos_login(tmp_path):
     Project(shutil.copytree(ROOT / "tests/support/django_project", tmp_path / "project")).test("suites.portal")
 
 
+@pytest.mark.slow
 def test_example_prints_a_working_link_and_cleans_up(tmp_path):
     command = [sys.executable, str(ROOT / "examples/portal/run.py")]
     with subprocess.Popen(command, env=environment(TMPDIR=str(tmp_path)), stdout=subprocess.PIPE, text=True) as example:

@@ -30,6 +30,7 @@ def text_of(markup):
     return html.unescape(re.sub(r"<[^>]*>", "", markup))
 
 
+@pytest.mark.slow
 def test_customer_edits_subscriptions_headers_and_state(shop, visitor):
     selection = {"events": "selected", "event:invoice.sent": "on", "patterns": "order.*"}
     page = visitor.post("/endpoints/new", url=shop.hooks.url("/a"), description="Billing", **selection)
@@ -155,6 +156,7 @@ def test_blocked_urls_and_quotas_are_explained_without_hints(shop, visitor):
         assert (list(errors(page)), "allowed_private" in page.text) == (["url"], False)
 
 
+@pytest.mark.slow
 def test_hostile_text_stays_text(shop):
     hostile = '"><script>alert(1)</script>{{7*7}}'
     catalog = {"order.paid": {"description": hostile, "example": {hostile: hostile}}}

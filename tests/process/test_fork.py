@@ -58,6 +58,7 @@ def table(url: str) -> str:
     return "delivery" if url.startswith("sqlite") else "{schema}.delivery"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("fork-loses-nothing")
 @pytest.mark.parametrize("scenario", SCENARIOS)
 @pytest.mark.full_except("sqlite-daemon", "postgres-detached")
@@ -72,6 +73,7 @@ def test_forking_a_thousand_times_at_random_moments_loses_no_job(url: str, scena
     run_fork_scenario(scenario, url, 1000, timeout_s=1200)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_rejected_enqueues_before_a_fork_are_counted_once(url: str) -> None:
     run_fork_scenario("refused", url, 3)
@@ -167,6 +169,7 @@ def test_slow_starting_forked_process_can_enqueue_after_its_parent_closes_the_sq
         assert keys(app) == ["child", "parent"]
 
 
+@pytest.mark.slow
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
 def test_forked_child_cannot_use_a_transaction_opened_by_its_parent(

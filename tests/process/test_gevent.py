@@ -40,6 +40,7 @@ def stored(url: str, column: str) -> set[str]:
         return {value for (value,) in app.ledger.read_sync(lambda tx: tx.rows(query))}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", ORDERS)
 @pytest.mark.full_except("sqlite-first", "postgres-preloaded")
 def test_greenlets_enqueue_publish_and_start_subprocesses_at_once(url: str, order: str) -> None:

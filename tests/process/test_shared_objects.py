@@ -4,6 +4,8 @@ import json
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import gc, importlib, json, pathlib, sys, types
 import redrive
@@ -33,6 +35,7 @@ print(json.dumps([instances, sorted(without_dict)]))
 """
 
 
+@pytest.mark.slow
 def test_importing_a_module_creates_the_dicts_of_its_sqlalchemy_objects() -> None:
     instances, without_dict = json.loads(subprocess.check_output([sys.executable, "-c", PROGRAM], timeout=120))
     assert instances > 100

@@ -71,6 +71,7 @@ def run_without_unix(folder: Path, *arguments: str, **variables: str) -> subproc
     )
 
 
+@pytest.mark.slow
 def test_client_and_cli_work_through_the_api(tmp_path: Path) -> None:
     with Redrive(f"sqlite:///{tmp_path / 'server.db'}") as app:
         app.init()

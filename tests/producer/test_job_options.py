@@ -131,6 +131,7 @@ def test_only_listed_exceptions_are_retried(app: Redrive) -> None:
     assert (unlisted.attempts, unlisted.category, unlisted.last_error) == (1, "handler_error", "KeyError")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-options-survive")
 def test_options_survive_retries_replays_and_corrections(app: Redrive, harness: LedgerHarness) -> None:
     seen = []

@@ -43,6 +43,7 @@ async def depth_becomes(broker: TicketBroker, depth: int) -> None:
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.slow
 @on_brokers
 def test_each_receive_removes_exactly_one_job_notification_from_the_broker(mechanism: str) -> None:
     async def scenario(broker: TicketBroker) -> None:
@@ -56,6 +57,7 @@ def test_each_receive_removes_exactly_one_job_notification_from_the_broker(mecha
     on_queue(mechanism, scenario)
 
 
+@pytest.mark.slow
 @on_brokers
 def test_messages_of_another_application_are_left_in_the_queue(mechanism: str) -> None:
     async def scenario(broker: TicketBroker) -> None:
@@ -70,6 +72,7 @@ def test_messages_of_another_application_are_left_in_the_queue(mechanism: str) -
     on_queue(mechanism, lambda broker: depth_becomes(broker, 3))
 
 
+@pytest.mark.slow
 @on_sqlite
 @on_brokers
 @pytest.mark.full_except("redis-sqlite")
@@ -88,6 +91,7 @@ def test_relay_process_announces_due_jobs_on_the_broker_and_a_short_lived_worker
     assert on_queue(fleet.mechanism, TicketBroker.depth) == 0
 
 
+@pytest.mark.slow
 @on_redis
 @pytest.mark.full_except("postgres-redis")
 def test_standalone_relay_enqueues_scheduled_jobs(fleet: Fleet) -> None:
@@ -99,6 +103,7 @@ def test_standalone_relay_enqueues_scheduled_jobs(fleet: Fleet) -> None:
     assert rows(fleet.producer, "SELECT handler FROM @delivery") == [("job",)]
 
 
+@pytest.mark.slow
 @on_sqlite
 @on_brokers
 @pytest.mark.full_except("redis-sqlite")
@@ -163,6 +168,7 @@ def test_an_idle_worker_closes_its_connections_and_reopens_them(fleet: Fleet, mo
     assert len(fleet.attempts) == 2
 
 
+@pytest.mark.slow
 @without_broker
 @pytest.mark.full_except("sqlite-database")
 def test_workers_poll_during_a_broker_outage(fleet: Fleet, caplog: pytest.LogCaptureFixture) -> None:
@@ -181,6 +187,7 @@ def test_workers_poll_during_a_broker_outage(fleet: Fleet, caplog: pytest.LogCap
     assert [attempt.name for attempt in fleet.attempts] == ["during", "after"]
 
 
+@pytest.mark.slow
 @on_sqlite
 @on_redis
 def test_worker_that_sends_job_notifications_runs_the_job_itself_if_the_notifications_are_lost(

@@ -68,6 +68,7 @@ def remove_and_add_again(scenario: ConsoleRig) -> None:
     add_destination(scenario, "billing")
 
 
+@pytest.mark.slow
 def test_backfill_to_a_recreated_destination_sends_only_the_missed_events(scenario: ConsoleRig) -> None:
     remove_and_add_again(scenario)
     assert preview(scenario) == (3, {"already_received": 3, "in_doubt": 2})

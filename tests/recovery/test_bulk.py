@@ -190,6 +190,7 @@ def test_bulk_cancel_handles_a_locked_delivery_after_the_rest_of_its_batch(harne
     unsubscribe()
 
 
+@pytest.mark.slow
 def test_integrity_check_accepts_deliveries_rescheduled_earlier_or_later(harness: LedgerHarness) -> None:
     rng = random.Random(1)
     seq = harness.enqueue("a", policy=replace(SLOW, max_attempts=50, max_age=7 * DAY), delay_us=DAY).seq

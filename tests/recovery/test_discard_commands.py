@@ -47,6 +47,7 @@ def test_dry_runs_need_no_reason_and_change_nothing(testbed: ConsoleRig) -> None
     assert snapshot() == before
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cli-dry-run")
 @pytest.mark.parametrize("remote", [True, False], ids=["api", "database"])
 def test_dry_run_of_a_discard_is_refused_until_another_user_approves(

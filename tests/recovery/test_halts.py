@@ -185,6 +185,7 @@ def test_nothing_is_claimed_from_a_replay_once_halt_returns_despite_concurrent_c
     assert_consistent(harness)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "harness", ["postgres"], indirect=True
 )  # on SQLite such a transaction has the ledger to itself

@@ -43,6 +43,7 @@ def open_breaker(rig: ConsoleRig, name: str) -> None:
     rig.app.ledger.transact_sync(lambda tx, now: tx.rows(sql("breaker_set"), values))
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_one_recovery_clears_a_paused_handlers_bug_across_tenants(rig: ConsoleRig) -> None:
     jobs, recoveries = Jobs(rig), rig.app.recoveries
@@ -69,6 +70,7 @@ def test_one_recovery_clears_a_paused_handlers_bug_across_tenants(rig: ConsoleRi
     assert not recoveries.preview(checked).has_effect
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", ["breaker", "disabled", "tenant"])
 @pytest.mark.full_except("sqlite-breaker", "sqlite-tenant", "postgres-disabled")
 def test_recovery_delivers_each_webhook_once_after_an_outage(rig: ConsoleRig, block: str) -> None:
@@ -118,6 +120,7 @@ def test_failures_after_the_preview_neither_block_the_confirmation_nor_join_the_
     assert len(rig.app.audit.list(AuditFilter(action="recovery.started")).items) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 @pytest.mark.promise("recover-once")
 def test_concurrent_confirmations_run_each_job_once(rig: ConsoleRig) -> None:
@@ -165,6 +168,7 @@ def test_refused_replay_or_newer_pause_changes_nothing(rig: ConsoleRig) -> None:
     assert len(rig.app.audit.list().items) == entries
 
 
+@pytest.mark.slow
 def test_operators_mixed_replay_waits_for_approval_but_the_retries_do_not(rig: ConsoleRig) -> None:
     for tenant in ("acme", "zoe"):
         rig.destination(f"{tenant}-crm", tenant, policy=SLOW)
@@ -187,6 +191,7 @@ def test_operators_mixed_replay_waits_for_approval_but_the_retries_do_not(rig: C
     assert rig.app.plans.show(replay.id).delivered == 4
 
 
+@pytest.mark.slow
 def test_recovery_resumes_only_named_scopes_that_the_user_controls(rig: ConsoleRig) -> None:
     for tenant in ("acme", "zoe"):
         rig.destination(f"{tenant}-crm", tenant, policy=SLOW)
@@ -215,6 +220,7 @@ def test_status_filter_selects_waiting_deliveries_and_plain_503s_need_no_warning
     assert (retry.count, list(retry.warnings())) == (2, [])
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_replay_reports_the_new_exception(rig: ConsoleRig) -> None:
     jobs = Jobs(rig)

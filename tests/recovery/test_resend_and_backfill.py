@@ -127,6 +127,7 @@ def test_database_rejects_updates_that_would_skip_or_repeat_a_webhook_being_rese
             scenario.desk.change(f"UPDATE @redrive_item SET state = {change}")
 
 
+@pytest.mark.slow
 def test_backfill_sends_each_missed_event_once(scenario: ConsoleRig) -> None:
     (failed,) = scenario.publish()
     scenario.work(INVALID)
@@ -173,6 +174,7 @@ def test_resend_with_an_underspecified_filter_is_rejected(fields: dict[str, Any]
         Resend(**fields)
 
 
+@pytest.mark.slow
 def test_removing_a_destination_stops_fan_out_cancels_pending_deliveries_and_keeps_history(
     scenario: ConsoleRig,
 ) -> None:
@@ -349,6 +351,7 @@ def test_halt_all_with_a_tenant_token_reports_a_multi_tenant_replay_it_cannot_ha
     assert [scenario.app.plans.show(plan).state for plan in plans] == ["halted", "releasing"]
 
 
+@pytest.mark.slow
 def test_cli_resend_reaches_a_receiver_before_an_idle_worker_exits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -55,6 +55,7 @@ def replay_and_report(*selection: str) -> str:
     return ok("release", "report", released.json["id"]).out
 
 
+@pytest.mark.slow
 @pytest.mark.promise("recovery-whole")
 @pytest.mark.full_except("sqlite")
 def test_replay_after_a_destination_url_change_reaches_the_new_url_with_the_same_delivery_id(
@@ -87,6 +88,7 @@ def test_replay_after_a_destination_url_change_reaches_the_new_url_with_the_same
     assert ok("verify", "-o", "json").json["ok"] is True
 
 
+@pytest.mark.slow
 @pytest.mark.promise("recovery-whole", "dead-correct")
 @pytest.mark.full_except("sqlite")
 def test_rejected_payment_is_not_retried_and_is_corrected_for_one_destination(endpoint: Receiver) -> None:
@@ -108,6 +110,7 @@ def test_rejected_payment_is_not_retried_and_is_corrected_for_one_destination(en
     assert "cannot be replayed: corrected by" in ok("delivery", "timeline", dead_letter["delivery"]).out
 
 
+@pytest.mark.slow
 @pytest.mark.promise("dead-correct", "files-as-people-save-them")
 def test_non_json_file_is_sent_byte_for_byte_when_published_and_corrected(endpoint: Receiver) -> None:
     xml = '<?xml version="1.0" encoding="UTF-16"?><order id="Ä"/>'
@@ -152,6 +155,7 @@ def test_replay_after_a_lost_response_keeps_the_delivery_id(endpoint: Receiver) 
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("recovery-whole")
 def test_replay_after_a_lost_response_takes_effect_once(
     endpoint: Receiver, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -191,6 +195,7 @@ def test_replay_after_a_lost_response_takes_effect_once(
     engine.dispose()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("one-timeline")
 @pytest.mark.full_except("sqlite")
 def test_timeline_covers_events_destinations_and_replays(endpoint: Receiver) -> None:

@@ -110,6 +110,7 @@ def test_a_module_that_imports_a_renamed_class_has_its_old_name() -> None:
     assert import_module("redrive.running").Rest is import_module("redrive.runtime.backlog").Rest
 
 
+@pytest.mark.slow
 def test_aliases_survive_the_import_hook_of_pytest(tmp_path: Path) -> None:
     (tmp_path / "test_old_name.py").write_text("def test_import():\n    from redrive.testing.sandbox import WorkDied\n")
     (tmp_path / "conftest.py").write_text("import pytest\npytest.register_assert_rewrite('redrive.testing.sandbox')\n")

@@ -50,6 +50,7 @@ def counts(output: str) -> dict[str, int]:
     return {name: int(count) for name, count in re.findall(r"^(.+): (\d+) tests? not run$", output, re.MULTILINE)}
 
 
+@pytest.mark.slow
 @pytest.mark.promise("services-real")
 def test_test_summary_counts_skips_per_missing_service_and_still_reports_real_failures(tmp_path: Path) -> None:
     output = run_sample(tmp_path).stdout

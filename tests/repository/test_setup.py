@@ -92,6 +92,7 @@ def test_interpreters_are_listed_newest_first_without_those_that_do_not_start(tm
 
 
 @pytest.mark.slow
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "variables"),
     [

@@ -47,6 +47,7 @@ def passed(result: subprocess.CompletedProcess[str], area: str = "first") -> lis
 
 
 @pytest.mark.slow
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "tiers"),
     [

@@ -210,6 +210,7 @@ def lint_imports(tree: Path) -> tuple[int, str]:
     return process.returncode, process.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.promise("imports-point-down")
 def test_imports_follow_the_layer_rules() -> None:
     code, output = lint_imports(ROOT)
@@ -246,6 +247,7 @@ def test_import_linter_detects_a_layer_violation(tmp_path: Path) -> None:
 # --- slim import
 
 
+@pytest.mark.slow
 @pytest.mark.promise("import-slim")
 def test_importing_redrive_loads_no_heavy_dependencies() -> None:
     code, output = run("check_slim.py")
@@ -363,6 +365,7 @@ def test_guarantee_coverage_lint_counts_direct_inherited_and_imported_pytest_mar
     assert "4 promises" in output
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tooling-can-fail")
 @pytest.mark.parametrize(
     ("index", "tests", "expected"),
@@ -416,6 +419,7 @@ def test_guarantee_coverage_lint_fails_if_no_guarantees_are_listed(tmp_path: Pat
     assert "no promises" in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mutants", "expected"),
     [

@@ -87,7 +87,7 @@ def pools(scene):
 
 def turns(scene):
     scene.open().enqueue("job", key=1, sequence="order")
-    return scene.has("delivery_state WHERE hold = 0 OR fence > 0")  # an attempt that is returned unstarted blocks it again
+    return scene.has("delivery_state WHERE hold = 0 OR fence > 0")  # returning it unstarted blocks it again
 
 
 def schedules(scene):

@@ -133,6 +133,7 @@ def test_worker_that_exits_when_idle_restarts_its_idle_timeout_after_each_job(
         asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
 def test_burst_worker_retries_the_job_of_a_crashed_worker(url: str) -> None:
@@ -146,6 +147,7 @@ def test_burst_worker_retries_the_job_of_a_crashed_worker(url: str) -> None:
         assert attempt_outcomes(app, delivery_id) == [("unknown", "worker_lost"), ("delivered", "ok")]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
 def test_burst_worker_does_not_busy_poll_while_waiting_to_recover_an_expired_lease(url: str) -> None:
@@ -181,6 +183,7 @@ def test_burst_worker_returns_none_when_it_is_stopped_early(url: str) -> None:
                 asyncio.run(app.work(**options))  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-burst")
 @pytest.mark.parametrize("mode", ["burst", "until_idle"])
 def test_worker_runs_a_job_that_the_background_scheduler_enqueues_during_the_exit_check(

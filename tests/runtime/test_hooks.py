@@ -271,6 +271,7 @@ def test_worker_runs_no_jobs_if_its_startup_hook_raises(app):
     assert states(app) == {"waiting": 1}
 
 
+@pytest.mark.slow
 @both_ledgers
 def test_busy_worker_never_claims_jobs_outside_its_handler_filter(app, caplog, monkeypatch):
     spare_offers = record_calls(monkeypatch, ClaimPlanner, "plan_spare")

@@ -73,6 +73,7 @@ def test_worker_runs_only_its_pools_and_all_of_them_by_default(app: Redrive, sta
         assert {(handler, payload) for handler, _, payload in started} == expected
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_running_workers_find_a_pool_that_only_a_call_names(app: Redrive, started: Started) -> None:
     async def scenario() -> None:
@@ -100,6 +101,7 @@ def test_claim_for_a_handler_alone_gets_no_job_of_a_named_pool(app: Redrive) -> 
     assert [work.pool for work in app.operations.status().unclaimed] == ["reports"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("pool-priority")
 @pytest.mark.parametrize("slots", [1, 8])
 @pytest.mark.full_except("sqlite-1", "postgres-8")

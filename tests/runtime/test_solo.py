@@ -240,6 +240,7 @@ def _write_unguarded_script(shop: Shop, end: str) -> Path:
     return shop.folder / "tops"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("no-script-runs-twice")
 @pytest.mark.parametrize("script_tail", UNGUARDED.values(), ids=UNGUARDED)
 @pytest.mark.parametrize("launch_args", [["shop_tasks.py"], ["-m", "shop_tasks"]], ids=["script", "module"])

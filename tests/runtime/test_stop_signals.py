@@ -89,6 +89,7 @@ def signal_all(process: subprocess.Popen[bytes], signum: signal.Signals) -> None
                 member.send_signal(signum)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-drain")
 @pytest.mark.full_except("worker")
 def test_repeated_sigterm_to_every_process_lets_running_jobs_finish(

@@ -47,6 +47,7 @@ def app(tmp_path: Path) -> Iterator[Redrive]:
         release.set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("until_idle", [True, False], ids=["until-idle", "burst"])
 @pytest.mark.parametrize("concurrency", [1, 5])
 @pytest.mark.full_except("1-until-idle")
@@ -61,6 +62,7 @@ def test_worker_exits_when_idle_even_though_a_handler_is_stuck(
     assert {show_delivery(app, job.delivery_id).disposition for job in jobs} == {"leased", "waiting"}
 
 
+@pytest.mark.slow
 def test_worker_waits_for_a_timed_out_handler_that_returns_within_the_shutdown_timeout(
     app: Redrive, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -81,6 +83,7 @@ def test_worker_waits_for_a_timed_out_handler_that_returns_within_the_shutdown_t
     assert attempt_outcomes(app, job.delivery_id) == [("unknown", "handler_timeout"), ("delivered", "ok")]
 
 
+@pytest.mark.slow
 def test_sandbox_names_the_stuck_handler(app: Redrive) -> None:
     with Sandbox(app) as sandbox:
         app.enqueue("hangs", key=1)

@@ -69,6 +69,7 @@ def ledger_verifies(folder: Path) -> bool:
     return call("verify", cwd=folder).code == 0
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cli-commands", "cli-up-tells")
 def test_up_command_prints_a_one_line_startup_summary(folder: Path) -> None:
     enqueue(folder, "work", "1", "a")
@@ -84,6 +85,7 @@ def test_up_command_prints_a_one_line_startup_summary(folder: Path) -> None:
     assert call("up", "--until-idle", "-q", cwd=folder).err == ""
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 @pytest.mark.full_except("15")

@@ -89,6 +89,7 @@ def test_invalid_options_are_refused(app, options, param):
     assert (result.code, result.error["param"]) == (2, param)
 
 
+@pytest.mark.slow
 def test_worker_serves_a_broker_queue_only_if_its_handler_filter_matches(app, redis_url):
     app.add_queues({"pooled": {"kind": "redis-stream", "url": redis_url, "consume": "talk", "dead": "pooled-dead"}})
     app.send("pooled", {}, key=1)
@@ -103,6 +104,7 @@ def test_worker_serves_a_broker_queue_only_if_its_handler_filter_matches(app, re
     assert after_running("talk") == {"queue.pooled": "delivered", "talk": "delivered"}
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("default-text", "basic-json")
 @pytest.mark.parametrize("form", ["text", "json"])
 @pytest.mark.parametrize("setup", ["", "logging.basicConfig(level='INFO')"], ids=["default", "basic"])

@@ -40,6 +40,7 @@ print(resource.getrlimit(resource.RLIMIT_NOFILE)[0], announced, open_files.webho
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("processes", [2, 4])
 @pytest.mark.full_except("4")
 def test_long_jobs_spread_evenly_over_the_processes(tmp_path: Path, processes: int) -> None:
@@ -54,6 +55,7 @@ def test_long_jobs_spread_evenly_over_the_processes(tmp_path: Path, processes: i
     assert [pids.count(pid) for pid in set(pids)] == [4 // processes] * processes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "soft_limit", "slots"),
     [({}, 1024, 384), ({"webhook_slots": 200}, 656, 200), ({"slots": 50}, 356, 0)],

@@ -67,6 +67,7 @@ def shop(url: str) -> Iterator[Shop]:
         assert verify(app.ledger).problems == ()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tenant-schedule")
 def test_tenants_with_the_same_schedule_name_get_their_own_runs(shop: Shop) -> None:
     schedules = shop.app.tenant_schedules
@@ -89,6 +90,7 @@ def test_tenants_with_the_same_schedule_name_get_their_own_runs(shop: Shop) -> N
     assert len(schedules.history("daily digest", tenant="acme")) == 1
 
 
+@pytest.mark.slow
 def test_catch_up_and_overlap_rules_apply(shop: Shop) -> None:
     rules = {
         "latest": {},
@@ -304,6 +306,7 @@ def test_client_and_cli_manage_one_tenants_schedules(tmp_path: Path) -> None:
     assert [item["tenant"] for item in ok("schedule", "list", "-o", "json", *ledger).json["items"]] == ["zenith"]
 
 
+@pytest.mark.slow
 def test_check_reports_jobs_and_schedules_of_a_renamed_task(
     url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:

@@ -152,6 +152,7 @@ def test_documented_python_and_toml_schedules_are_equivalent(tmp_path: Path, mon
     )
 
 
+@pytest.mark.slow
 @pytest.mark.promise("schedule-run-repeatable")
 def test_documented_http_trigger_is_idempotent(tmp_path: Path) -> None:
     required("curl")

@@ -162,6 +162,7 @@ def assert_paced(fleet: Fleet, starts: list[int]) -> None:
     assert [call - start for call, start in zip(fleet.dependency.calls, starts, strict=True)] == [0] * len(starts)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("permits-before-reservation", "rate-within-its-burst")
 @pytest.mark.full_except("sqlite-1")
 def test_rate_limit_is_respected_when_a_tenth_of_the_jobs_ask_to_be_retried_later(fleet: Fleet) -> None:

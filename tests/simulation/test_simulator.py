@@ -147,6 +147,7 @@ def test_results_depend_only_on_the_scenario_and_its_seed() -> None:
     assert simulate(scenario) == simulate(scenario) != simulate(replace(scenario, seed=2))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", built_in())
 def test_built_in_scenarios_account_for_every_delivery(name: str) -> None:
     scenario, updates = load(name), []

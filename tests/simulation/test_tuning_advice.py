@@ -56,6 +56,7 @@ def test_advice_does_not_cut_a_day_of_retries_when_every_failure_recovered_at_on
         assert (advice.verdict, advice.recommendation.applied_to(JOBS)) == ("keep_current", JOBS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("outage_us", "attempts"), [(0, 9), (DAY, 14), (2 * DAY, 20)])
 def test_attempt_cap_is_lowered_if_that_saves_many_attempts(outage_us, attempts):
     recovery, recovered = fortnight(hopeless=0.03)
@@ -106,6 +107,7 @@ def random_policy(rng):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.promise("tune-keeps-recoveries")
 @pytest.mark.promise("tune-survives-outage")
 @pytest.mark.promise("tune-age-floor")
@@ -132,6 +134,7 @@ def test_following_the_advice_loses_no_recovery_and_survives_the_outage(seeds):
     assert min(lowered, raised) >= seeds // 20
 
 
+@pytest.mark.slow
 def test_reported_outage_is_survived_with_any_jitter_and_the_named_settings_are_enough():
     history = play(BRIEF[:2], JOBS, random.Random(1))[0]
     for seed in range(60):

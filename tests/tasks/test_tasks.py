@@ -256,6 +256,7 @@ def test_celery_style_calls_raise_errors_that_name_the_replacement(app):
         app.task(bind=True)
 
 
+@pytest.mark.slow
 @pytest.mark.full_except("script")
 @pytest.mark.parametrize("command", [["shop/mail.py"], ["-m", "shop.mail"]], ids=["script", "module"])
 def test_task_defined_in_a_main_script_is_named_after_its_importable_module(tmp_path, command):

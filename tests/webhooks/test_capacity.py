@@ -104,6 +104,7 @@ def blocking_jobs(app: Redrive) -> Iterator[list[int]]:
         release.set()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("webhook-slots")
 def test_healthy_webhooks_and_jobs_run_while_many_requests_hang(url: str) -> None:
     async def main() -> None:
@@ -145,6 +146,7 @@ def test_concurrent_requests_to_one_hanging_destination_are_capped_at_the_worker
     asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [1, ["x" * SLOT_BYTES]], ids=["small", "large"])
 def test_hanging_destinations_with_backlogs_leave_worker_capacity_for_a_healthy_destination(
     tmp_path: Path, body: object
@@ -163,6 +165,7 @@ def test_hanging_destinations_with_backlogs_leave_worker_capacity_for_a_healthy_
     asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("webhook-slots")
 def test_one_tenant_with_many_hanging_destinations_leaves_slots_for_others(url: str) -> None:
     async def main() -> None:
@@ -180,6 +183,7 @@ def test_one_tenant_with_many_hanging_destinations_leaves_slots_for_others(url: 
     asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_explicit_worker_concurrency_setting_also_limits_concurrent_requests_to_hanging_destinations(
     tmp_path: Path,
 ) -> None:

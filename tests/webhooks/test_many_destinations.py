@@ -100,6 +100,7 @@ def registry(harness: LedgerHarness) -> Iterator[Registry]:
         yield Registry(app)
 
 
+@pytest.mark.slow
 def test_settings_of_many_destinations_are_loaded_in_a_few_queries_off_the_event_loop(registry: Registry) -> None:
     ids = registry.add(20, event_types=("order.paid", "invoice.*"))
     *loaded, missing = registry.load([*ids, "dst_missing"])

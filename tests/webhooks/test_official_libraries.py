@@ -38,6 +38,7 @@ def node_modules() -> Path:
     return folder
 
 
+@pytest.mark.slow
 @pytest.mark.promise("signing-official")
 def test_standard_webhooks_libraries_verify_symmetric_and_asymmetric_signatures(node_modules: Path) -> None:
     secret, (private, public) = generate_secret(), generate_keypair()

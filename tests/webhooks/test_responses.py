@@ -103,6 +103,7 @@ def test_http_status_determines_the_attempt_outcome_and_error_category(
     assert final_state == ("delivered" if outcome == "delivered" else "dead")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("told-to-wait")
 def test_429_does_not_count_as_an_attempt_and_is_retried_until_max_age(tmp_path: Path) -> None:
     clock, policy = ManualClock(), Policy(max_attempts=1, base="1ms", max_age="150m")
@@ -216,6 +217,7 @@ def test_duplicate_reported_with_an_error_status_is_also_counted(tmp_path: Path)
 # --- Retry-After ----------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.promise("policy-retry-after-floor")
 @pytest.mark.parametrize("status", [429, 503])
 @pytest.mark.full_except("429")
@@ -403,6 +405,7 @@ def test_confirm_callback_runs_before_a_webhook_with_unknown_outcome_is_resent(
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("unknown-confirm")
 def test_webhook_with_an_unknown_outcome_waits_for_a_worker_that_has_its_confirm_callback_registered(
     tmp_path: Path,

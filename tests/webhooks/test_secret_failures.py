@@ -42,6 +42,7 @@ def publish_and_assert_deferred(app: Redrive, receiver: Receiver) -> str:
     return delivery
 
 
+@pytest.mark.slow
 def test_delivery_waits_for_a_new_secret_when_every_secret_has_expired(hooks: Rig) -> None:
     app, receiver = hooks
     app.destinations.add("crm", settings(receiver.url(), secrets=EXPIRED))

@@ -42,6 +42,7 @@ async def send_quick_webhooks(app: Redrive, receiver: Receiver, count: int) -> N
         await until(lambda number=number: len(receiver.to("/quick")) > number)  # type: ignore[misc]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("slow-destinations-leave-room")
 def test_a_slow_receiver_keeps_neither_jobs_nor_other_tenants_webhooks_waiting(tmp_path: Path) -> None:
     release, job_ran = threading.Event(), asyncio.Event()
@@ -128,6 +129,7 @@ def test_slow_destination_does_not_block_the_handlers_other_destinations(tmp_pat
         assert peak["slow"] == SLOTS, "all slots, and none of the spare ones"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("slow-destinations-leave-room", "earlier-programs")
 def test_running_handlers_never_exceed_the_slot_count_while_webhooks_are_still_sent(tmp_path: Path) -> None:
     """Each may take a connection of a pool that has as many as there are slots. A slow webhook takes none."""

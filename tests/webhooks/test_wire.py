@@ -281,6 +281,7 @@ def test_no_secret_is_in_any_file_log_error_or_output(
         assert "env:HOOK_SECRET" in json.dumps(destination.as_dict())  # a reference is shown
 
 
+@pytest.mark.slow
 @pytest.mark.promise("signing-secret-missing")
 @pytest.mark.parametrize("value", [None, "garbage", "whsec_short", "", "whpk_AAAA"], ids=str)
 @pytest.mark.full_except("None")

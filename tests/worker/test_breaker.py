@@ -81,6 +81,7 @@ def attempts_at(app: Redrive, destination: str) -> list[int]:
 # --- breakers of handlers of one's own
 
 
+@pytest.mark.slow
 @pytest.mark.promise("breaker-counts-answers")
 def test_jobs_completed_in_the_handlers_transaction_close_the_circuit_breaker(tmp_path: Path) -> None:
     """A handler that closes in its own transaction tells the engine nothing else: its destination works."""
@@ -138,6 +139,7 @@ def test_exception_after_the_handler_commits_its_success_does_not_trip_the_break
         assert history(app) == []
 
 
+@pytest.mark.slow
 @pytest.mark.promise("breaker-opens-at-its-share")
 def test_open_breaker_does_not_block_other_destinations(tmp_path: Path) -> None:
     with make_breaker_app(tmp_path, BreakerRules(volume=5, open_us=3_600_000_000, open_most_us=3_600_000_000)) as app:
@@ -199,6 +201,7 @@ def test_adaptive_rate_limit_delivers_everything_to_a_throttling_receiver(tmp_pa
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("credential-refused")
 @pytest.mark.parametrize("status", [401, 403, 407])
 @pytest.mark.full_except("403")
@@ -252,6 +255,7 @@ def test_disabled_breaker_never_opens(tmp_path: Path) -> None:
         assert history(app) == []
 
 
+@pytest.mark.slow
 @pytest.mark.promise("breaker-counts-answers")
 @pytest.mark.parametrize("kind", ["retry", "refused"])
 @pytest.mark.full_except("refused")
@@ -300,6 +304,7 @@ def test_rejected_payloads_do_not_open_the_breaker(tmp_path: Path) -> None:
 # --- blocks
 
 
+@pytest.mark.slow
 def test_429_postpones_unsent_requests_to_destinations_that_share_the_credential(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -363,6 +368,7 @@ def test_destination_backoff_after_a_retry_after_is_capped_by_the_retry_policy(t
         assert 0.3 <= calls[1] - calls[0] < 15
 
 
+@pytest.mark.slow
 @pytest.mark.promise("retry-share")
 def test_retries_get_their_share_of_a_destination_that_is_blocked_after_every_attempt(tmp_path: Path) -> None:
     attempts: list[int] = []

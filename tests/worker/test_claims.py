@@ -121,6 +121,7 @@ def test_heartbeat_extends_new_leases_while_the_event_loop_is_blocked_right_afte
         assert attempt_outcomes(app, delivery) == [("delivered", "ok")]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["async", "sync"])
 @pytest.mark.full_except("sqlite-async", "postgres-sync")

@@ -54,6 +54,7 @@ SHORT = WorkerSettings(slots=4, lease_s=0.2, reap_s=0.05, poll_s=0.05, drain_s=5
 # --- a known outcome --------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_lease_is_kept_until_the_attempts_outcome_is_committed(tmp_path: Path, clock: LeaseClock) -> None:
     """Another worker's reaper finds nothing to reap, though the outcome waits for four leases."""
     with (
@@ -86,6 +87,7 @@ def test_lease_is_kept_until_the_attempts_outcome_is_committed(tmp_path: Path, c
         assert_verified(app)
 
 
+@pytest.mark.slow
 def test_worker_keeps_its_jobs_leased_and_records_their_outcomes_once_the_database_is_writable_again(
     tmp_path: Path, clock: LeaseClock
 ) -> None:
@@ -409,6 +411,7 @@ def test_webhook_confirm_function_is_subject_to_the_total_timeout(tmp_path: Path
         ]
 
 
+@pytest.mark.slow
 def test_job_enqueued_with_a_confirm_callback_is_not_rerun_by_a_deploy_that_removed_the_callback(
     tmp_path: Path, drains: list[Any]
 ) -> None:

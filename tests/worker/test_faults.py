@@ -40,6 +40,7 @@ from redrive.worker.engine import Worker
 from redrive.worker.settings import WorkerSettings
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-raising-row")
 def test_job_whose_retry_policy_row_is_missing_does_not_block_storing_other_outcomes(tmp_path: Path) -> None:
     """Its policy is gone, so that nothing can be decided about it: no outcome is invented, and the rest goes on."""
@@ -99,6 +100,7 @@ def test_outcome_that_violates_a_constraint_does_not_block_others(tmp_path: Path
         assert attempt_outcomes(app, bad.delivery_id) == [("permanent", "policy")]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-outcomes-kept")
 @pytest.mark.parametrize("error", [LedgerFull("full"), LedgerBusy("busy"), LedgerError("I/O")], ids=lambda e: e.code)
 def test_while_outcomes_cannot_be_stored_they_are_kept_and_nothing_is_claimed(
@@ -240,6 +242,7 @@ def test_outage_longer_than_a_lease_costs_running_jobs_no_attempt(tmp_path: Path
         assert [attempt_outcomes(first_app, job) for job in jobs] == [[("delivered", "ok")]] * 12
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-outage")
 def test_worker_started_after_an_outage_does_not_expire_live_workers_leases(url: str) -> None:
     """Every lease has run out, and whoever holds them all comes back some seconds after the new one has begun."""
@@ -278,6 +281,7 @@ def test_worker_started_after_an_outage_does_not_expire_live_workers_leases(url:
         assert [attempt_outcomes(old, delivery_id) for delivery_id in jobs] == [[("delivered", "ok")]] * 5
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-clock-forward")
 def test_forward_clock_jump_does_not_expire_live_leases(url: str, clock: LeaseClock) -> None:
     ahead_us = 0

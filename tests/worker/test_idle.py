@@ -73,6 +73,7 @@ def use_virtual_server_time(conn: psycopg.Connection[Any], loop: VirtualLoop, mo
     monkeypatch.setattr(loop, "outside", lambda work: outside(lambda: at_virtual_time(work)))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-idle")
 def test_idle_worker_sends_fewer_than_five_statements_a_second(
     own_postgres: PostgresServer, loop: VirtualLoop, monkeypatch: pytest.MonkeyPatch

@@ -96,6 +96,7 @@ def close_in_handler(app: Redrive, kind: str, *, no_op: bool = False, after: Any
     return asynchronous if kind.startswith("Async") else sync
 
 
+@pytest.mark.slow
 @pytest.mark.promise("close-in-transaction")
 @pytest.mark.parametrize("kind", CONNECTION_KINDS)
 def test_handler_writes_and_job_completion_commit_together(tmp_path: Path, kind: str) -> None:
@@ -185,6 +186,7 @@ def test_job_is_retried_if_the_handler_never_commits_its_completion(tmp_path: Pa
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("close-in-fenced")
 @pytest.mark.parametrize("kind", ["sqlite3", "Session", "AsyncConnection"])
 def test_completing_in_the_handlers_transaction_raises_after_the_lease_was_lost(tmp_path: Path, kind: str) -> None:

@@ -222,6 +222,7 @@ def test_handler_sees_its_lease_expire_by_the_local_clock_when_heartbeats_stop(
         assert show_delivery(app, enqueued.delivery_id).disposition == "delivered"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("stopped-worker-sends-nothing")
 def test_nothing_is_sent_under_an_expired_lease(
     tmp_path: Path, clock: LeaseClock, monkeypatch: pytest.MonkeyPatch
@@ -305,6 +306,7 @@ def test_stop_finishes_running_attempts_and_claims_no_more(tmp_path: Path, drain
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-claims-free-slots", "worker-drain")
 def test_unstarted_sync_jobs_are_released_without_using_an_attempt(tmp_path: Path) -> None:
     started_payloads: list[int] = []
@@ -339,6 +341,7 @@ def test_unstarted_sync_jobs_are_released_without_using_an_attempt(tmp_path: Pat
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("pause-in-force-at-once")
 def test_pause_requeues_sync_jobs_that_were_claimed_but_are_still_waiting_for_a_thread(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -497,6 +500,7 @@ def test_stuck_thread_does_not_keep_the_process_alive_after_shutdown(tmp_path: P
         assert query(app, "SELECT disposition, attempt FROM delivery_state") == [(1, 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deferred-nothing-started")
 @pytest.mark.parametrize("kind", ["async", "sync"])
 def test_cancelling_the_worker_task_records_no_outcome_for_running_jobs(tmp_path: Path, kind: str) -> None:

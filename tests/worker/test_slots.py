@@ -39,6 +39,7 @@ def _run_until_idle(app: Any) -> None:
     asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("block-on-retry-after", "worker-claims-free-slots")
 @pytest.mark.full_except("sqlite")
 def test_claimed_job_that_is_requeued_before_it_starts_frees_its_worker_slot(url: str) -> None:
@@ -79,6 +80,7 @@ def test_job_task_cancelled_before_it_starts_does_not_use_an_attempt(
         assert_verified(app)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("stops", [False, True])
 @pytest.mark.full_except("True")

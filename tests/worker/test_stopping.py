@@ -190,6 +190,7 @@ def test_handler_waiting_on_a_thread_does_not_delay_exit_past_the_shutdown_timeo
             assert 1.0 <= time.monotonic() - started_at < 1.0 + within_s
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-drain")
 def test_thread_leaked_by_a_handler_does_not_delay_exit_past_the_shutdown_timeout(tmp_path: Path) -> None:
     """Also where nothing is left to do."""
@@ -225,6 +226,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("start_method", ["fork", "spawn"])
 @pytest.mark.full_except("fork")

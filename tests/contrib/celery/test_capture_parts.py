@@ -171,6 +171,7 @@ def sqs_backup(sqs_url: str) -> BrokerBackup:
     return BrokerBackup(celery_app, secrets.token_hex(4))
 
 
+@pytest.mark.slow
 def test_failure_above_the_size_limit_of_sqs_does_not_lose_the_others(
     app: Redrive, sqs_url: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -182,6 +183,7 @@ def test_failure_above_the_size_limit_of_sqs_does_not_lose_the_others(
     assert lost_ids(caplog) == ["large"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("celery-shutdown-keeps-failures")
 @pytest.mark.parametrize("broker", ["redis_url", "rabbitmq_url", "sqs_url"])
 def test_failures_that_a_stopping_worker_cannot_store_are_stored_once_by_the_next(

@@ -26,6 +26,7 @@ def connection_count(database: str) -> int:
     return int(row[0])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("job-django-connections")
 @pytest.mark.parametrize("kind", ["sync", "async"])
 @pytest.mark.full_except("sync")

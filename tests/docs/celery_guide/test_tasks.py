@@ -72,6 +72,7 @@ def test_an_object_needs_an_annotation(app, box, record):
     assert types.enqueue(("a", b"b"), ("a", b"b")).result() == ["list", "tuple"]
 
 
+@pytest.mark.slow
 @row("Messages do not expire by default")
 @row("`expires=600`")
 def test_pending_job_expires_at_its_maximum_age(app, box, record, calls):

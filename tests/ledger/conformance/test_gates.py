@@ -188,6 +188,7 @@ def assert_within_rate(starts: list[int], burst: int, interval_us: float) -> Non
             assert last - first + 1 <= burst + (starts[last] - begin) / interval_us
 
 
+@pytest.mark.slow
 @pytest.mark.promise("rate-within-its-burst")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-0", "postgres-2")

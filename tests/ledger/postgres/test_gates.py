@@ -22,6 +22,7 @@ def queue(database: str) -> Iterator[QueueHarness]:
         yield QueueHarness(harness)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("gates-are-judged-under-their-lock")
 @pytest.mark.parametrize(
     "assignments",

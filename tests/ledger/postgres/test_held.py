@@ -179,6 +179,7 @@ def test_dead_idle_connection_is_replaced_transparently(database: str, monkeypat
         asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 def test_claimed_jobs_are_released_when_all_asyncio_tasks_are_cancelled(

@@ -174,6 +174,7 @@ def random_key(rng: random.Random, depth: int = 0) -> Any:
             return [random_key(rng, depth + 1) for _ in range(rng.randrange(4))]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sql-identity")
 def test_sql_encodes_json_idempotency_keys_like_python(sql: Sql) -> None:
     rng = random.Random(2)

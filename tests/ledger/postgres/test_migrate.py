@@ -95,6 +95,7 @@ def role(postgres: PostgresServer, database: str) -> Iterator[str]:
 # --- creating
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_creating_the_ledger_schema_applies_every_migration_and_is_idempotent(
     postgres: PostgresServer, database: str
@@ -140,6 +141,7 @@ def test_a_schemas_name_that_would_need_quoting_is_refused(schema: str) -> None:
         opening.check_url(f"postgresql://h/d?schema={schema}")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_processes_that_create_one_ledger_at_once_all_succeed(database: str) -> None:
     counts = together([start("create", database, "5") for _ in range(2)])
@@ -184,6 +186,7 @@ def test_a_schema_that_is_missing_is_not_made_by_opening_it(database: str) -> No
     assert opening.create(database, ENVIRONMENT) == list(ALL)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_another_environments_ledger_is_refused_untouched(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
@@ -201,6 +204,7 @@ def test_another_environments_ledger_is_refused_untouched(
     assert dump(postgres, database) == before
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_a_user_that_may_not_create_is_told_what_to_grant(database: str, role: str) -> None:
     name = role.partition("//")[2].partition("@")[0]
@@ -281,6 +285,7 @@ def test_migration_preserves_existing_rows(database: str, monkeypatch: pytest.Mo
     assert query(database, "SELECT motto, redrive.twice(70) FROM redrive.ledger") == [("100 %s; $1", 40)]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_failed_migration_leaves_the_database_unchanged(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
@@ -299,6 +304,7 @@ def test_failed_migration_leaves_the_database_unchanged(
     assert dump(postgres, database) == before
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_migration_edited_after_it_was_applied_is_detected(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
@@ -313,6 +319,7 @@ def test_migration_edited_after_it_was_applied_is_detected(
     assert dump(postgres, database) == before
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations", "postgres-limits")
 @pytest.mark.parametrize("table", ["ledger", "identity"])
 @pytest.mark.full_except("identity")
@@ -336,6 +343,7 @@ def test_blocked_migration_times_out_and_names_the_lock_holder(
     assert opening.create(database, ENVIRONMENT) == [step]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_one_migration_waits_for_another(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     opening.create(database, ENVIRONMENT)
@@ -405,6 +413,7 @@ def test_migrate_updates_changed_functions_without_a_migration(
         assert_opens(database)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-functions")
 def test_older_version_does_not_overwrite_sql_functions_installed_by_a_newer_one(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
@@ -453,6 +462,7 @@ def test_every_sql_function_passes_postgres_body_validation(database: str) -> No
 # --- two phases
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-two-phases")
 def test_breaking_migration_is_deferred_until_migrate_finish_so_both_versions_work(
     database: str, monkeypatch: pytest.MonkeyPatch
@@ -472,6 +482,7 @@ def test_breaking_migration_is_deferred_until_migrate_finish_so_both_versions_wo
     assert_opens(database)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-old-worker-leaves")
 def test_an_old_release_refuses_a_newer_breaking_schema_unchanged(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
@@ -507,6 +518,7 @@ def test_running_worker_is_affected_only_by_breaking_migrations(database: str, m
             ledger_migrate.check_running(tx, "here")
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deploy-two-phases")
 def test_breaking_migration_is_refused_while_older_workers_are_running(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
@@ -530,6 +542,7 @@ def test_breaking_migration_is_refused_while_older_workers_are_running(
 # --- the printed SQL
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 @pytest.mark.parametrize("state", ["nothing", "an empty schema", "the release before"])
 @pytest.mark.full_except("nothing")
@@ -560,6 +573,7 @@ def test_printed_migration_sql_produces_the_same_schema_as_migrate(
     postgres.drop_database(other_database.rpartition("/")[2])
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-migrations")
 def test_running_the_printed_migration_sql_twice_fails_without_changes(postgres: PostgresServer, database: str) -> None:
     script = opening.migration_script(database, ENVIRONMENT)

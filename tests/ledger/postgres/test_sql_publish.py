@@ -199,6 +199,7 @@ def test_first_documented_example_works_on_a_new_ledger(database: str) -> None:
         assert app.operations.status().accepted.count == 1
 
 
+@pytest.mark.slow
 @pytest.mark.promise("sql-page-true")
 def test_documented_grants_are_necessary_and_sufficient(ledger: Ledger, database: str) -> None:
     grants, _ = re.findall(r"```sql\n(GRANT .*?)```", PAGE.read_text("utf-8"), re.DOTALL)  # and a worker's

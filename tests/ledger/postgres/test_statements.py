@@ -280,6 +280,7 @@ def assert_no_scan(plan_nodes: list[dict[str, Any]], name: str) -> None:
         assert kind not in ("Hash Join", "Merge Join"), f"{name}: {kind}"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.parametrize("generic", [False, True], ids=["custom", "generic"])
 @pytest.mark.full_except("grown")
@@ -326,6 +327,7 @@ def test_queries_on_unfinished_deliveries_use_indexes_whatever_the_planner_stati
                 assert "<=" in node.get("Index Cond", ""), f"{name} reads all live work"
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.parametrize("shape", ["backlog"], indirect=True)
 def test_tenant_query_reads_few_expiring_rows_of_other_tenants(
@@ -567,6 +569,7 @@ def claim_from_one_flow(conn: psycopg.Connection[Any]) -> list[dict[str, Any]]:
     return plans
 
 
+@pytest.mark.slow
 @pytest.mark.promise("postgres-plans")
 def test_plans_cached_on_a_small_ledger_are_replaced_when_it_grows(database: str) -> None:
     LedgerHarness(f"{database}?notify=off").close()

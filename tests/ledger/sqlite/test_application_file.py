@@ -58,6 +58,7 @@ def header_pragmas(path: Path) -> tuple[int, int]:
     return query(path, "PRAGMA application_id")[0][0], query(path, "PRAGMA user_version")[0][0]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("ledger-beside-tables")
 def test_ledger_shares_a_file_and_transactions_with_application_tables(app: Redrive, shop: Path) -> None:
     assert app.init() == []

@@ -36,6 +36,7 @@ def delivery_counts(ledger: str) -> tuple[int, int]:
     return status["accepted"]["count"], status["dispositions"]["delivered"]["count"]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("backup")
 def test_backup_taken_while_a_worker_runs_is_complete_and_restorable(folder: Path) -> None:
     ok("init")
@@ -122,6 +123,7 @@ def test_backup_of_a_corrupt_ledger_fails(folder: Path, with_app_tables: bool) -
     assert not list(folder.glob("*copy*"))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("backup")
 def test_the_documented_dump_of_a_postgres_ledger_can_be_restored(database: str, postgres: PostgresServer) -> None:
     with Redrive(database) as app:

@@ -22,6 +22,7 @@ from redrive.ledger.sqlite.migrate import migrations
 from redrive.ledger.sqlite.tx import RawTx
 
 
+@pytest.mark.slow
 @pytest.mark.promise("duplicates-none-without-faults", "ledger-many-processes")
 def test_three_processes_execute_each_of_two_thousand_deliveries_once(tmp_path: Path) -> None:
     create(url(tmp_path), ENVIRONMENT)

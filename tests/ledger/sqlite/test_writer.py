@@ -296,6 +296,7 @@ def test_other_connections_cannot_commit_during_a_wal_checkpoint(
     assert write_results[-1] == "written"
 
 
+@pytest.mark.slow
 def test_blocked_checkpoint_is_retried_at_the_next_commit(
     subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch
 ) -> None:

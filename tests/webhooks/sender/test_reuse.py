@@ -404,6 +404,7 @@ def test_cancelling_closes_the_connection_and_frees_the_slot(run):
     assert len(server.requests) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.promise("cancelled-sends-free-slots")
 @both_loops
 @pytest.mark.full_except("asyncio")

@@ -196,6 +196,7 @@ def test_rejected_client_certificate_is_reported(run, keys, pair, tls12):
     assert server.requests == []
 
 
+@pytest.mark.slow
 @pytest.mark.promise("deadlines-each")
 @both_loops
 def test_unanswered_handshake_times_out(run, keys):

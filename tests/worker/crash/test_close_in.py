@@ -7,6 +7,7 @@ from tests.worker.crash.conftest import POSTGRES_IN_FULL, MakeRig
 from tests.worker.crash.rig import KILLED
 
 
+@pytest.mark.slow
 @pytest.mark.promise("close-in-transaction", "postgres-close-in")
 @pytest.mark.full_except("sqlite")
 def test_kill_before_commit_rolls_back_both_handler_writes_and_job_completion(make_rig: MakeRig) -> None:

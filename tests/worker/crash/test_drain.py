@@ -28,6 +28,7 @@ def _deliveries_in(rig: Rig, disposition: str) -> list[dict[str, object]]:
     return [row for row in rig.deliveries() if row["disposition"] == disposition]
 
 
+@pytest.mark.slow
 @pytest.mark.promise("worker-drain")
 @pytest.mark.full_except("postgres")
 def test_sigterm_finishes_running_jobs_and_requeues_the_rest_without_an_attempt(make_rig: MakeRig) -> None:

@@ -55,6 +55,7 @@ def test_worker_suspended_before_sending_sends_nothing_after_losing_its_lease(
     assert report.counts["duplicates_explained"] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.promise("duplicates-bounded", "late-old-fence", "contract-on-postgresql")
 @pytest.mark.parametrize(
     ("ledger_factory", "failpoint"), on_both_backends(AFTER, AFTER[:1]), indirect=["ledger_factory"]
@@ -121,6 +122,7 @@ def test_handler_suspended_past_its_lease_is_retried_and_its_late_success_is_rec
     rig.assert_consistent()
 
 
+@pytest.mark.slow
 @pytest.mark.promise("late-delivered-waiting")
 @pytest.mark.full_except("sqlite")
 def test_ledger_stays_consistent_when_a_worker_succeeds_after_its_lease_expired(make_rig: MakeRig) -> None:
