@@ -26,7 +26,7 @@ class Duty:
 
     Args:
         every_s: Average seconds between two runs, unless a result asks for another time.
-        subject: What the duty applies to, for logs, if a process has several duties of this kind.
+        subject: The duty's queue, for logs, if a process has several duties of this kind.
         signal: On PostgreSQL, the signal that triggers a run instead of ``every_s``.
         urgent: An event that triggers a run at once.
     """
@@ -63,7 +63,7 @@ class Duty:
         return due.at if due else None
 
     async def close(self) -> None:
-        """Finish what the last run left open. The duty can run again afterwards."""
+        """Release the resources that runs left open. The duty can run again afterwards."""
         async with self._running:
             await self._close()
 

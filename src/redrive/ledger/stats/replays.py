@@ -1,4 +1,4 @@
-"""What a running replay may queue next, and when: its allowance, its blocked deliveries and its unblocked items."""
+"""A running replay's next step: its time, its allowance, and the blocked deliveries that it passes over."""
 
 from __future__ import annotations
 
