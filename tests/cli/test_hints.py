@@ -52,7 +52,7 @@ def publish(number: int) -> str:
 def test_destination_disabled_by_http_410_is_shown_in_the_log_status_and_timeline(
     folder: Path, local_receiver: Receiver
 ) -> None:
-    ok("destination", "add", "orders", local_receiver.url("/gone"), "--allow-http")
+    ok("destination", "add", "orders", local_receiver.url("/gone"), "--allow-http", "--event-type", "order.*")
     local_receiver.answers["/gone"] = 410
     delivery = publish(1)
     result = call("up", "--until-idle", cwd=folder)

@@ -13,7 +13,7 @@ from redrive.domain.schedule import MAX_WAIT
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
-from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.load import MAX_WORKERS
@@ -77,8 +77,8 @@ class Gauges(NamedTuple):
 
 def read(tx: Tx, estimate: int) -> Gauges:
     """Read the gauges. Takes a few milliseconds with a small backlog, regardless of the amount of finished work."""
-    now = ledger_now(tx, estimate)
-    due = fleet.count_due(tx, now, recurring=False)
+    due = fleet.count_due(tx, estimate, recurring=False)
+    now = due.now_at
     prefer_index_scans(tx, sort=False)
     cap = COUNT_CAPS[tx.dialect]
     environment, _, _, schema, _ = tx.rows(sql("status_ledger"), (0,))[0]
