@@ -10,6 +10,8 @@ from tests.compatibility.expectations import ON_PURPOSE, SOURCE
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent.name for path in HERE.glob("*/session.txt"))
+RETENTION_RAN = "`redrive status -o json`: retention.ran_at was None, and is "
+"""A difference, with a varying time, because burst workers now run retention."""
 
 
 def check(release: str, folder: Path, ledger: str) -> None:
@@ -17,7 +19,11 @@ def check(release: str, folder: Path, ledger: str) -> None:
     before = transcript.read(HERE / release / "session.txt")
     transcript.lay_out(HERE / release, folder)
     now = transcript.play([step.command for step in before], folder, SOURCE, {"REDRIVE_LEDGER": ledger})
-    missed = [text for text in transcript.differences(before, now) if not text.endswith(tuple(ON_PURPOSE))]
+    missed = [
+        text
+        for text in transcript.differences(before, now)
+        if not (text.endswith(tuple(ON_PURPOSE)) or text.startswith(RETENTION_RAN))
+    ]
     assert not missed, f"users of {release} would miss:\n" + "\n".join(missed)
 
 
