@@ -1,0 +1,1 @@
+"""The one model of work that is not moving. Every interface renders its ranked list of blockers."""

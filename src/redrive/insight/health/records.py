@@ -1,0 +1,112 @@
+"""Records that describe work that is not moving."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+
+from redrive.ledger.records import Count, Record
+
+
+class BlockerCode(enum.StrEnum):
+    """The cause of a blocker. Within a severity, blockers are ranked in this order."""
+
+    NO_WORKER = "no_worker"
+    """Work is due, and no worker is running."""
+    HANGING = "hanging"
+    """A handler's attempts do not finish."""
+    UNSERVED = "unserved"
+    """No running worker has the handler, its payload version or its pool."""
+    SEQUENCE_STOPPED = "sequence_stopped"
+    """A dead letter stops its sequence."""
+    SECRETS_EXPIRED = "secrets_expired"
+    """A destination's signing secrets have all expired."""
+    NOT_STARTING = "not_starting"
+    """Due work does not start, and no other blocker explains it."""
+    PAUSED = "paused"
+    """An operator has paused the scope."""
+    OVERLOAD = "overload"
+    """Work arrives faster than the workers or a limit allow it to run."""
+    CONCURRENCY = "concurrency"
+    """A concurrency limit is full of attempts that do not finish."""
+    RATE = "rate"
+    """A rate limit is so low that the backlog needs over an hour."""
+    DISABLED = "disabled"
+    """A destination is disabled."""
+    HELD = "held"
+    """An operator has put deliveries on hold."""
+    BREAKER_OPEN = "breaker_open"
+    """A destination's circuit breaker allows only trial deliveries."""
+    THROTTLED = "throttled"
+    """A receiver is rate limiting us."""
+    FAILING = "failing"
+    """Deliveries keep failing with the same cause."""
+    DEAD_LETTERS = "dead_letters"
+    """Dead letters are open."""
+
+
+class BlockerSeverity(enum.StrEnum):
+    """How much attention a blocker needs, from the most to the least."""
+
+    INCIDENT = "incident"
+    """Work has stopped or keeps failing, and nobody chose that. Incidents raise alerts."""
+    WARNING = "warning"
+    """Work waits for a decision or for time to pass. Warnings and incidents make ``redrive status --fail`` fail."""
+    INFO = "info"
+    """The operator has nothing to do, as when a customer has disabled its own endpoint."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkBlocker(Record):
+    """One reason that work is not moving. The wording of its texts may change between releases."""
+
+    id: str
+    """An ID (``blk_...``) that depends only on the cause and the scope."""
+    code: BlockerCode
+    severity: BlockerSeverity
+    scope: str
+    """``all``, ``handler``, ``pool``, ``tenant``, ``destination``, ``credential`` or ``sequence``."""
+    name: str
+    """The scope's name, or a registered destination's ID. Empty for ``all``."""
+    tenant: str | None
+    """The tenant that owns the scope. None if tenants share it."""
+    since_at: int
+    """When the work stopped moving."""
+    waiting: Count
+    """Number of deliveries behind the blocker. A delivery can be behind several blockers."""
+    summary: str
+    """The scope and the cause in words."""
+    remedy: str
+    """The action to take, in words."""
+    command: str | None = None
+    """The command for the remedy, without connection options."""
+    delivery: str | None = None
+    """The ID of the delivery that blocks the others, or of one that is blocked."""
+
+
+@dataclass(frozen=True, slots=True)
+class BlockerTotal(Record):
+    """The sum of the blockers that have the same cause, severity and kind of scope."""
+
+    code: BlockerCode
+    severity: BlockerSeverity
+    scope: str
+    blockers: int
+    waiting: Count
+    since_at: int
+    """The earliest start."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HealthReport(Record):
+    """The blockers of one tenant's work, or of all work."""
+
+    now_at: int
+    healthy: bool
+    """Whether there is neither an incident nor a warning."""
+    complete: bool
+    """Whether the whole backlog was examined. If not, blockers may be missing."""
+    totals: tuple[BlockerTotal, ...]
+    """The sums of all blockers, including those that ``blockers`` omits."""
+    blockers: tuple[WorkBlocker, ...]
+    """The most severe first. Within a severity, the causes take turns, each with its largest blockers first."""
