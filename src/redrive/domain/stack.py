@@ -98,6 +98,17 @@ def stack_id(text: str | None) -> int | None:
     return None if text is None else int.from_bytes(hashlib.sha256(text.encode()).digest()[:8]) >> 1
 
 
+def encode_live_stack(frames: Sequence[StackFrame]) -> str | None:
+    """Encode the frames of a running attempt, outermost first. Return None if there are none."""
+    return encode_stack([ExceptionTrace("Live stack", tuple(frames))]) if frames else None
+
+
+def live_location(text: str | None) -> str | None:
+    """Return the innermost application frame of an encoded live stack, such as ``shop/jobs.py:42 in export``."""
+    frames = [frame for frame in decode_stack(text)[0].frames if frame.in_app] if text else []
+    return f"{frames[-1].file}:{frames[-1].line} in {frames[-1].function}"[-MAX_NAME:] if frames else None
+
+
 def _to_json(traces: Sequence[ExceptionTrace], frame_limit: int) -> str:
     rows = [
         (

@@ -122,12 +122,3 @@ WHERE state = 'releasing' OR released > delivered + failed
 -- name: metrics_weights
 -- Tenants with a non-default weight. $1 GateKind.TENANT $2 limit
 SELECT name, weight FROM {schema}.gate WHERE kind = $1::smallint AND weight <> 1 ORDER BY name LIMIT $2::bigint
-
--- name: stuck_clear
--- Delete a worker's counts of stuck attempts, and expired counts. $1 worker $2 expired before
-DELETE FROM {schema}.work_counter WHERE counter = 'stuck' AND (detail = $1::text OR counted_at < $2::bigint)
-
--- name: stuck_handlers
--- Stuck attempts by handler. $1 reported since
-SELECT handler, sum(total)::bigint FROM {schema}.work_counter WHERE counter = 'stuck' AND counted_at >= $1::bigint
-GROUP BY handler ORDER BY handler COLLATE "C"

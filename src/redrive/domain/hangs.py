@@ -1,0 +1,50 @@
+"""The rules that tell a hung attempt from a long one."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from redrive.domain.delivery import LeaseKey
+from redrive.domain.histogram import quantile_us
+
+STALL_S: Final = 45.0
+"""Seconds without activity after which an attempt is stalled."""
+CERTAIN_S: Final = 15 * 60.0
+"""Seconds without activity after which a stalled attempt is hung."""
+_MIN_HISTORY: Final = 10
+"""Finished attempts that a handler needs before a duration can be called exceptional."""
+
+
+class AttemptActivity(enum.StrEnum):
+    """A worker's assessment of a long-running attempt."""
+
+    ACTIVE = "active"
+    """It advances or uses CPU, or is within its timeout or its handler's usual duration."""
+    STALLED = "stalled"
+    """It shows no activity. One long blocking call looks the same."""
+    HUNG = "hung"
+    """It has been stalled for 15 minutes, or for far longer than its handler has ever run."""
+    PAST_TIMEOUT = "past_timeout"
+    """It is still running after its timeout."""
+
+
+class AttemptSample(NamedTuple):
+    """A worker's report of one long-running attempt."""
+
+    key: LeaseKey
+    handler: str
+    activity: AttemptActivity
+    active_us: int
+    """Time from the attempt's start to its last activity, or 0 if it is active."""
+    stack: str | None
+    """The encoded live stack."""
+
+
+def assess(running_s: float, idle_s: float, history: Mapping[int, int]) -> AttemptActivity:
+    """Assess an attempt without a timeout, given the histogram of its handler's durations."""
+    if idle_s < STALL_S or running_s * 1e6 <= 2 * (quantile_us(history, 0.95) or 0):
+        return AttemptActivity.ACTIVE
+    is_exceptional = sum(history.values()) >= _MIN_HISTORY and idle_s * 1e6 > 10 * (quantile_us(history, 1.0) or 0)
+    return AttemptActivity.HUNG if is_exceptional or idle_s >= CERTAIN_S else AttemptActivity.STALLED

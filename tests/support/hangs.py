@@ -1,0 +1,30 @@
+"""Stages a hang in the ledger, as a worker would report it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from redrive import Redrive
+from redrive.domain.delivery import Lease, lease_key
+from redrive.domain.hangs import AttemptActivity, AttemptSample
+from redrive.domain.stack import StackFrame, encode_live_stack
+from redrive.ledger.tables import stuck
+
+LOCATION = "shop/jobs.py:42 in export"
+STACK = encode_live_stack(
+    [StackFrame("shop/jobs.py", 42, "export"), StackFrame("threading.py", 655, "Event.wait", in_app=False)]
+)
+
+
+def report_hang(app: Redrive, leases: Sequence[Lease], activity: str = "hung", worker: int = 1) -> None:
+    """Replace a worker's report with these leases. It expires after 15 s, so advance the clock first.
+
+    ``activity`` is ``active``, ``stalled`` (not certain), ``hung`` or ``past_timeout``.
+    """
+    samples = [
+        AttemptSample(
+            key=lease_key(lease), handler=lease.handler, activity=AttemptActivity(activity), active_us=0, stack=STACK
+        )
+        for lease in leases
+    ]
+    app.ledger.transact_sync(lambda tx, now: stuck.record_samples(tx, now, worker, samples))
