@@ -31,5 +31,6 @@ ON_PURPOSE = {
     "policy_version was '2574771323966617761', and is '2973221980644504153'": _WEEKEND,
     "policy_version was '6929616854522908126', and is '5920154984718602591'": "jobs outlive a night now",
     "policy_version was '8571161615956054111', and is '2480153598966338501'": "an interrupted Django task runs again",
+    ' --tenant globex --include-retryable"': "recover_command includes the jobs that their own policy retries",
 }
 """What was changed on purpose, as the failing test says it or as that ends, and why."""

@@ -124,7 +124,7 @@ def test_replay_tutorial_finds_the_failing_line_and_replays_only_the_failed_jobs
     assert failure.strip() in shell(find, tmp_path, environ)
     old_line, new_line = (line[1:] for line in diff.splitlines())
     (tmp_path / "shop.py").write_text(shop.replace(old_line, new_line))
-    assert "--allow-in-doubt" in shell(f"exec 2>&1\n{preview}", tmp_path, environ)
+    assert "--allow-in-doubt" not in shell(f"exec 2>&1\n{preview}", tmp_path, environ)
     assert invoices(shell(recover, tmp_path, environ)) == [4, 5, 6, 7, 8]
     output = shell(check, tmp_path, environ)
     assert (len(re.findall(r"dlv_.*delivered", output)), "flr_" in output) == (8, False), output

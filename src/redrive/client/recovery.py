@@ -50,6 +50,7 @@ def _selection_params(selection: Selection | Resend) -> dict[str, Any]:
     return {
         **_filter_params(selection),
         "doubts_settled": selection.doubts_settled,
+        "include_retryable": selection.include_retryable or None,  # unknown to older servers
         "generations": selection.generations,
         "to": selection.to,
     }

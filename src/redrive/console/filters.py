@@ -41,6 +41,7 @@ _URL_EXPRESSIBLE_FIELDS: Final = {
     *(parameter.field for parameter in PARAMETERS),
     "state",
     "doubts_settled",
+    "include_retryable",
     "generations",
 }
 """Selection fields that a URL can express, that are constant, or that each plan sets again."""

@@ -82,4 +82,6 @@ def chosen_again(selection: Mapping[str, Any]) -> str:
     if "event_types" in selection:
         return "redrive dead count"
     options = [param.option(param.encode(selection[param.field])) for param in PARAMETERS if param.field in selection]
+    if options and selection.get("include_retryable"):
+        options.append("--include-retryable")
     return f"redrive replay plan {' '.join(options)}" if options else "redrive dead count"

@@ -81,6 +81,14 @@ class ReplayEligibility(NamedTuple):
     """Whether a duplicate can be detected. True for webhooks, which carry their ID, and for idempotent handlers."""
     obstacle: ExclusionReason | None = None
     """The reason that the delivery cannot return to its queue or destination, if any."""
+    only_raised: bool = False
+    """Whether it is in doubt only because of exceptions, none of which the handler's options exclude from retries."""
+
+
+def is_retryable(facts: ReplayEligibility, policy: Policy) -> bool:
+    """Return whether a job is in doubt only because of exceptions after which its own policy runs it again."""
+    retries_exceptions = policy.on_unknown is OnUnknown.RETRY and policy.max_attempts > 1
+    return facts.only_raised and not facts.recognised and retries_exceptions
 
 
 def exclusion_reason(

@@ -326,7 +326,7 @@ class _BulkRun:
         if controls_breaker and row.destination not in self._lifted.enabled:  # enabling closes the breaker
             batch.breakers.update(scope.name for scope in scopes if scope.breaker == Breaker.OPEN.label)
         if row.available_at <= now:
-            return "due"
+            return "awaiting_turn" if row.hold == HoldReason.BLOCKED else "due"
         slot = batch.next_slot_ns // 1000
         # A delivery that is already due within its slot uses it, so that repeating a retry keeps the rate.
         batch.next_slot_ns += rate.interval_ns

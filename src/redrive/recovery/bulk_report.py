@@ -18,6 +18,7 @@ _SKIP_REASONS: Final = {
     "paused": "paused; resume first",
     "retry_after": "the receiver or handler requested a delay (Retry-After) that has not ended",
     "scheduled": "scheduled for a later first attempt",
+    "awaiting_turn": "blocked by a lock or sequence; each starts when its turn comes",
     "due": "already due",
     "due_sooner": "already due sooner than this rate would allow",
 }

@@ -259,7 +259,12 @@ class Plans:
             preview_json = json.dumps({**preview.as_dict(), "died": preview.died})
             tx.run(sql("redrive_planned"), (number, preview.digest, preview.selected, preview_json))
             after = audit_facts(
-                digest=preview.digest, selected=preview.selected, rate=pacing.rate, canary=pacing.canary, to=preview.to
+                digest=preview.digest,
+                selected=preview.selected,
+                rate=pacing.rate,
+                canary=pacing.canary,
+                to=preview.to,
+                retryable=preview.retryable or None,
             )
             append_audit(tx, now, actor, "redrive.plan", redrive_id, reason, None, after)
             view = redrives.get_replay(tx, redrive_id)
@@ -438,6 +443,7 @@ class Plans:
                 rate=view.rate,
                 expires_at=format_iso(view.expires_at),
                 to=view.target_queue,
+                retryable=view.shown.get("retryable") or None,
             )
             append_audit(tx, now, actor, "redrive.approve", view.id, reason, None, approved_terms)
             return redrives.get_replay(tx, redrive_id)
@@ -502,10 +508,11 @@ def check_plan(
                 + (f"; excluded: {exclusions}" if exclusions else ""),
                 param="selection",
             )
+        hint = _RESUME_FIRST_HINT if ExclusionReason.PAUSED in preview.left_out else "see: redrive dead count"
         raise InvalidInput(
             "no dead letters to replay" + (f"; excluded: {exclusions}" if exclusions else ""),
             param="selection",
-            hint=_RESUME_FIRST_HINT if ExclusionReason.PAUSED in preview.left_out else "see: redrive dead count",
+            hint=hint if preview.admin_command is None else f"an admin can run: {preview.admin_command}",
         )
     role = role_of(actor)
     if isinstance(selection, Selection) and selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
@@ -533,10 +540,12 @@ def check_plan(
 
 
 def _is_preview_of(selection: Selection | Resend, preview: PlanPreview) -> bool:
-    """Return whether a preview is of the same kind of plan as the selection, and has the same target queue."""
+    """Return whether a preview is of the same kind of plan as the selection, and has the same options."""
     is_copy = isinstance(preview, CopyPlanPreview)
     if isinstance(selection, Resend):
         return isinstance(preview, ResendPlanPreview) or (is_copy and preview.to is None)
+    if preview.retryable and not selection.include_retryable:
+        return False
     return not isinstance(preview, ResendPlanPreview) and preview.to == selection.to and is_copy is bool(selection.to)
 
 

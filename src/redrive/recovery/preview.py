@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import shlex
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
@@ -15,7 +16,7 @@ from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.effect import Ambiguity
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
-from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, ReplayEligibility, exclusion_reason
+from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, ReplayEligibility, exclusion_reason, is_retryable
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names, pauses
@@ -23,6 +24,7 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import (
     NO_DESTINATION,
     NO_DESTINATION_LABEL,
+    PARAMETERS,
     SELECTION_FIELDS,
     DeadLetterFilter,
     ExplicitEmpty,
@@ -42,6 +44,8 @@ MAX_PLAN_SIZE: Final = 1_000_000
 """Maximum number of dead letters in a plan."""
 MAX_LISTED_APPLIED: Final = 20
 """Maximum number of already applied deliveries that a preview lists by ID, so that an operator can close them."""
+_MAX_COMMAND_IDS: Final = 20
+"""Maximum number of delivery IDs in a preview's ``admin_command``, which uses the filters if there are more."""
 _PAGE_SIZE: Final = 1000
 _WHY_NOT_DEAD: Final = {
     Disposition.WAITING.label: ExclusionReason.UNDER_WAY,
@@ -62,6 +66,8 @@ class Selection:
             the receiver first.
         generations: Maximum total replays per delivery. Exceeding the default of 3 requires the admin role.
         to: For a replay of imported messages, the configured queue that gets them instead of their origin.
+        include_retryable: Include jobs that may have taken effect only because they raised an exception that their own
+            policy retries.
 
     Raises:
         InvalidInput: ``deliveries`` or a filter value is empty.
@@ -72,6 +78,7 @@ class Selection:
     doubts_settled: bool = False
     generations: int = MAX_GENERATIONS
     to: str | None = field(default=None, kw_only=True)
+    include_retryable: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
         refuse_empty({"to": self.to})
@@ -91,6 +98,7 @@ class Selection:
         if self.deliveries:
             values = {"deliveries": len(self.deliveries)}
         values |= {"doubts_settled": self.doubts_settled or None, "generations": self.generations, "to": self.to}
+        values["include_retryable"] = self.include_retryable or None
         return {name: value for name, value in values.items() if value is not None}
 
     @classmethod
@@ -110,7 +118,13 @@ class Selection:
             return None
         options = bool(stored.get("doubts_settled")), stored.get("generations", MAX_GENERATIONS)
         deliveries = tuple(named) if "deliveries" in stored else None
-        return cls(DeadLetterFilter(**filter_values), deliveries, *options, to=stored.get("to"))
+        return cls(
+            DeadLetterFilter(**filter_values),
+            deliveries,
+            *options,
+            to=stored.get("to"),
+            include_retryable=bool(stored.get("include_retryable")),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +177,14 @@ class PlanPreview(Record):
     """The queue that gets the messages, in a replay to another queue."""
     copies_messages: bool = field(default=False, kw_only=True)
     """Whether imported messages are published as new deliveries: in a resend, or a replay to another queue."""
+    retryable: int = field(default=0, kw_only=True)
+    """Number of eligible jobs that ``include_retryable`` includes."""
+    retryable_left_out: int = field(default=0, kw_only=True)
+    """Number of the jobs excluded as ``in_doubt`` to which ``include_retryable`` would apply."""
+    last_replay: int = field(default=0, kw_only=True)
+    """Number of eligible deliveries that only an admin can replay again if this replay fails."""
+    admin_command: str | None = field(default=None, kw_only=True)
+    """The command with which an admin replays the deliveries excluded as ``generations_spent``, if there are any."""
 
     def without_change(self, *, restart_counts: bool) -> list[str]:
         """Return the destinations with no evidence of a change. ``restart_counts`` accepts a worker restart as one."""
@@ -313,6 +335,12 @@ class PreviewBuilder:
         """IDs of the imported messages that another plan resends, or replays to another queue."""
         self.imported: dict[int, ImportedDeadLetter] = {}
         """The imported dead letters of the current page, by seq."""
+        self.only_raised: set[int] = set()
+        """Seqs of the current page's jobs for which ``ReplayEligibility.only_raised`` is true."""
+        self.retryable = self.retryable_left_out = self.last_replay = 0
+        self.spent_ids: list[str] = []
+        """IDs of the deliveries that have reached the replay limit, up to one more than a command lists."""
+        self.generations_needed = 0
         self.counts: dict[tuple[str, str], Counter[str]] = {}
         self.exclusions: Counter[ExclusionReason] = Counter()
         self.ambiguities: Counter[str] = Counter()
@@ -364,6 +392,10 @@ class PreviewBuilder:
         self.imported = foreign_letters.find(
             self.tx, [seq for seq, dead_letter in page if dead_letter.destination in self.queues]
         )
+        self.only_raised = {seq for seq, dead_letter in page if dead_letter.ambiguity == Ambiguity.EXCEPTION}
+        if self.only_raised:
+            not_retried = self.tx.rows(sql("redrive_not_retried"), (int_array(self.tx, self.only_raised),))
+            self.only_raised -= {seq for (seq,) in not_retried}
         replay_counts = self._replay_counts(page)
         for seq, dead_letter in page:
             self._add_dead_letter(
@@ -371,14 +403,14 @@ class PreviewBuilder:
             )
 
     def _replay_counts(self, page: Sequence[tuple[int, DeadLetterView]]) -> dict[int, int]:
-        """Count earlier replays of the deliveries that may have reached the replay limit.
+        """Count earlier replays of the deliveries that may have reached the replay limit, or their last replay.
 
         A replay does not count if it was halted or ended before the delivery was attempted.
         """
         candidate_seqs = [
             seq
             for seq, dead_letter in page
-            if dead_letter.generation >= self.selection.generations or seq in self.imported
+            if dead_letter.generation >= min(self.selection.generations, MAX_GENERATIONS - 1) or seq in self.imported
         ]
         if not candidate_seqs:
             return {}
@@ -442,7 +474,27 @@ class PreviewBuilder:
             letters=tuple(self.dead_letters),
             died=failures,
             ambiguities=dict(self.ambiguities),
+            retryable=self.retryable,
+            retryable_left_out=self.retryable_left_out,
+            last_replay=self.last_replay,
+            admin_command=self._admin_command() if self.spent_ids else None,
         )
+
+    def _admin_command(self) -> str:
+        """Build the command that gives one more replay to the deliveries that have reached the limit."""
+        selection, stored = self.selection, self.selection.as_dict()
+        options = [param.option(param.encode(stored[param.field])) for param in PARAMETERS if param.field in stored]
+        # The same filters could select more for an admin than for a restricted user.
+        is_exact = "event_types" not in stored and ("tenant" in stored or is_unrestricted_actor(self.actor))
+        if len(self.spent_ids) <= _MAX_COMMAND_IDS or not options or not is_exact:
+            options = self.spent_ids[:_MAX_COMMAND_IDS]
+        if selection.include_retryable:
+            options.append("--include-retryable")
+        if selection.doubts_settled:
+            options.append("--allow-in-doubt")
+        if selection.to is not None:
+            options.append(f"--to {shlex.quote(selection.to)}")
+        return f"redrive replay {' '.join(options)} --generations {self.generations_needed} --reason fixed"
 
     def _add_dead_letter(self, seq: int, dead_letter: DeadLetterView, replay_count: int, *, elsewhere: bool) -> None:
         """Count one dead letter as eligible or excluded."""
@@ -460,6 +512,7 @@ class PreviewBuilder:
             ),
             served=not self.served_routes or (dead_letter.handler, dead_letter.envelope_version) in self.served_routes,
             recognised=not runs_user_code(dead_letter.handler) or dead_letter.ambiguity == Ambiguity.IDEMPOTENT,
+            only_raised=seq in self.only_raised,
         )
         if destination is not None and destination.removed:
             facts = facts._replace(obstacle=ExclusionReason.DESTINATION_REMOVED)
@@ -467,16 +520,21 @@ class PreviewBuilder:
         if imported is not None:
             facts = self._with_import(facts, dead_letter, imported)
         facts = self._adjust(facts, seq, dead_letter)
+        retryable = is_retryable(facts, policy)
+        include_as_retry = retryable and self.selection.include_retryable
         exclusion = exclusion_reason(
-            facts, policy, doubts_settled=self.selection.doubts_settled, most=self.selection.generations
+            facts,
+            policy,
+            doubts_settled=self.selection.doubts_settled or include_as_retry,
+            most=self.selection.generations,
         )
         group_counts = self.counts.setdefault((dead_letter.destination, dead_letter.category), Counter())
         group_counts["matches"] += 1
         if exclusion is not None:
-            self.exclusions[exclusion] += 1
-            if exclusion is ExclusionReason.APPLIED and len(self.applied) < MAX_LISTED_APPLIED:
-                self.applied.append(dead_letter.delivery)
+            self._add_excluded(dead_letter, exclusion, facts.generation, retryable=retryable)
             return
+        self.retryable += include_as_retry
+        self.last_replay += facts.generation + 1 >= MAX_GENERATIONS
         in_doubt = dead_letter.ambiguous
         if dead_letter.ambiguity is not None:
             self.ambiguities[str(dead_letter.ambiguity)] += 1
@@ -499,6 +557,20 @@ class PreviewBuilder:
             self.sample.setdefault("in doubt", dead_letter.delivery)
             since = self.ambiguous_counts.get(dead_letter.destination, dead_letter.first_queued_at)
             self.ambiguous_counts[dead_letter.destination] = min(since, dead_letter.first_queued_at)
+
+    def _add_excluded(
+        self, dead_letter: DeadLetterView, exclusion: ExclusionReason, replay_count: int, *, retryable: bool
+    ) -> None:
+        """Count an excluded dead letter, and collect the details that its remedy needs."""
+        self.exclusions[exclusion] += 1
+        if exclusion is ExclusionReason.APPLIED and len(self.applied) < MAX_LISTED_APPLIED:
+            self.applied.append(dead_letter.delivery)
+        elif exclusion is ExclusionReason.IN_DOUBT:
+            self.retryable_left_out += retryable
+        elif exclusion is ExclusionReason.GENERATIONS_SPENT:
+            self.generations_needed = max(self.generations_needed, replay_count + 1)
+            if len(self.spent_ids) <= _MAX_COMMAND_IDS:
+                self.spent_ids.append(dead_letter.delivery)
 
     def _adjust(self, facts: ReplayEligibility, seq: int, dead_letter: DeadLetterView) -> ReplayEligibility:
         """Return the facts that decide a dead letter's eligibility. Plans that publish copies override this."""

@@ -9,7 +9,7 @@ from redrive.api.authorization import Caller
 from redrive.api.requests import field_doc
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import FilterParams, Past, Reason, common_filters
-from redrive.api.routes.redrives import Attended, DoubtsSettled, Generations
+from redrive.api.routes.redrives import Attended, DoubtsSettled, Generations, IncludeRetryable
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -23,6 +23,7 @@ class RecoverySelection(FilterParams):
     """A request to preview a recovery."""
 
     doubts_settled: DoubtsSettled = False
+    include_retryable: IncludeRetryable = False
     generations: Generations = MAX_GENERATIONS
     rate: Annotated[str | None, field_doc("Rate of the retries, and of the replay. Defaults to `10/s`.")] = None
     resume: Annotated[
@@ -36,7 +37,8 @@ class RecoverySelection(FilterParams):
 
 
 def _build_selection(caller: Caller, given: RecoverySelection) -> Selection:
-    return Selection(DeadLetterFilter(**common_filters(caller, given)), None, given.doubts_settled, given.generations)
+    filters = DeadLetterFilter(**common_filters(caller, given))
+    return Selection(filters, None, given.doubts_settled, given.generations, include_retryable=given.include_retryable)
 
 
 def preview_recovery(caller: Caller, given: RecoverySelection) -> RecoveryPreview:

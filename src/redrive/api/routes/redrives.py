@@ -41,6 +41,9 @@ Unpaused = Annotated[bool, field_doc("Preview as if nothing were paused.")]
 DoubtsSettled = Annotated[
     bool, field_doc("Include deliveries excluded because they may have taken effect. Check with the receiver first.")
 ]
+IncludeRetryable = Annotated[
+    bool, field_doc("Include jobs excluded only because they raised an exception that their own policy retries.")
+]
 Generations = Annotated[
     int, field_doc("Maximum total replays per delivery. Only admins may exceed 3.", minimum=1, maximum=100)
 ]
@@ -57,6 +60,7 @@ class ReplaySelectionParams(DeadLetterFilterParams):
     """The selection for a replay."""
 
     doubts_settled: DoubtsSettled = False
+    include_retryable: IncludeRetryable = False
     generations: Generations = MAX_GENERATIONS
     to: Annotated[
         str | None, field_doc("Configured queue that gets the imported messages instead of their origin.")
@@ -65,7 +69,7 @@ class ReplaySelectionParams(DeadLetterFilterParams):
 
 def _replay_selection(caller: Caller, given: ReplaySelectionParams) -> Selection:
     dead_letters = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
-    return replace(dead_letters, to=given.to)
+    return replace(dead_letters, to=given.to, include_retryable=given.include_retryable)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -140,7 +140,8 @@ def _render_next_step(dead_tenants: list[TenantView]) -> str:
         f"        <p>{tenant.remaining:,} of its rows remain: {escape(tenant.problem or 'its attempts failed')}.</p>\n"
         f"        <ol><li>Inspect the attempts: <code>redrive show {tenant.delivery}</code></li>\n"
         "        <li>Fix the cause, then check: <code>redrive sweep check</code></li>\n"
-        f"        <li>Try again: <code>redrive replay {tenant.delivery} --reason TEXT</code></li></ol>\n      </div>\n"
+        f"        <li>Try again: <code>redrive replay {tenant.delivery} --include-retryable --reason TEXT</code>"
+        "</li></ol>\n      </div>\n"
     )
 
 

@@ -23,6 +23,7 @@ from redrive.cli.commands.redrive_output import (
     print_replay_change,
     replay_json,
     show_preview,
+    show_replay_notes,
     show_resend,
     show_sample,
     target_text,
@@ -161,6 +162,12 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
             ("expires", format_time(view.expires_at, now)),
             ("digest", view.digest),
         ]
+    )
+    show_replay_notes(  # plans saved by older releases lack these fields
+        session,
+        retryable=preview.get("retryable", 0),
+        last_replay=preview.get("last_replay", 0),
+        admin_command=preview.get("admin_command"),
     )
     return 0
 

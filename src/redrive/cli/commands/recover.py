@@ -37,7 +37,7 @@ _NO_MATCH: Final = "nothing to recover; to see each current failure and its exac
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    replay_options = {name: PACING[name] for name in ("doubts_settled", "generations")}
+    replay_options = {name: PACING[name] for name in ("include_retryable", "doubts_settled", "generations")}
     command(app, "recover", settings=("actor",), options={**SELECTION, **replay_options})(recover)
 
 
@@ -57,13 +57,15 @@ def recover(
 
     Exits with 8 if the replay awaits approval, and with 5 if matching deliveries were left out.
 
-    Example: redrive recover --handler mail --error KeyError --reason 'fixed in 1.4.2'
+    Example: redrive recover --handler mail --error KeyError --include-retryable --reason 'fixed in 1.4.2'
     """
     from redrive.recovery.preview import Selection
 
     generations = MAX_GENERATIONS if options["generations"] is None else options["generations"]
     filters = DeadLetterFilter(**common_filter(session, options))
-    selection = Selection(filters, None, options["doubts_settled"], generations)
+    selection = Selection(
+        filters, None, options["doubts_settled"], generations, include_retryable=options["include_retryable"]
+    )
     recoveries, output = session.backend().recoveries, session.out
     arguments: dict[str, Any] = {"rate": rate, "resume": resume, "attended": is_interactive(), "actor": session.actor}
     if reason is not None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -23,6 +24,7 @@ from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.records import ErrorGroup, format_span
 from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
+from redrive.recovery.preview_text import last_replay_text, retryable_text
 
 if TYPE_CHECKING:
     from redrive.ledger.tables.redrives import RedriveView
@@ -122,6 +124,12 @@ PACING: Final[Mapping[str, Any]] = {
         f"Maximum attempts per replayed delivery (default: {DEFAULT_REPLAY_ATTEMPTS})",
         metavar="N",
     ),
+    "include_retryable": _replay_option(
+        bool,
+        "--include-retryable",
+        "Include the jobs excluded only because they raised an exception that their own policy retries",
+        panel="Duplicate risk",
+    ),
     "doubts_settled": _replay_option(
         bool,
         "--doubts-settled",
@@ -177,6 +185,7 @@ def build_selection(
         options["doubts_settled"],
         MAX_GENERATIONS if options["generations"] is None else options["generations"],
         to=options.get("to"),
+        include_retryable=options.get("include_retryable", False),
     )
 
 
@@ -239,17 +248,23 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     safe_count = sum(group.in_doubt for group in found.groups if group.recognised)
     if DeadLetterCause.IMPORTED in found.causes:
         output.note(f"in doubt: {found.in_doubt - safe_count:,} may have taken effect, so they may be processed twice")
-    elif unsafe_count := found.in_doubt - max(safe_count, error_responses):
+    elif unsafe_count := found.in_doubt - found.retryable - max(safe_count, error_responses):
         output.note(
             f"unknown outcome: {unsafe_count:,} may have taken effect; receivers that do not deduplicate by "
             "webhook-id may process these twice"
         )
     for kind in Ambiguity:
-        if count := found.ambiguities.get(kind):
+        if count := found.ambiguities.get(kind, 0) - (found.retryable if kind is Ambiguity.EXCEPTION else 0):
             output.note(f"{kind.replace('_', ' ')}: {count:,}; {AMBIGUITY_TEXT[kind]}")
     if safe_count and has_risk:
         output.note(f"safe: {safe_count:,} may have taken effect, but their receivers have detected duplicates before")
-    for reason, count in found.left_out.items():
+    if found.retryable_left_out:
+        output.note(
+            f"excluded: {found.retryable_left_out:,} that raised an exception that their own policy retries: "
+            "pass --include-retryable"
+        )
+    other_exclusions = Counter(found.left_out) - Counter({ExclusionReason.IN_DOUBT.value: found.retryable_left_out})
+    for reason, count in other_exclusions.items():
         output.note(f"excluded: {count:,} that {EXCLUSION_LABELS.get(reason, reason)}")
         if reason == ExclusionReason.APPLIED and found.applied:
             subject = "them" if count == len(found.applied) else f"the first {len(found.applied)} of them"
@@ -258,6 +273,19 @@ def show_preview(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     for evidence in found.evidence:
         is_change = evidence.name not in (CELERY_SENDER, ORIGIN_DEPTH)
         output.note(f"since they were dead-lettered: {evidence.text}" if is_change else evidence.text)
+    show_replay_notes(
+        session, retryable=found.retryable, last_replay=found.last_replay, admin_command=found.admin_command
+    )
+
+
+def show_replay_notes(session: CliSession, *, retryable: int, last_replay: int, admin_command: str | None) -> None:
+    """Print the notes that end a preview or a saved plan. The arguments are fields of ``PlanPreview``."""
+    if retryable:
+        session.out.note(f"included: {retryable_text(retryable)}")
+    if admin_command is not None:
+        session.out.note(f"to allow one more replay, an admin can run: {admin_command}")
+    if last_replay:
+        session.out.warn(f"last replay: {last_replay_text(last_replay)}")
 
 
 def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, backfill: bool) -> None:

@@ -64,6 +64,7 @@ def _suggest_recover(session: CliSession, options: dict[str, Any]) -> None:
             filter_args
             and session.operations.dead_letters(DeadLetterFilter(**common_filter(session, options)), limit=1).items
         ):
+            filter_args += " --include-retryable"
             session.out.note(
                 f"matching dead letters are not retried; to replay them, run: redrive replay {filter_args}"
             )

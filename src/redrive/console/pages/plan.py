@@ -14,7 +14,7 @@ from redrive.bridge.letters.source import describe_queues
 from redrive.console import background_queries, filters
 from redrive.console.formatting import EXCLUSION_LABELS, shorten_timestamps
 from redrive.console.pages.destinations import last_test_result
-from redrive.console.pages.redrives import check_duplicate_risk, preflight_checks
+from redrive.console.pages.redrives import check_duplicate_risk, preflight_checks, replay_notes
 from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, Search
 from redrive.domain.gates import Rate
@@ -46,10 +46,10 @@ SEARCH: Final = Search(
 def parse_selection(visit: UserContext) -> Selection:
     """Build the dead-letter selection from the request."""
     ids = filters.delivery_ids(visit)
-    doubts_settled = visit.param("settled") is not None
-    if ids is None:
-        return Selection(filters.dead_filter(visit), doubts_settled=doubts_settled, to=visit.param("to"))
-    return Selection(deliveries=ids, doubts_settled=doubts_settled, to=visit.param("to"))
+    selection = Selection(filters.dead_filter(visit)) if ids is None else Selection(deliveries=ids)
+    return replace(
+        selection, doubts_settled=visit.param("settled") is not None, to=visit.param("to"), include_retryable=True
+    )
 
 
 def parse_pacing(visit: UserContext) -> Pacing:
@@ -271,7 +271,11 @@ def _render_preview(
         target_queues=_target_queues(visit, shown_preview),
         to=selected.to or visit.name_or_count(group.destination for group in shown_preview.groups if group.again),
         to_one=next((group.destination for group in shown_preview.groups if group.again), None),
-        options=[*options(visit, query), *([f"--to {selected.to}"] if selected.to else [])],
+        options=[
+            *options(visit, query),
+            *([f"--to {selected.to}"] if selected.to else []),
+            *(["--include-retryable"] if shown_preview.retryable else []),
+        ],
         second=needs_approval,
         shown=_fingerprint(shown_preview, needs_approval=needs_approval),
         over=rules.approve_over if rules.needs_second(shown_preview.selected) else None,
@@ -296,9 +300,16 @@ def _render_preview(
             (count, *EXCLUSION_LABELS.get(cause, (cause, ""))) for cause, count in shown_preview.left_out.items()
         ],
         checks=[
-            check_duplicate_risk(visit, shown_preview.groups, previewed_at or visit.now, shown_preview.ambiguities),
+            check_duplicate_risk(
+                visit,
+                shown_preview.groups,
+                previewed_at or visit.now,
+                shown_preview.ambiguities,
+                shown_preview.retryable,
+            ),
             *preflight_checks(visit, shown_preview, needs_approval),
         ],
+        replay_notes=replay_notes(retryable=shown_preview.retryable, last_replay=shown_preview.last_replay),
         search_box=None if selected.deliveries else SEARCH.box(visit),
         later=bool(shown_preview.selected and not current_preview.selected),  # replayable only after resuming
         kept=blockers[0] if blockers and not current_preview.selected else None,  # why nothing can be replayed

@@ -14,13 +14,14 @@ from redrive.console import filters
 from redrive.console.background_queries import RESULT_TTL_S
 from redrive.console.formatting import EXCLUSION_LABELS
 from redrive.console.pages.plan import counts_only, options
-from redrive.console.pages.redrives import check_duplicate_risk, preflight_checks
+from redrive.console.pages.redrives import check_duplicate_risk, preflight_checks, replay_notes
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.insight.bounded_queries import BoundedQueries
+from redrive.ledger.records import ABSENT
 from redrive.recovery.bulk_selection import has_more_unfinished, to_waiting_filter
 from redrive.recovery.preview import Selection
 from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
@@ -47,7 +48,7 @@ def _selection(visit: UserContext) -> Selection:
     filters.check_bulk_filters(visit)
     if not filters.filter_params(visit):
         raise InvalidInput("no failures are selected", hint="choose Recover next to a failure on the overview")
-    return Selection(filters.dead_filter(visit))
+    return Selection(filters.dead_filter(visit), include_retryable=True)
 
 
 def _resumes(visit: UserContext) -> bool:
@@ -118,9 +119,26 @@ def show_preview(visit: UserContext) -> Response:
     return _render_preview(visit, selection, task.result())
 
 
+def _describe_filters(query: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Return (label, value) for each filter that tells the user which failure is selected."""
+    values = {name: text for name, text in query.items() if text != ABSENT or name not in ("error", "location")}
+    if (category := values.pop("category", None)) and not values.keys() & {"error", "status"}:
+        values["last error"] = category.replace("_", " ")
+    return [(name.replace("_", " "), text) for name, text in values.items()]
+
+
 def _render(visit: UserContext, step: str, **variables: Any) -> Response:
     query = filters.filter_params(visit)
-    return visit.page("recover.html", "home", "Recover", state=step, step=step, query=query, **variables)
+    return visit.page(
+        "recover.html",
+        "home",
+        "Recover",
+        state=step,
+        step=step,
+        query=query,
+        described_filters=_describe_filters(query),
+        **variables,
+    )
 
 
 def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryChoices) -> Response:
@@ -128,7 +146,9 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
     widest = choices.with_unknown or preview
     checks = []
     if replay.selected:
-        checks.append(check_duplicate_risk(visit, replay.groups, preview.selected_at, replay.ambiguities))
+        checks.append(
+            check_duplicate_risk(visit, replay.groups, preview.selected_at, replay.ambiguities, replay.retryable)
+        )
     if widest.replay.selected:
         checks += preflight_checks(visit, widest.replay, preview.needs_approval)
     described = {(block.kind, block.name) for block in preview.blocks}
@@ -143,7 +163,8 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
             (count, cause, *EXCLUSION_LABELS.get(cause, (cause, ""))) for cause, count in replay.left_out.items()
         ],
         checks=checks,
-        options=options(visit, filters.filter_params(visit)),
+        replay_notes=replay_notes(retryable=replay.retryable, last_replay=widest.replay.last_replay),
+        options=[*options(visit, filters.filter_params(visit)), *(["--include-retryable"] if replay.retryable else [])],
     )
 
 

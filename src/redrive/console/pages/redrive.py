@@ -21,7 +21,13 @@ from redrive.console.formatting import (
     shorten_timestamps,
 )
 from redrive.console.pages.home import Headline
-from redrive.console.pages.redrives import PreflightCheck, check_duplicate_risk, limit_checks, status_badge
+from redrive.console.pages.redrives import (
+    PreflightCheck,
+    check_duplicate_risk,
+    limit_checks,
+    replay_notes,
+    status_badge,
+)
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.gates import Rate
@@ -98,6 +104,10 @@ def show(visit: UserContext) -> Response:
             [PreviewGroup(**group) for group in view.shown.get("groups", ())],
             view.created_at,
             view.shown.get("ambiguities", {}),
+            view.shown.get("retryable", 0),
+        ),
+        replay_notes=replay_notes(
+            retryable=view.shown.get("retryable", 0), last_replay=view.shown.get("last_replay", 0)
         ),
         reasons=reasons,
         errors=visit.app.releases.errors(view.id, actor=visit.actor) if view.failed else (),

@@ -22,6 +22,7 @@ from redrive.domain.release import ReplayState
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.recovery.preview import MAX_LISTED, PlanPreview, PreviewGroup
+from redrive.recovery.preview_text import last_replay_text, retryable_text
 
 _PAGE_SIZE: Final = 50
 _MAX_CHECKED: Final = 20
@@ -72,14 +73,20 @@ def status_badge(view: RedriveView, now: int) -> Badge:
 
 
 def check_duplicate_risk(
-    visit: UserContext, groups: Iterable[PreviewGroup], seen_at: int, ambiguities: Mapping[str, int]
+    visit: UserContext, groups: Iterable[PreviewGroup], seen_at: int, ambiguities: Mapping[str, int], retryable: int = 0
 ) -> PreflightCheck:
-    """Check whether the replay could cause duplicate effects. ``seen_at`` is the time of the preview."""
+    """Check whether the replay could cause duplicate effects.
+
+    ``seen_at`` is the time of the preview, and ``retryable`` is its field of that name.
+    """
     unknown_groups = [group for group in groups if group.in_doubt]
     destination_ids, unknown_count = (
         {group.destination for group in unknown_groups},
-        sum(group.in_doubt for group in unknown_groups),
+        sum(group.in_doubt for group in unknown_groups) - retryable,
     )
+    if not unknown_count and retryable:
+        message = "Earlier attempts may have partly run, but no result was lost"
+        return PreflightCheck("unsure", "off", "Same risk as a retry", message)
     if not unknown_count and Ambiguity.IDEMPOTENT in ambiguities:
         return PreflightCheck("yes", "ok", "Safe to run again", capitalize_first(AMBIGUITY_TEXT[Ambiguity.IDEMPOTENT]))
     if not unknown_count:
@@ -109,6 +116,14 @@ def check_duplicate_risk(
     if error_count:
         message += f". For {error_count:,} more, {lower_risk}"
     return PreflightCheck("unsure", "warn", f"{unknown_count - error_count:,} may be processed twice", message)
+
+
+def replay_notes(*, retryable: int, last_replay: int) -> list[PreflightCheck]:
+    """Return the notes to show beside the button that confirms a replay, given these fields of its preview."""
+    notes = [PreflightCheck("retry", "off", "Retryable jobs included", retryable_text(retryable))] if retryable else []
+    if last_replay:
+        notes.append(PreflightCheck("warn", "warn", "Last replay", last_replay_text(last_replay)))
+    return notes
 
 
 def preflight_checks(visit: UserContext, found: PlanPreview, second: bool) -> Iterator[PreflightCheck]:

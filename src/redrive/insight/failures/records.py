@@ -137,7 +137,9 @@ class FailureGroup(Record):
         """The command that retries and replays the group's deliveries. None if the group is stuck."""
         if self.state is FailureState.STUCK:
             return None
-        options = (f"--{name} {shlex.quote(str(value))}" for name, value in self.filters.items())
+        options = [f"--{name} {shlex.quote(str(value))}" for name, value in self.filters.items()]
+        if self.kind is not FailureKind.DESTINATION and not self.is_imported:
+            options.append("--include-retryable")
         return f"redrive recover {' '.join(options)}" + (" --resume" if self.paused else "")
 
     @property

@@ -355,6 +355,19 @@ SELECT a.seq, count(DISTINCT a.generation) FROM json_each(?1) j CROSS JOIN attem
 WHERE a.generation > 0
 GROUP BY a.seq
 
+-- name: redrive_not_retried (postgres)
+-- Which of these jobs raised an exception that retry_on excludes, or failed in a handler that never retries
+-- (Flag.FINAL). $1 seqs
+SELECT a.seq FROM unnest($1::text::bigint[]) AS j (seq)
+CROSS JOIN LATERAL (
+  SELECT a.seq FROM {schema}.attempt a
+  WHERE a.seq = j.seq AND ((a.outcome = 'permanent' AND a.category = 'handler_error') OR a.flags & 256 <> 0)
+  LIMIT 1) AS a
+
+-- name: redrive_not_retried (sqlite)
+SELECT a.seq FROM json_each(?1) j CROSS JOIN attempt a ON a.seq = j.value
+WHERE (a.outcome = 'permanent' AND a.category = 'handler_error') OR a.flags & 256 <> 0
+
 -- name: redrive_has
 -- The replay in which a delivery is pending: its ID, its state and the reason for that state. $1 seq $2 now
 SELECT r.redrive_id, r.state, r.said_why

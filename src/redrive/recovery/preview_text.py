@@ -1,0 +1,20 @@
+"""Sentences about a replay preview that the CLI and the console share."""
+
+from __future__ import annotations
+
+from redrive.domain.recovery import MAX_GENERATIONS
+
+
+def retryable_text(count: int) -> str:
+    """Explain why ``include_retryable`` includes ``count`` jobs."""
+    jobs = "1 job raised an exception that its" if count == 1 else f"{count:,} jobs raised an exception that their"
+    return f"{jobs} own policy retries; like a retry, the replay repeats any steps before the exception"
+
+
+def last_replay_text(count: int) -> str:
+    """Warn that a replay is the last one that ``count`` deliveries can get without an admin."""
+    deliveries = "1 delivery" if count == 1 else f"{count:,} deliveries"
+    return (
+        f"{deliveries} will have used all {MAX_GENERATIONS} replays, and only an admin can allow more; "
+        "make sure that the cause is fixed"
+    )
