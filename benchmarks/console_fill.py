@@ -96,6 +96,13 @@ STREAKS: Final = """
     FROM redrive.attempt a JOIN redrive.delivery d USING (seq)
     WHERE a.outcome <> 'delivered' AND d.handler = 'webhook' GROUP BY d.destination
 """
+ORDER_KEYS: Final = """
+    INSERT INTO redrive.order_member (seq, key_id, place, blocks_when_dead, name)
+    SELECT d.seq, hashtext(d.tenant || k.name)::bigint * 2 + k.parity, d.seq, 0, k.name
+    FROM redrive.delivery d, LATERAL (VALUES (0, 'sync'), (1, 'order-' || d.seq / 100)) AS k (parity, name)
+    WHERE (d.handler = 'webhook') = (k.parity = 1) ORDER BY d.seq
+"""
+"""Every tenant's jobs have a lock of the same name, and webhooks are in short sequences."""
 PERIODS: Final = f"""
     INSERT INTO redrive.handler_period (minutes, start_at, handler, shard, succeeded, failed, timed, duration,
                                         histogram, categories)
@@ -175,6 +182,7 @@ def fill(app: Redrive, sizes: Sizes) -> str:
                 writer.insert(cohort, ending, count * (index + 1) // SLICES - count * index // SLICES, start, period)
                 start += period
         connection.execute(STREAKS)
+        connection.execute(ORDER_KEYS)
         connection.execute(WORKER, (json.dumps([[handler, 1] for handler in ("webhook", TEMPLATE, *HANDLERS)]),))
     return bank
 

@@ -246,6 +246,8 @@ def test_a_delivery_is_found_by_its_printed_id(harness: LedgerHarness) -> None:
         "last_location": None,
         "ambiguity": None,
         "throttled": 0,
+        "lock": None,
+        "sequence": None,
     }
 
 
@@ -518,6 +520,7 @@ FILTERS: list[tuple[dict[str, Any], str]] = [
     ({"location": "%"}, ""),
     ({"response_lost": True}, "f"),
     ({"generation": 1}, ""),
+    ({"lock": "a", "sequence": "a"}, ""),
     ({"redrive": NO_REDRIVE}, ""),
     ({"tenant": "' OR 1 = 1 --"}, ""),
 ]
@@ -719,6 +722,7 @@ DEAD_FILTERS: list[tuple[dict[str, Any], int]] = [
     ({"error": "-", "location": "-"}, 6),
     ({"error": "KeyError"}, 0),
     ({"response_lost": True, "ambiguous": False}, 0),
+    ({"lock": "a", "sequence": "a"}, 0),
     ({}, 6),
     ({"state": None}, 7),
     ({"state": DeadLetterState.REDRIVEN}, 1),
@@ -855,6 +859,8 @@ def test_dead_letter_view_includes_its_failure_details(with_dead_letters: Ledger
     assert oldest.as_dict() == {
         "number": 1,
         "delivery": oldest.delivery,
+        "lock": None,
+        "sequence": None,
         "key": "a0",
         "generation": 0,
         "replay_id": None,

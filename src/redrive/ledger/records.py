@@ -107,6 +107,8 @@ class DeliveryView(Record):
     """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
     throttled: int = 0
     """Number of requests in this generation that were throttled and so are not counted in ``attempt``."""
+    lock: str | None = None
+    sequence: str | None = None
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
@@ -114,7 +116,8 @@ class DeliveryView(Record):
         (delivery_id, handler, tenant, scope, destination, key, event_id, event_type, event_key, *remaining) = row
         (disposition, hold, generation, attempt, max_attempts, deadline_at, available_at, fence, *remaining) = remaining
         (lane, priority, category, ambiguous, cancel, deferrals, queued, due, content_type, *remaining) = remaining
-        (envelope, policy, worker, started_at, leased_until) = remaining
+        (envelope, policy, worker, started_at, leased_until, *order_keys) = remaining
+        lock, sequence = order_keys or (None, None)
         return cls(
             id=to_text("dlv", delivery_id),
             handler=handler,
@@ -147,6 +150,8 @@ class DeliveryView(Record):
             worker=worker,
             started_at=started_at,
             lease_expires_at=leased_until,
+            lock=lock,
+            sequence=sequence,
         )
 
 
@@ -255,6 +260,8 @@ class DeadLetterView(Record):
     """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
     key: str = ""
     """The job's idempotency key, or the ID that the event was published with."""
+    lock: str | None = None
+    sequence: str | None = None
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
@@ -272,7 +279,9 @@ class DeadLetterView(Record):
             event_type,
             *remaining,
         ) = row
-        cause, category, attempts, first_at, last_at, ambiguous, policy, died_at, queued, envelope, key = remaining
+        cause, category, attempts, first_at, last_at, ambiguous, policy, died_at, *remaining = remaining
+        queued, envelope, key, *order_keys = remaining
+        lock, sequence = order_keys or (None, None)
         return cls(
             number=number,
             delivery=to_text("dlv", delivery),
@@ -296,6 +305,8 @@ class DeadLetterView(Record):
             first_queued_at=queued,
             envelope_version=envelope,
             key=key,
+            lock=lock,
+            sequence=sequence,
         )
 
 

@@ -18,6 +18,7 @@ from redrive.domain import identity
 from redrive.domain.delivery import DeadLetterState, Disposition, HoldReason
 from redrive.ledger.queries.filters import (
     Clause,
+    DeadLetterFilter,
     DeliveryFilter,
     Select,
     equality_clauses,
@@ -33,6 +34,7 @@ from redrive.ledger.queries.filters import (
     time_range_clauses,
     was_replayed,
 )
+from redrive.ledger.queries.order_keys import filtered_keys, is_kind, key_clauses, key_columns
 from redrive.ledger.queries.schema import (
     ENDS,
     attempt,
@@ -41,6 +43,7 @@ from redrive.ledger.queries.schema import (
     delivery,
     event,
     generation,
+    order_member,
     state,
     worker,
 )
@@ -53,9 +56,18 @@ LIVE_DRIVES: Final = 200_000
 """Maximum number of unfinished deliveries for which a search uses their index. Above it, the scan is newest first."""
 _SMALL_SCOPE: Final = 5_000
 """Number of deliveries up to which it is cheap to scan all of a destination's or tenant's, whatever others queued."""
+_MEDIUM_SCOPE: Final = 100_000
+"""Number of index entries up to which the sizes of a lock, sequence, destination and tenant are compared."""
 LEASE_US: Final = 3_600_000_000
 """Maximum duration of a lease."""
-Start = Literal["seq", "tenant", "destination", "event", "dead", "leased", "live"]
+Start = Literal["seq", "tenant", "destination", "event", "dead", "leased", "live", "lock", "sequence"]
+_NAME_INDEXES: Final[dict[Start, tuple[sa.Column[Any], sa.Column[Any]]]] = {
+    "sequence": (order_member.c.name, order_member.c.seq),
+    "lock": (order_member.c.name, order_member.c.seq),
+    "destination": (delivery.c.destination, delivery.c.seq),
+    "tenant": (delivery.c.tenant, delivery.c.seq),
+}
+"""The columns of the index that lists one name's deliveries in order, by filter field."""
 # Inlined as literals, because the planner cannot match a partial index against a parameter.
 _ZERO: Final = sa.literal(0, literal_execute=True)
 _ONE: Final = sa.literal(1, literal_execute=True)
@@ -71,8 +83,7 @@ class _SearchPlan:
     deliveries: list[Clause]
     states: list[Clause]
     events: list[Clause]
-    tenant: str | None
-    destination: str | None
+    filters: DeliveryFilter
     low: int | None
     high: int | None
     """Exclusive upper bound on seq. ``low`` is the inclusive lower bound."""
@@ -128,21 +139,34 @@ def _scan_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
 
     Returns None if no rows lie beyond it, or if the search is driven by an event or by unfinished or dead deliveries.
     """
-    d = delivery.c
     if plan.start == "seq":
-        order, clauses = [d.seq], _within(d.seq, plan)
-    elif plan.start == "destination" or plan.start == "tenant":
-        order, value = [d[plan.start], d.seq], str(getattr(plan, plan.start))
-        clauses = [d[plan.start] == value, *_within(d.seq, plan)]
-        if tx.dialect == "postgres":
-            clauses = [index_range(order, [value], plan.low, plan.high)]
+        seq = delivery.c.seq
+        scan: Select = sa.select(seq).where(*_within(seq, plan)).order_by(seq.desc())
+    elif plan.start in _NAME_INDEXES:
+        scan = _name_scan(tx, plan.start, plan.filters, plan.low, plan.high)
     else:
         return None
-    boundary_query = (
-        sa.select(d.seq).where(*clauses).order_by(*(column.desc() for column in order)).offset(max_rows - 1).limit(2)
-    )
-    rows = tx.rows(*compile_statement(tx, boundary_query))
+    rows = tx.rows(*compile_statement(tx, scan.offset(max_rows - 1).limit(2)))
     return rows[0][0] if len(rows) == 2 else None
+
+
+def _name_scan(
+    tx: Tx, scope: Start, filters: DeadLetterFilter | DeliveryFilter, low: int | None = None, high: int | None = None
+) -> Select:
+    """Select the seqs in [low, high) from the index entries for the filter ``scope``, newest first."""
+    (name, seq), value = _NAME_INDEXES[scope], getattr(filters, scope)
+    clauses = [name == value, *time_range_clauses(seq, low, high)]
+    if tx.dialect == "postgres":
+        clauses = [index_range((name, seq), [value], low, high)]
+    return sa.select(seq).where(*clauses).order_by(name.desc(), seq.desc())
+
+
+def small_key_members(tx: Tx, filters: DeadLetterFilter) -> list[int] | None:
+    """Return seqs that include every match of the lock and sequence filters, or None unless there are only a few."""
+    for scope in _NAME_INDEXES:
+        if scope in filtered_keys(filters) and _is_small(tx, scope, filters):
+            return [seq for (seq,) in tx.rows(*compile_statement(tx, _name_scan(tx, scope, filters)))]
+    return None
 
 
 def _unfinished_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
@@ -165,7 +189,7 @@ def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.Colu
         *(s.disposition, s.hold, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.available_at, s.fence),
         *(s.lane, s.priority, s.last_category, s.ambiguous, s.cancel_requested, s.deferrals, d.first_queued_at),
         *(d.first_due_at, d.content_type, d.envelope_version, sa.func.coalesce(policy, d.policy_version), name),
-        *(s.started_at, s.leased_until),
+        *(s.started_at, s.leased_until, *key_columns(d.seq)),
     ]
 
 
@@ -189,7 +213,12 @@ def _plan_search(
         access_path = access_path or "event"
     elif filters.event_key is not None:
         events.append(event.c.event_key == filters.event_key)
-    access_path = access_path or preferred or _choose_access_path(tx, filters, dispositions)
+    access_path = (
+        access_path
+        or _choose_key_path(tx, filters, dispositions)
+        or preferred
+        or _choose_access_path(tx, filters, dispositions)
+    )
     if access_path == "live" and filters.handler is not None:
         routes = [route for (route,) in tx.rows(sql("routes_unfinished"), (filters.handler,))]
         if not routes:
@@ -199,7 +228,7 @@ def _plan_search(
     low, high = keys_between(tx, d.seq, d.first_queued_at, *accepted)
     deliveries += _delivery_clauses(tx, filters, access_path) + time_range_clauses(d.first_queued_at, *accepted)
     high = min((bound for bound in (before, high) if bound is not None), default=None)
-    return _SearchPlan(access_path, deliveries, states, events, filters.tenant, filters.destination, low, high)
+    return _SearchPlan(access_path, deliveries, states, events, filters, low, high)
 
 
 def _state_clauses(tx: Tx, filters: DeliveryFilter) -> list[Clause]:
@@ -246,7 +275,7 @@ def _narrow_dispositions(tx: Tx, filters: DeliveryFilter) -> tuple[set[Dispositi
 def _delivery_clauses(tx: Tx, filters: DeliveryFilter, access_path: Start) -> list[Clause]:
     """Translate the filters on a delivery's names and replay, except one that the access path applies."""
     d = delivery.c
-    clauses: list[Clause] = []
+    clauses = key_clauses(d.seq, filters)
     for name in ("tenant", "scope", "destination", "handler"):
         value = getattr(filters, name)
         if value is not None and name != access_path:
@@ -275,6 +304,21 @@ def _find_event_seq(tx: Tx, filters: DeliveryFilter) -> int | None:
     return rows[0][0] if rows else None
 
 
+def _choose_key_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start | None:
+    """Choose the smallest index for a search by lock or sequence, whose name any number of tenants may share.
+
+    Returns None without such a filter, or if an index of unfinished or dead deliveries is the better choice.
+    """
+    if not filtered_keys(filters):
+        return None
+    scopes = [scope for scope in _NAME_INDEXES if getattr(filters, scope) is not None]
+    for size in (_SMALL_SCOPE, _MEDIUM_SCOPE):
+        for scope in scopes:
+            if _is_small(tx, scope, filters, size):
+                return scope
+    return scopes[0] if dispositions - {Disposition.WAITING, Disposition.LEASED, Disposition.DEAD} else None
+
+
 def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start:
     """Choose the table or index from which the delivery search scans the fewest rows."""
     only_unfinished = dispositions <= {Disposition.WAITING, Disposition.LEASED}
@@ -295,10 +339,9 @@ def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Dispo
     return "tenant" if filters.tenant is not None else "seq"
 
 
-def _is_small(tx: Tx, scope: Literal["destination", "tenant"], filters: DeliveryFilter) -> bool:
-    """Return whether the filter's destination or tenant has at most ``_SMALL_SCOPE`` deliveries."""
-    all_deliveries = _SearchPlan(scope, [], [], [], filters.tenant, filters.destination, None, None)
-    return _scan_boundary(tx, all_deliveries, _SMALL_SCOPE) is None
+def _is_small(tx: Tx, scope: Start, filters: DeadLetterFilter | DeliveryFilter, size: int | None = None) -> bool:
+    """Return whether the name in the filter ``scope`` has at most ``size`` deliveries, by default ``_SMALL_SCOPE``."""
+    return not tx.rows(*compile_statement(tx, _name_scan(tx, scope, filters).offset(size or _SMALL_SCOPE).limit(1)))
 
 
 def _unary_plus(column: sa.Column[Any]) -> sa.ColumnElement[Any]:
@@ -342,10 +385,16 @@ def _sqlite_statement(plan: _SearchPlan) -> Select:
         order = s.seq
     elif plan.start == "destination":
         hint = (delivery, "INDEXED BY delivery_by_destination")
-        clauses.append(d.destination == plan.destination)
+        clauses.append(d.destination == plan.filters.destination)
     elif plan.start == "tenant":
         hint = (delivery, "INDEXED BY delivery_by_tenant")
-        clauses.append(d.tenant == plan.tenant)
+        clauses.append(d.tenant == plan.filters.tenant)
+    elif plan.start in ("lock", "sequence"):
+        member = order_member.c
+        root = sa.join(order_member, delivery, d.seq == _unary_plus(member.seq)).join(state, s.seq == d.seq)
+        hint = (order_member, "INDEXED BY order_member_by_name")
+        clauses += [member.name == getattr(plan.filters, plan.start), is_kind(member, plan.start)]
+        order = member.seq
     g = generation.c
     root = root.outerjoin(event, event.c.event_seq == d.event_seq)
     root = root.outerjoin(generation, sa.and_(g.seq == s.seq, g.generation == s.generation))
@@ -370,14 +419,20 @@ def _postgres_statement(tx: Tx, plan: _SearchPlan) -> Select:
     d: Any = delivery.c
     s: Any
     states: Any
-    if plan.start in ("dead", "leased", "live"):
+    if plan.start in ("dead", "leased", "live", "lock", "sequence"):
         if plan.start == "dead":
             dead = dead_letter.c
             states = lateral_lookup(state, "s", state.c.seq == dead.seq, *plan.states)
             root, order = sa.join(dead_letter, states, sa.true()), [dead.seq]
             where = [dead.state != DeadLetterState.REDRIVEN.value, *_within(dead.seq, plan)]
-            if plan.destination is not None:  # skips the lookups for other destinations' dead letters
-                where.append(unindexed(tx, dead.destination) == plan.destination)
+            if plan.filters.destination is not None:  # skips the lookups for other destinations' dead letters
+                where.append(unindexed(tx, dead.destination) == plan.filters.destination)
+        elif plan.start in ("lock", "sequence"):
+            member = order_member.c
+            # In the outer query, this condition's low row estimate would make the planner sort the whole key.
+            states = lateral_lookup(state, "s", state.c.seq == member.seq, is_kind(member, plan.start), *plan.states)
+            root, order = sa.join(order_member, states, sa.true()), [member.name, member.seq]
+            where = [index_range(order, [getattr(plan.filters, plan.start)], plan.low, plan.high)]
         else:
             states = _unfinished_subquery(tx, plan)
             root, order = states, [states.c.place]
@@ -387,7 +442,7 @@ def _postgres_statement(tx: Tx, plan: _SearchPlan) -> Select:
     else:
         if plan.start == "destination" or plan.start == "tenant":
             order = [d[plan.start], d.seq]
-            where = [index_range(order, [getattr(plan, plan.start)], plan.low, plan.high)]
+            where = [index_range(order, [getattr(plan.filters, plan.start)], plan.low, plan.high)]
         else:
             # Sort an event's few deliveries. Ordering by the bare key would scan the whole table.
             order = [d.seq if plan.start == "seq" else d.seq + _ZERO]

@@ -13,6 +13,7 @@ from enum import Enum
 from typing import Any, Final
 
 from redrive.domain.delivery import DeadLetterCause, DeadLetterState, Disposition, HoldReason
+from redrive.domain.ordering import OrderKey, key_name
 from redrive.domain.outcome import Category
 from redrive.domain.units import warn_of_unix_seconds
 from redrive.errors import InvalidInput
@@ -63,8 +64,15 @@ class _KeywordFilters:
     """The last exception's location: ``FILE``, ``FILE:LINE``, ``FILE:LINE in FUNCTION``, or ``-`` for none."""
     response_lost: bool | None = None
     """Whether the delivery is ambiguous because an attempt's result was lost, as opposed to a reported failure."""
+    lock: OrderKey | None = None
+    """The lock that the job was enqueued with. Without ``tenant``, it matches that name in every tenant."""
+    sequence: OrderKey | None = None
+    """The delivery's sequence. Without ``tenant`` and ``destination``, it matches every sequence of that name."""
 
     def __post_init__(self) -> None:
+        for name, key in (("lock", self.lock), ("sequence", self.sequence)):
+            if not isinstance(key, str | None):
+                object.__setattr__(self, name, key_name(key, name))
         warn_of_unix_seconds(self, "since", "until", "accepted_since", "accepted_until", "dead_since", "dead_until")
 
 
@@ -187,6 +195,8 @@ PARAMETERS: Final = (
     Parameter("event_type", "Event type", "Filter by event type"),
     Parameter("event_id", "Event ID", "Filter by the event ID that the publisher supplied"),
     Parameter("key", "Idempotency key", "Filter by idempotency key"),
+    Parameter("lock", "Lock", "Filter by lock key"),
+    Parameter("sequence", "Sequence", "Filter by sequence key"),
     Parameter("category", "Last error", "Filter by the last outcome category, such as handler_error", Category),
     Parameter("error", "Exception class", "Filter by the last exception class, such as KeyError; - selects none"),
     Parameter("location", "Location", "Filter by the last exception's FILE or FILE:LINE; - selects none"),

@@ -39,6 +39,7 @@ identity: Final = _table("identity", "seq purged_at", "", "delivery_id")
 generation: Final = _table("generation", "seq generation policy_version redrive_item", "")
 redrive: Final = _table("redrive", "redrive started_at", "redrive_id")
 foreign_letter: Final = _table("foreign_letter", "seq parent", "")
+order_member: Final = _table("order_member", "seq key_id", "name")
 worker: Final = _table("worker", "worker", "name")
 dead_letter: Final = _table(
     "dead_letter",

@@ -17,7 +17,13 @@ from redrive.domain.gates import GateKind
 from redrive.domain.identity import from_text, is_id, to_text
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.ambiguity import with_effects
-from redrive.ledger.queries.builder import bounded_statement, delivery_statement, lateral_lookup, unindexed
+from redrive.ledger.queries.builder import (
+    bounded_statement,
+    delivery_statement,
+    lateral_lookup,
+    small_key_members,
+    unindexed,
+)
 from redrive.ledger.queries.filters import (
     MAX_SEQ,
     AuditFilter,
@@ -38,6 +44,7 @@ from redrive.ledger.queries.filters import (
     took_effect,
     was_replayed,
 )
+from redrive.ledger.queries.order_keys import key_clauses, key_columns
 from redrive.ledger.queries.schema import (
     attempt,
     audit,
@@ -124,7 +131,7 @@ def search_dead_bounded(
     """Search only the next ``most`` dead letters. ``Page.next`` can be set even if the page is short or empty."""
     prefer_index_scans(tx)
     dead, before = dead_letter.c, _parse_dead_cursor(tx, after)
-    low = _scan_boundary(tx, before, most)
+    low = _scan_boundary(tx, before, most) if small_key_members(tx, filters) is None else None
     statement = dead_statement(tx, filters, before, _check_limit(limit))
     rows = tx.rows(*compile_statement(tx, statement if low is None else statement.where(dead.dead_letter >= low)))
     dead_letters = with_effects(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
@@ -152,9 +159,11 @@ def _scan_boundary(tx: Tx, before: int | None, max_rows: int) -> int | None:
 
 
 def count_bounded(tx: Tx, filters: DeadLetterFilter, most: int) -> Count:
-    """Count matching dead letters up to ``most``. Filters that read attempts check only the newest ``most`` matches."""
+    """Count matching dead letters up to ``most``. Filters that need lookups check only the newest ``most`` matches."""
     prefer_index_scans(tx)
     cheap_filters = replace(filters, ambiguous=None, response_lost=None, error=None, location=None, status=None)
+    if small_key_members(tx, filters) is None:
+        cheap_filters = replace(cheap_filters, lock=None, sequence=None)
     query = select_dead(tx, cheap_filters, dead_letter.c.seq, dead_letter.c.generation, dead_letter.c.last_at)
     if cheap_filters == filters:
         count = tx.rows(
@@ -162,7 +171,7 @@ def count_bounded(tx: Tx, filters: DeadLetterFilter, most: int) -> Count:
         )[0][0]
         return Count(min(count, most), count > most)
     newest = query.order_by(dead_letter.c.dead_letter.desc()).limit(most + 1).subquery("newest")
-    match_count = sa.func.sum(sa.case((sa.and_(*_attempt_clauses(newest.c, filters)), 1), else_=0))
+    match_count = sa.func.sum(sa.case((sa.and_(*_lookup_clauses(newest.c, filters)), 1), else_=0))
     count, matches = tx.rows(*compile_statement(tx, sa.select(sa.func.count(), match_count).select_from(newest)))[0]
     return Count(int(matches or 0), count > most)
 
@@ -284,16 +293,21 @@ def _invalid_cursor() -> InvalidInput:
 # --- dead letters -------------------------------------------------------------------------------------
 
 
-def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, for_count: bool = False) -> list[Clause]:
-    """Build the predicate shared by dead letter lists and counts."""
+def _candidate_seqs(tx: Tx, filters: DeadLetterFilter) -> list[int] | None:
+    """Return the only deliveries that can match, if the filters name them or their small lock or sequence."""
+    return small_key_members(tx, filters) if filters.deliveries is None else resolve_seqs(tx, filters.deliveries)
+
+
+def _dead_clauses(
+    tx: Tx, filters: DeadLetterFilter, candidates: list[int] | None, *, for_count: bool = False
+) -> list[Clause]:
+    """Build the predicate shared by dead letter lists and counts, given the result of :func:`_candidate_seqs`."""
     dead = dead_letter.c
     clauses = equality_clauses(
         dead, filters, ("tenant", "scope", "destination", "handler", "cause", "category", "generation")
     )
-    if filters.deliveries is not None:
-        seq_param = sa.bindparam(
-            "seqs", resolve_seqs(tx, filters.deliveries), sa.Integer, expanding=True, literal_execute=True
-        )
+    if candidates is not None:
+        seq_param = sa.bindparam("seqs", candidates, sa.Integer, expanding=True, literal_execute=True)
         clauses.append(dead.seq.in_(seq_param))
     d = delivery.c
     delivery_clauses = equality_clauses(d, filters, ("key",)) + time_range_clauses(
@@ -303,7 +317,7 @@ def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, for_count: bool = False)
         delivery_clauses.append(exists(event, event.c.event_seq == d.event_seq, event.c.event_key == filters.event_key))
     if delivery_clauses:
         clauses.append(exists(delivery, d.seq == dead.seq, *delivery_clauses))
-    clauses += _attempt_clauses(dead, filters)
+    clauses += _lookup_clauses(dead, filters)
     if filters.redrive is not None:
         failed_again = was_replayed(filters.redrive, dead.seq, generation.c.generation == dead.generation)
         if foreign_letters.has_any(tx):  # an imported message that fails again is a new delivery
@@ -330,9 +344,9 @@ def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, for_count: bool = False)
     return clauses + time_range_clauses(key, *key_range)
 
 
-def _attempt_clauses(columns: Any, filters: DeadLetterFilter) -> list[Clause]:
-    """Build the conditions that need a lookup of each dead letter's attempts."""
-    clauses = error_clauses(columns, filters)
+def _lookup_clauses(columns: Any, filters: DeadLetterFilter) -> list[Clause]:
+    """Build the conditions that need a lookup of each dead letter's attempts, lock or sequence."""
+    clauses = key_clauses(columns.seq, filters) + error_clauses(columns, filters)
     if filters.status is not None:
         attempts = attempt.c
         last_attempt_clauses = (
@@ -424,7 +438,8 @@ def _dead_from_clause(tx: Tx, filters: DeadLetterFilter) -> sa.FromClause:
 
 def select_dead(tx: Tx, filters: DeadLetterFilter, *columns: sa.ColumnElement[Any]) -> Select:
     """Build an unordered query for columns of the matching dead letters."""
-    return sa.select(*columns).select_from(_dead_from_clause(tx, filters)).where(*_dead_clauses(tx, filters))
+    clauses = _dead_clauses(tx, filters, _candidate_seqs(tx, filters))
+    return sa.select(*columns).select_from(_dead_from_clause(tx, filters)).where(*clauses)
 
 
 def dead_statement(tx: Tx, filters: DeadLetterFilter, before: int | None, limit: int) -> Select:
@@ -452,11 +467,13 @@ def dead_statement(tx: Tx, filters: DeadLetterFilter, before: int | None, limit:
             dead.last_at,
             dead.ambiguous,
         ),
-        *(dead.policy_version, failure_time(dead), d.first_queued_at, d.envelope_version, d.key, dead.seq),
+        *(dead.policy_version, failure_time(dead), d.first_queued_at, d.envelope_version, d.key),
+        *(*key_columns(dead.seq), dead.seq),
     )
-    statement: Select = sa.select(*columns).select_from(root).where(*_dead_clauses(tx, filters))
+    candidates = _candidate_seqs(tx, filters)
+    statement: Select = sa.select(*columns).select_from(root).where(*_dead_clauses(tx, filters, candidates))
     order: list[sa.ColumnElement[Any]] = [dead.dead_letter]
-    if filters.deliveries is not None:
+    if candidates is not None:
         order = [unindexed(tx, dead.dead_letter)]  # sort the few matches instead of scanning the primary key
     elif tx.dialect == "postgres" and filters.tenant is not None and filters.state is DeadLetterState.OPEN:
         order = [dead.tenant, dead.dead_letter]
@@ -471,6 +488,7 @@ def count_statement(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False)
     """Build the dead letter count query. Open dead letters can be grouped with an index-only scan."""
     dead = dead_letter.c
     root = _dead_from_clause(tx, filters)
+    clauses = _dead_clauses(tx, filters, _candidate_seqs(tx, filters), for_count=True)
     groups = (
         sa.select(
             dead.destination,
@@ -481,7 +499,7 @@ def count_statement(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False)
             sa.func.max(dead.dead_letter).label("newest"),
         )
         .select_from(root)
-        .where(*_dead_clauses(tx, filters, for_count=True), *([took_effect(dead.seq)] if applied else []))
+        .where(*clauses, *([took_effect(dead.seq)] if applied else []))
         .group_by(dead.destination, dead.cause, dead.category)
         .subquery("groups")
     )

@@ -9,7 +9,9 @@ SELECT d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.key, e.even
        coalesce((SELECT g.policy_version FROM {schema}.generation g
                  WHERE g.seq = s.seq AND g.generation = s.generation),
                 d.policy_version),
-       (SELECT w.name FROM {schema}.worker w WHERE w.worker = s.leased_by), s.started_at, s.leased_until
+       (SELECT w.name FROM {schema}.worker w WHERE w.worker = s.leased_by), s.started_at, s.leased_until,
+       (SELECT m.name FROM {schema}.order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 0),
+       (SELECT m.name FROM {schema}.order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1)
 FROM {schema}.delivery d
 JOIN {schema}.delivery_state s ON s.seq = d.seq
 LEFT JOIN LATERAL (SELECT e.event_id, e.event_type, e.event_key FROM {schema}.event e
@@ -23,7 +25,9 @@ SELECT d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.key, e.even
        d.first_due_at, d.content_type, d.envelope_version,
        coalesce((SELECT g.policy_version FROM generation g WHERE g.seq = s.seq AND g.generation = s.generation),
                 d.policy_version),
-       w.name, s.started_at, s.leased_until
+       w.name, s.started_at, s.leased_until,
+       (SELECT m.name FROM order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 0),
+       (SELECT m.name FROM order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1)
 FROM delivery d
 JOIN delivery_state s ON s.seq = d.seq
 LEFT JOIN event e ON e.event_seq = d.event_seq

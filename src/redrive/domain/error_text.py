@@ -1,0 +1,19 @@
+"""Instructions for storing exception messages, which redrive omits unless it is configured to keep them."""
+
+from __future__ import annotations
+
+from redrive.domain.handlers import QUEUE_PREFIX, SWEEPS, WEBHOOK
+
+
+def missing_message_hint(handler: str, error: str | None, message: str | None) -> str | None:
+    """Explain how to store messages, if a failure has an exception class (``error``) but no message.
+
+    Returns None for redrive's own handlers, which have no such setting.
+    """
+    if not error or message or handler in (WEBHOOK, *SWEEPS):
+        return None
+    if handler.startswith(QUEUE_PREFIX):
+        remedy = "for imported failures, set store_error_message = true on the queue"
+    else:
+        remedy = "set store_error_message = true in redrive.toml or on the handler, and restart the workers"
+    return f"no exception message was stored; to store future messages, redacted and visible to viewers, {remedy}"
