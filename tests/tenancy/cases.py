@@ -102,6 +102,7 @@ def cases(world, tenant):
         "history.destination": calls_with("destination_id", tenant.destination),
         "history.dead_letters": calls_with("destination_id", tenant.destination),
         "history.redrive": replay(),
+        "insight.health": [{}, {"tenant": tenant.name}],
         "insight.why": calls_with("target", tenant.dead, tenant.destination, tenant.destination_name),
         "insight.explain": delivery(),
         "insight.describe_blocks": [{"found": world.app.limits.list(), "now": world.night.desk.now}],

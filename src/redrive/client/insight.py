@@ -24,6 +24,7 @@ from redrive.ledger.records import TimelineEntry
 class RemoteInsight(RemoteService):
     """Blocking client for :class:`~redrive.insight.why.Insight`, which documents the arguments."""
 
+    health = remote(Insight.health)
     why = remote(Insight.why)
     explain = remote(Insight.explain)
     statistics = remote(Insight.statistics)

@@ -20,6 +20,8 @@ from redrive.domain.values import check_label
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity, explanation
 from redrive.insight.explanation import Explanation
+from redrive.insight.health.records import HealthReport
+from redrive.insight.health.survey import MAX_BLOCKERS, survey_health
 from redrive.insight.overview import Overview
 from redrive.insight.pools import describe_unserved_pools
 from redrive.insight.reasons import (
@@ -123,6 +125,27 @@ class Insight:
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
+
+    @operation(Role.VIEWER, "view blockers", BY_TENANT, get("/blockers", "list_blockers"))
+    def health(self, *, tenant: str | None = None, limit: int = 20, actor: str = "library") -> HealthReport:
+        """List the reasons that work is not moving, most severe first, each with its remedy.
+
+        Args:
+            tenant: Examine only this tenant's work.
+            limit: Maximum number of blockers, from 1 to 1,000. The totals count all of them.
+            actor: User whose permissions apply.
+
+        Raises:
+            InvalidInput: The limit is out of range, or the actor has several tenants and names none.
+        """
+        if not 1 <= limit <= MAX_BLOCKERS:
+            raise InvalidInput(f"limit must be 1 to {MAX_BLOCKERS:,}", param="limit")
+        if tenant is not None:
+            check_label(tenant, "tenant")
+        tenant, estimate = lookup.only_tenant(actor, tenant), self._ledger.estimate()
+        return self._ledger.read_sync(
+            lambda tx: survey_health(tx, ledger_now(tx, estimate), tenant=tenant, limit=limit)
+        )
 
     @operation(Role.VIEWER, "explain delays", endpoint=get("/why", "explain"))
     def why(

@@ -48,12 +48,24 @@ class GroupKey(NamedTuple):
 class Backlog:
     """The sum of several counts."""
 
-    __slots__ = ("counts", "dead", "failed", "first_at", "last_at", "repeated", "repeated_since_at", "seq", "waiting")
+    __slots__ = (
+        "blocked",
+        "counts",
+        "dead",
+        "failed",
+        "first_at",
+        "last_at",
+        "repeated",
+        "repeated_since_at",
+        "seq",
+        "waiting",
+    )
 
     def __init__(self, counts: Sequence[FailureCount]) -> None:
         self.counts = counts
         self.waiting = sum(count.waiting for count in counts)
         self.dead = sum(count.dead for count in counts)
+        self.blocked = sum(count.blocked for count in counts)
         self.failed = self.waiting + self.dead - sum(count.postponed for count in counts)
         self.first_at = min(count.first_at for count in counts)
         self.last_at = max(count.last_at for count in counts)
@@ -161,6 +173,8 @@ def _state(group: Group, now: int, *, is_outage: bool) -> FailureState:
     is_serious |= backlog.dead >= (MIN_DELIVERIES if group.succeeded_at else _MIN_DEAD_WITHOUT_SUCCESS)
     if (is_serious or backlog.dead) and _has_recovered(group, now):
         return FailureState.RECOVERED
+    if backlog.dead and backlog.blocked and not backlog.waiting:
+        return FailureState.FAILING
     if backlog.waiting:
         return FailureState.FAILING if is_serious else FailureState.RETRYING
     return FailureState.FAILING if is_serious and now - backlog.last_at < DAY else FailureState.INACTIVE
@@ -172,6 +186,12 @@ def _has_recovered(group: Group, now: int) -> bool:
     if group.tested_at is not None:
         return True
     if (group.succeeded_at or 0) <= backlog.last_at:
+        return False
+    # The successes of other payloads say nothing about a job that was rejected, or that keeps its sequence waiting.
+    is_isolated = backlog.failed < MIN_DELIVERIES
+    if is_isolated and group.key.category == Category.REJECTED:
+        return False
+    if backlog.blocked and (is_isolated or group.partial or backlog.dead):
         return False
     shortest_us, longest_us = _QUIET_RANGE_US
     quiet_us = _QUIET_INTERVALS * (backlog.last_at - backlog.first_at) // backlog.failed

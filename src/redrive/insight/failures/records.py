@@ -88,6 +88,8 @@ class FailureGroup(Record):
     waiting: int
     """Number of deliveries that are in backoff or being retried. In a stuck group, the number that are due."""
     dead: int = 0
+    blocked: int = 0
+    """Number of other deliveries that wait behind these in their sequences."""
     more: bool = False
     """Whether the counts are lower bounds."""
     first_seen_at: int

@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import fields, replace
-from functools import cached_property
+from functools import cache, cached_property
 from typing import Any, Final, TypeVar
 
 from redrive.domain.gates import Gate, GateKind
@@ -51,7 +51,7 @@ _LONGEST_RUN_US: Final = 60 * SECOND
 """Time for which other workers wait for a snapshot that is being computed."""
 _JOB: Final = "failures"
 _COUNT_JOB: Final = "failures.count"
-_REPORT, _DESTINATIONS, _DEAD_LETTERS = "report.1", "destinations.1", "dead_letters.1"
+_REPORT, _DESTINATIONS, _DEAD_LETTERS = "report.2", "destinations.1", "dead_letters.1"
 """The parts of a snapshot. Change the number with the format, since two releases can run side by side."""
 _STATES: Final = {state.value: state for state in FailureState}
 
@@ -70,6 +70,7 @@ class CurrentFailures:
         visible: Callable[[Tx, Sequence[int]], list[int]] | None = None,
     ) -> None:
         self._tx, self._now, self._tenant, self._visible = tx, now, tenant, visible
+        self._read_part = cache(self._load_part)
 
     @cached_property
     def _live(self) -> FailureSurvey:
@@ -80,7 +81,7 @@ class CurrentFailures:
     def _stored(self, part: str) -> Any:
         return self._read_part(part) if self._tenant is None and self._visible is None else None
 
-    def _read_part(self, part: str) -> Any:
+    def _load_part(self, part: str) -> Any:
         rows = self._tx.rows(sql("failure_snapshot_read"), (part, self._now))
         return json.loads(rows[0][0]) if rows else None
 
@@ -226,7 +227,8 @@ def _record_fields(record: Any) -> dict[str, Any]:
 
 def _decode_report(stored: dict[str, Any], limit: int) -> FailureReport:
     def decode_group(group: dict[str, Any]) -> FailureGroup:
-        group.update(
+        decoded: dict[str, Any] = dict(
+            group,
             kind=FailureKind(group["kind"]),
             state=FailureState(group["state"]),
             trend=FailureTrend(group["trend"]),
@@ -234,13 +236,14 @@ def _decode_report(stored: dict[str, Any], limit: int) -> FailureReport:
             top_tenants=tuple(AffectedTenant(**tenant) for tenant in group["top_tenants"]),
             series=tuple(group["series"]),
         )
-        return FailureGroup(**group)
+        return FailureGroup(**decoded)
 
-    stored.update(
+    report: dict[str, Any] = dict(
+        stored,
         groups=tuple(map(decode_group, stored["groups"][:limit])),
         totals=tuple(
             FailureTotal(FailureKind(total["kind"]), FailureState(total["state"]), total["groups"])
             for total in stored["totals"]
         ),
     )
-    return FailureReport(**stored)
+    return FailureReport(**report)

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, Protocol, TypeVar
 
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import derive_id
-from redrive.domain.outcome import IMPORT_CATEGORIES
+from redrive.domain.outcome import IMPORT_CATEGORIES, Category
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.grouping import Group, assign_states, build_groups, count_by_tenant, trend_of
 from redrive.insight.failures.records import (
@@ -25,6 +25,7 @@ from redrive.insight.failures.records import (
 )
 from redrive.ledger.records import ABSENT
 from redrive.ledger.stats import failures, stuck_tenants
+from redrive.ledger.stats.backlog import unusable_destinations
 from redrive.ledger.stats.failures import FailureCount
 from redrive.ledger.stats.stuck_tenants import StuckReason, StuckTenant
 from redrive.ledger.tx import Tx
@@ -195,6 +196,8 @@ def _describe(
         tx, {group.key.subject for group in groups if group.key.kind is FailureKind.DESTINATION}
     )
     workers = failures.versioned_workers(tx, now) if groups else []
+    has_own_faults = any(group.key.category == Category.OWN_FAULT for group in groups)
+    unusable = unusable_destinations(tx, now, tenant) if has_own_faults else {}
     version_of = cache(partial(failures.worker_version, tx))
 
     def new_version(group: Group) -> str | None:
@@ -211,6 +214,8 @@ def _describe(
         example, message = examples.get(group.own.seq, ("", None))
         version = None if is_webhook else new_version(group)
         cause = f"raised {error}" if error else describe_failure(category, status)
+        if category == Category.OWN_FAULT and subject in unusable and unusable[subject].secrets_expired_at:
+            cause = "has only expired signing secrets"
         return FailureGroup(
             id=_group_id(*group.key),
             kind=kind,
@@ -227,6 +232,7 @@ def _describe(
             message=message,
             waiting=backlog.waiting,
             dead=backlog.dead,
+            blocked=backlog.blocked,
             more=more,
             first_seen_at=backlog.first_at,
             last_seen_at=backlog.last_at,

@@ -24,10 +24,14 @@ _MAX_ROUTES: Final = 10_000
 
 
 class ScopeFormatter:
-    """A formatter of limit scopes and destinations for messages and commands. Lookups are cached."""
+    """A formatter of limit scopes and destinations for messages and commands. Lookups are cached.
 
-    def __init__(self, tx: Tx) -> None:
+    Without ``qualifies``, a name does not reveal that another tenant uses it too.
+    """
+
+    def __init__(self, tx: Tx, *, qualifies: bool = True) -> None:
         self._tx = tx
+        self._qualifies = qualifies
         self._cache: dict[str, tuple[str, str, bool] | None] = {}
 
     def _find(self, name: str) -> tuple[str, str, bool] | None:
@@ -42,13 +46,20 @@ class ScopeFormatter:
         row = self._find(name)
         if row is None:
             return name
-        return f"{row[1]} of tenant {row[0]}" if row[2] else row[1]
+        return f"{row[1]} of tenant {row[0]}" if row[2] and self._qualifies else row[1]
 
     def gate(self, gate: Gate) -> str:
         """Return a scope's display name, such as ``destination orders`` or ``everything``."""
         if gate.kind is GateKind.DESTINATION:
             return f"destination {self.destination(gate.name)}"
         return f"credential scope {gate.name}" if gate.kind is GateKind.CREDENTIAL else str(gate)
+
+    def owner(self, gate: Gate) -> str | None:
+        """Return the tenant that owns a scope, or None if tenants share it."""
+        if gate.kind is GateKind.TENANT:
+            return gate.name
+        row = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
+        return None if row is None else row[0]
 
     def options(self, gate: Gate) -> str:
         """Return the CLI options that select a scope, such as ``--destination orders --tenant acme``."""

@@ -225,6 +225,12 @@ def get_limit(tx: Tx, gate: Gate) -> Limit:
     return Limit() if row is None else row.limit
 
 
+def find_many(tx: Tx, now: int, scopes: Collection[Gate]) -> list[GateView]:
+    """Return the current state of those scopes that have restrictions."""
+    rows = tx.rows(sql("gate_find_many"), (json.dumps({gate.name: 0 for gate in scopes}),)) if scopes else []
+    return [build_view(row, now) for row in map(StoredGate._make, rows) if row.gate in scopes]
+
+
 def gates_for_delivery(tx: Tx, now: int, handler: str, destination: str, tenant: str) -> list[GateView]:
     """Return the restricted scopes that apply to a delivery, ordered by kind."""
     views = [find(tx, now, gate) for gate in delivery_scopes(tx, handler, destination, tenant)]

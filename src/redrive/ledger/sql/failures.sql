@@ -109,7 +109,11 @@ WITH failed AS MATERIALIZED (
          s.disposition <= 1 AND (a.flags & 128 <> 0 OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
          s.disposition <= 1 AND (s.attempt - s.disposition >= $4::integer OR s.own_faults >= $4::integer
-                                 OR s.generation > 0) AS is_repeated
+                                 OR s.generation > 0) AS is_repeated,
+         CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0 ELSE (SELECT count(*) FROM (
+           SELECT 1 FROM {schema}.order_queue b WHERE b.seq <> s.seq AND b.key_id = (
+             SELECT q.key_id FROM {schema}.order_queue q WHERE q.seq = s.seq AND q.key_id & 1 = 1)
+           LIMIT 10000) AS behind) END AS blocked
   FROM json_array_elements_text($1::text::json) AS j (seq)
   CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint OFFSET 0) s
   LEFT JOIN LATERAL (SELECT l.category, l.died_at FROM {schema}.dead_letter l
@@ -126,7 +130,8 @@ SELECT handler, destination, tenant, category, status, error, location,
        count(*) FILTER (WHERE age = 11), count(*) FILTER (WHERE age = 10), count(*) FILTER (WHERE age = 9),
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
-       count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0)
+       count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
+       sum(blocked)::bigint
 FROM (SELECT *, ($2::bigint - first_at) / $3::bigint AS age FROM failed) AS aged
 GROUP BY handler, destination, tenant, category, status, error, location
 
@@ -141,7 +146,11 @@ WITH failed AS MATERIALIZED (
          s.disposition <= 1 AND (a.flags & 128 <> 0 OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
          s.disposition <= 1 AND (s.attempt - s.disposition >= ?4 OR s.own_faults >= ?4
-                                 OR s.generation > 0) AS is_repeated
+                                 OR s.generation > 0) AS is_repeated,
+         CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0 ELSE (SELECT count(*) FROM (
+           SELECT 1 FROM order_queue b WHERE b.seq <> s.seq AND b.key_id = (
+             SELECT q.key_id FROM order_queue q WHERE q.seq = s.seq AND q.key_id & 1 = 1)
+           LIMIT 10000) AS behind) END AS blocked
   FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value
   LEFT JOIN dead_letter l ON s.disposition = 4 AND l.seq = s.seq AND l.generation = s.generation AND +l.state = 'open'
   CROSS JOIN delivery d ON d.seq = s.seq
@@ -154,7 +163,8 @@ SELECT handler, destination, tenant, category, status, error, location,
        count(*) FILTER (WHERE age = 11), count(*) FILTER (WHERE age = 10), count(*) FILTER (WHERE age = 9),
        count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
        count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
-       count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0)
+       count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
+       sum(blocked)
 FROM (SELECT *, (?2 - first_at) / ?3 AS age FROM failed) AS aged
 GROUP BY handler, destination, tenant, category, status, error, location
 

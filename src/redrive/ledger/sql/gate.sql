@@ -31,6 +31,15 @@ SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat
         WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1)
 FROM {schema}.gate g WHERE g.kind = $1::smallint AND g.name = $2::text
 
+-- name: gate_find_many
+-- The gates of any kind with these names, as gates.StoredGate. $1 JSON object whose keys are the names
+SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
+       g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
+       g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
+       (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
+        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1)
+FROM {schema}.gate g WHERE g.kind IN (0, 1, 2, 3, 4) AND g.name IN (SELECT key FROM json_each($1::text::json))
+
 -- name: gate_list
 -- All gate rows, as gates.StoredGate. $1 limit
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,

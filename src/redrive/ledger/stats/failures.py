@@ -59,6 +59,8 @@ class FailureCount(NamedTuple):
     newest_worker: int | None
     series: tuple[int, ...]
     """Number of deliveries that first failed in each of the last ``BUCKETS`` time buckets, oldest first."""
+    blocked: int = 0
+    """Number of deliveries that wait behind these in their sequences, up to 10,000 for each sequence."""
 
 
 class Success(NamedTuple):
@@ -91,20 +93,26 @@ def find_backlog(tx: Tx, now: int, tenant: str | None, max_failed: int, max_scan
     """
     params = (json.dumps(load.waiting_routes(tx)), *share_range(tenant), max_scanned + 1, now)
     scanned, waiting_text = tx.rows(sql("failures_waiting"), params)[0]
-    if tenant is None:
-        dead_text = tx.rows(sql("failures_dead"), (max_failed + 1,))[0][0]
-    else:
-        dead_text = tx.rows(sql("failures_dead_tenant"), (max_failed + 1, tenant))[0][0]
-    waiting, dead = (json.loads(f"[{text or ''}]") for text in (waiting_text, dead_text))
+    waiting, dead = json.loads(f"[{waiting_text or ''}]"), dead_seqs(tx, tenant, max_failed + 1)
     if scanned <= max_scanned and max(len(waiting), len(dead)) <= max_failed:
         return waiting + dead, True
     return list(dict.fromkeys([*waiting[:max_failed], *dead[:max_failed], *_newest_seqs(tx, tenant)])), False
 
 
+def dead_seqs(tx: Tx, tenant: str | None, limit: int) -> list[int]:
+    """Return the seqs of up to ``limit`` open dead letters of one tenant, or of all."""
+    if tenant is None:
+        ((text,),) = tx.rows(sql("failures_dead"), (limit,))
+    else:
+        ((text,),) = tx.rows(sql("failures_dead_tenant"), (limit, tenant))
+    seqs: list[int] = json.loads(f"[{text or ''}]")
+    return seqs
+
+
 def count_failures(tx: Tx, now: int, seqs: Sequence[int]) -> list[FailureCount]:
     """Count those of the given deliveries that wait after an outcome, or are open dead letters."""
     rows = tx.rows(sql("failures_count"), (json.dumps(seqs), now, BUCKET_US, REPEATED_FAILURES))
-    return [FailureCount._make((*row[:-BUCKETS], row[-BUCKETS:])) for row in rows]
+    return [FailureCount._make((*row[:-BUCKETS], tuple(row[-BUCKETS:]), blocked)) for *row, blocked in rows]
 
 
 def load_examples(tx: Tx, seqs: Collection[int]) -> dict[int, tuple[str, str | None]]:

@@ -216,3 +216,9 @@ def next_step(tx: Tx, now: int, view: RedriveView) -> tuple[int, int] | None:
 def list_live(tx: Tx) -> list[RedriveView]:
     """List the replays that are running or have deliveries in flight."""
     return [redrives.get_replay(tx, replay_id) for replay_id, _ in tx.rows(sql("redrive_live"))]
+
+
+def list_running(tx: Tx, tenant: str | None) -> list[RedriveView]:
+    """List the running replays. With a tenant, list only those that are limited to it."""
+    running = [view for view in list_live(tx) if view.state is ReplayState.RELEASING]
+    return [view for view in running if tenant is None or set(view.shown.get("tenants", ())) == {tenant}]

@@ -1,0 +1,96 @@
+"""The workers' recent activity, which tells a queue that is moving from one that has stopped."""
+
+from __future__ import annotations
+
+from collections import Counter
+from functools import cache, cached_property
+
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.pools import serves
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.stats import backlog, fleet
+from redrive.ledger.stats.backlog import BacklogGroup
+from redrive.ledger.stats.fleet import ListedWorker
+from redrive.ledger.stats.hangs import Hang, find_hangs
+from redrive.ledger.stats.load import WaitCondition
+from redrive.ledger.tx import Tx
+
+
+class FleetActivity:
+    """The workers and running attempts of all tenants. Each fact is read when it is first needed."""
+
+    def __init__(self, tx: Tx, now: int) -> None:
+        self._tx, self._now = tx, now
+        self._serving = cache(self._find_serving)
+
+    @cached_property
+    def workers(self) -> list[ListedWorker]:
+        """The live workers."""
+        return [worker for worker in fleet.list_workers(self._tx, self._now) if not worker.stale]
+
+    @cached_property
+    def running(self) -> list[BacklogGroup]:
+        """The running attempts, including those whose lease has expired."""
+        return backlog.running_groups(self._tx, self._now)
+
+    @cached_property
+    def hangs(self) -> dict[str, Hang]:
+        """The hangs by handler."""
+        return {hang.handler: hang for hang in find_hangs(self._tx, self._now)}
+
+    @cached_property
+    def hung(self) -> list[BacklogGroup]:
+        """The deliveries whose attempts hang."""
+        return backlog.load_deliveries(self._tx, self._now, [seq for hang in self.hangs.values() for seq in hang.seqs])
+
+    @cached_property
+    def last_starts(self) -> dict[Gate, int]:
+        """The start of the newest running attempt in each limit scope."""
+        running = [group for group in self.running if group.condition == WaitCondition.RUNNING]
+        return {scope: group.at for group in sorted(running, key=lambda group: group.at) for scope in group.scopes}
+
+    @cached_property
+    def _last_finishes(self) -> dict[str, int]:
+        return backlog.last_finishes(self._tx, self._now)
+
+    @cached_property
+    def _running_counts(self) -> Counter[str]:
+        counts = Counter[str]()
+        for group in self.running:
+            counts[group.handler] += group.size
+        return counts
+
+    def moved_at(self, handler: str) -> int:
+        """Return when an attempt of a handler last started or finished, or 0 if that is unknown."""
+        return max(self._last_finishes.get(handler, 0), self.last_starts.get(Gate(GateKind.HANDLER, handler), 0))
+
+    def is_full(self, group: BacklogGroup) -> bool:
+        """Return whether the workers that could run a group have no free slot."""
+        return all(worker.leases >= max(worker.slots, 1) for worker in self._serving(group.handler, group.pool))
+
+    def hangs_filling_limit(self, view: GateView) -> set[str]:
+        """Return the handlers that hang in a limit scope, if no other attempt is running in it."""
+        hung = [group for group in self.hung if view.gate in group.scopes]
+        return {group.handler for group in hung} if len(hung) >= view.in_use else set()
+
+    def hangs_filling_slots(self, group: BacklogGroup, since: int) -> set[str]:
+        """Return the hung handlers that keep a group from starting, unless its handler finished an attempt ``since``.
+
+        Hung attempts must be at least half of the handler's own, or use half of the slots of its full workers.
+        """
+        if self._last_finishes.get(group.handler, 0) > since:
+            return set()
+        own = self.hangs.get(group.handler)
+        if own is not None and 2 * own.attempts >= self._running_counts[group.handler]:
+            return {group.handler}
+        workers = self._serving(group.handler, group.pool)
+        handlers = {handler for worker in workers for handler, _ in worker.routes if handler in self.hangs}
+        hung = sum(self.hangs[handler].attempts for handler in handlers)
+        return handlers if self.is_full(group) and 2 * hung >= sum(worker.slots for worker in workers) else set()
+
+    def _find_serving(self, handler: str, pool: str | None) -> list[ListedWorker]:
+        return [
+            worker
+            for worker in self.workers
+            if serves(worker.pools, pool) and any(name == handler for name, _ in worker.routes)
+        ]

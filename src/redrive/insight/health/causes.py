@@ -1,0 +1,255 @@
+"""The rules that decide why a group of deliveries is not moving, and how serious that is.
+
+The survey applies them to the whole backlog, ``why`` to one delivery, and a replay to the deliveries that it queued.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, cached_property, partial
+from typing import Final, NamedTuple
+
+from redrive.domain.gates import Breaker, Gate, GateKind
+from redrive.domain.units import MINUTE, SECOND
+from redrive.insight.health import wording
+from redrive.insight.health.activity import FleetActivity
+from redrive.insight.health.records import BlockerCode, BlockerSeverity
+from redrive.insight.health.wording import ScopeWording, Wording
+from redrive.ledger.limits import gates, pauses
+from redrive.ledger.limits.gate_names import ScopeFormatter
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.records import PauseView
+from redrive.ledger.stats import backlog
+from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
+from redrive.ledger.stats.hangs import Hang, find_hangs
+from redrive.ledger.stats.load import WaitCondition
+from redrive.ledger.tables.pools import Coverage
+from redrive.ledger.tx import Tx
+
+BEHIND_HANG_US: Final = 30 * SECOND
+"""Time for which a delivery must have been due to count as waiting for a hang."""
+OVERDUE_US: Final = 5 * MINUTE
+"""Time after which a due delivery is reported, whatever the cause. Matches the ``RedriveOldestDueTooOld`` alert."""
+LONG_WAIT_US: Final = 30 * MINUTE
+"""Time after which waiting for attempts that seem healthy, or in an overload, is an incident."""
+INCIDENT, WARNING, INFO = BlockerSeverity
+_LIMITS: Final = (BlockerCode.RATE, BlockerCode.CONCURRENCY)
+
+
+class Scope(NamedTuple):
+    """The work that a cause affects, and the tenant that owns all of it, if one does."""
+
+    kind: str
+    name: str = ""
+    tenant: str | None = None
+
+
+class Cause(NamedTuple):
+    """One reason that deliveries wait. It is put into words only if it is displayed."""
+
+    code: BlockerCode
+    severity: BlockerSeverity | None
+    """None for an ordinary wait, such as for the next token of a rate limit."""
+    scope: Scope
+    since_at: int
+    describe: Callable[[], Wording]
+    until_at: int | None = None
+    detail: str = ""
+    """Distinguishes causes that have the same code and scope."""
+
+
+class CauseFinder:
+    """Applies the rules within one transaction, and reads each fact once.
+
+    Args:
+        tx: A read transaction.
+        now: Ledger time.
+        tenant: The tenant of all the deliveries that will be examined, if they have only one.
+        is_confined: Whether the wording must reveal nothing about other tenants.
+    """
+
+    def __init__(self, tx: Tx, now: int, tenant: str | None = None, *, is_confined: bool = False) -> None:
+        self._tx, self._now, self._tenant, self._is_confined = tx, now, tenant, is_confined
+        self.names = ScopeFormatter(tx, qualifies=not is_confined)
+        self._wording = ScopeWording(tx, now, self.names)
+        self.activity = FleetActivity(tx, now)
+        self.limits: dict[Gate, GateView] = {}
+        """The restricted scopes among those that were loaded."""
+        self._unserved = cache(self._find_unserved)
+
+    @cached_property
+    def destinations(self) -> dict[str, UnusableDestination]:
+        """The destinations to which nothing can be sent."""
+        return backlog.unusable_destinations(self._tx, self._now, self._tenant)
+
+    @cached_property
+    def pauses(self) -> dict[Gate, PauseView]:
+        """The active pauses."""
+        return {pauses.gate_of(pause): pause for pause in pauses.list_active(self._tx, self._now)}
+
+    @cached_property
+    def hangs(self) -> dict[str, Hang]:
+        """The hangs that the reader may see, by handler."""
+        if self._is_confined and self.activity.hangs:
+            return {hang.handler: hang for hang in find_hangs(self._tx, self._now, self._tenant)}
+        return self.activity.hangs
+
+    @cached_property
+    def _coverage(self) -> Coverage:
+        return Coverage(self._tx, self._now)
+
+    def load_limits(self, scopes: Iterable[Gate]) -> None:
+        """Read the restrictions on some limit scopes into :attr:`limits`."""
+        self.limits |= {view.gate: view for view in gates.find_many(self._tx, self._now, set(scopes))}
+
+    def examine(self, groups: Sequence[BacklogGroup]) -> Iterator[tuple[BacklogGroup, Cause]]:
+        """Yield every reason that each group of unfinished deliveries is not running."""
+        self.load_limits(scope for group in groups for scope in group.scopes)
+        for group in groups:
+            causes = [*self._of_destination(group), *self._of_limits(group)]
+            if group.condition == WaitCondition.HELD:
+                scope = Scope("tenant", group.tenant, group.tenant)
+                causes.append(Cause(BlockerCode.HELD, WARNING, scope, group.at, partial(wording.held, group)))
+            causes += self._of_workers(group, is_stopped=any(map(self._stops_work, causes)))
+            if group.is_due and all(cause.code in _LIMITS for cause in causes):
+                causes = self._of_delay(group, causes)
+            yield from ((group, cause) for cause in causes)
+
+    def is_customers_choice(self, destination: str) -> bool:
+        """Return whether a destination is an endpoint that its customer has disabled."""
+        return destination in self.destinations and self.destinations[destination].is_disabled_by_customer
+
+    def of_sequence(self, queue: KeyQueue, head: BacklogGroup) -> Cause:
+        """Return the cause for a sequence that the dead letter ``head`` stops."""
+        severity = INFO if head.destination_name and self.is_customers_choice(head.destination) else INCIDENT
+        scope, describe = Scope("sequence", queue.name, head.tenant), partial(wording.sequence_stopped, queue, head)
+        return Cause(BlockerCode.SEQUENCE_STOPPED, severity, scope, head.at, describe, detail=str(queue.key_id))
+
+    def of_hang(self, hang: Hang, *, blocks_work: bool) -> Cause:
+        """Return the cause for a hang. One long call looks like a hang, so a harmless one is only information."""
+        describe = partial(wording.hanging, hang, self._tenant if self._is_confined else None)
+        severity = INCIDENT if hang.is_certain or blocks_work else INFO
+        return Cause(BlockerCode.HANGING, severity, Scope("handler", hang.handler), hang.since_at, describe)
+
+    def of_scope(self, view: GateView, owner: str | None) -> Iterator[Cause]:
+        """Yield the restrictions that now keep attempts from starting in a limit scope, which ``owner`` may own."""
+
+        def cause(
+            code: BlockerCode, text: Callable[[GateView], Wording], since: int | None, until: int | None
+        ) -> Cause:
+            is_public = view.gate.kind is GateKind.ALL and code is BlockerCode.PAUSED
+            is_hidden = self._is_confined and owner is None and not is_public
+            describe = wording.shared_cause if is_hidden else partial(text, view)
+            scope = Scope("all") if is_hidden and view.gate.kind is GateKind.CREDENTIAL else Scope(*view_scope)
+            return Cause(code, None if code in _LIMITS else WARNING, scope, since or self._now, describe, until)
+
+        view_scope = (view.kind, view.name, owner)
+        if view.paused:
+            since = self.pauses[view.gate].paused_at if view.gate in self.pauses else None
+            yield cause(BlockerCode.PAUSED, self._wording.paused, since, view.paused_until_at)
+        if view.blocked_until_at is not None:
+            yield cause(BlockerCode.THROTTLED, self._wording.throttled, view.blocked_at, view.blocked_until_at)
+        if view.breaker != Breaker.CLOSED.label:
+            until = view.breaker_until_at or self._now
+            yield cause(BlockerCode.BREAKER_OPEN, self._wording.breaker, view.breaker_since_at, until)
+        if view.next_token_at is not None and view.next_token_at > self._now:
+            yield cause(BlockerCode.RATE, self._wording.rate, None, view.next_token_at)
+        if view.full:
+            yield cause(BlockerCode.CONCURRENCY, self._wording.concurrency, None, None)
+
+    def _of_limits(self, group: BacklogGroup) -> Iterator[Cause]:
+        for gate in filter(self.limits.__contains__, group.scopes if self.limits else ()):
+            is_owned = gate.kind is GateKind.TENANT or (gate.kind is GateKind.DESTINATION and group.destination_name)
+            for cause in self.of_scope(self.limits[gate], group.tenant if is_owned else None):
+                yield cause if group.is_due or cause.code is BlockerCode.PAUSED else cause._replace(severity=None)
+
+    def _of_destination(self, group: BacklogGroup) -> Iterator[Cause]:
+        destination = self.destinations.get(group.destination) if group.destination_name else None
+        if destination is None:
+            return
+        scope = Scope("destination", group.destination, group.tenant)
+        if not destination.enabled:
+            severity = WARNING
+            if destination.is_disabled_by_customer or destination.is_removed:
+                severity = INFO
+            elif destination.probe_at is not None and not destination.is_endpoint:
+                severity = INCIDENT  # redrive disabled it, and no customer gets a notice
+            since, describe = destination.disabled_at or group.at, partial(wording.disabled, destination, self._now)
+            yield Cause(BlockerCode.DISABLED, severity, scope, since, describe, destination.probe_at)
+        if (expired_at := destination.secrets_expired_at) is not None and not destination.is_removed:
+            describe = partial(wording.secrets_expired, destination, expired_at, self._now)
+            yield Cause(
+                BlockerCode.SECRETS_EXPIRED, INCIDENT if destination.enabled else None, scope, expired_at, describe
+            )
+
+    def _stops_work(self, cause: Cause) -> bool:
+        return cause.code is BlockerCode.PAUSED or (cause.until_at or 0) > self._now
+
+    def _of_workers(self, group: BacklogGroup, *, is_stopped: bool) -> Iterator[Cause]:
+        """Report missing workers. A fleet that scales to zero rightly starts none for work that is stopped anyway."""
+        severity = None
+        if group.is_due and not is_stopped:
+            severity = INCIDENT
+        elif group.is_due or (group.condition == WaitCondition.LATER and self.activity.workers):
+            severity = WARNING
+        if (scope := self._unserved(group.handler, group.envelope_version, group.pool)) is not None:
+            describe = partial(wording.unserved, group, scope.name if scope.kind == "pool" else None)
+            yield Cause(BlockerCode.UNSERVED, severity, scope, group.at, describe)
+        if not self.activity.workers:
+            yield Cause(BlockerCode.NO_WORKER, severity, Scope("all"), group.at, wording.no_worker)
+
+    def _find_unserved(self, handler: str, envelope_version: int, pool: str | None) -> Scope | None:
+        if unserved_pool := self._coverage.unserved_pool(handler, envelope_version, pool):
+            return Scope("pool", unserved_pool)
+        is_served = (handler, envelope_version) in self._coverage.routes_in(pool)
+        return None if is_served or not self.activity.workers else Scope("handler", handler)
+
+    def _of_delay(self, group: BacklogGroup, limits: list[Cause]) -> list[Cause]:
+        """Explain due deliveries that nothing stops, except perhaps the rate and concurrency ``limits``."""
+        waited_us = self._now - group.at
+        if waited_us < BEHIND_HANG_US:
+            return limits
+        if hangs := self._hangs_ahead(group, limits):
+            return [*limits, *(self._behind_hang(group, handler) for handler in hangs)]
+        if waited_us < OVERDUE_US:
+            return limits
+        if limits:
+            return [cause._replace(severity=self._limit_severity(cause, group), since_at=group.at) for cause in limits]
+        if group.condition == WaitCondition.DUE:
+            idle_us = self._now - max(group.at, self.activity.moved_at(group.handler))
+            is_busy = idle_us < OVERDUE_US or self.activity.is_full(group)
+        else:  # the handler's other attempts do not show that isolated processes start, or that leases are recovered
+            idle_us, is_busy = waited_us, group.condition == WaitCondition.SOLO
+        describe = partial(wording.not_starting, group, is_busy=is_busy)
+        severity = _wait_severity(idle_us) if is_busy else INCIDENT
+        return [Cause(BlockerCode.NOT_STARTING, severity, Scope("handler", group.handler), group.at, describe)]
+
+    def _hangs_ahead(self, group: BacklogGroup, limits: Sequence[Cause]) -> set[str]:
+        """Return the handlers whose hung attempts occupy the slots or the concurrency limit that a group needs."""
+        if not self.activity.hangs:
+            return set()
+        if limits:
+            full = [self.limits[gate] for gate in group.scopes if gate in self.limits and self.limits[gate].full]
+            return {handler for view in full for handler in self.activity.hangs_filling_limit(view)}
+        return self.activity.hangs_filling_slots(group, self._now - BEHIND_HANG_US)
+
+    def _behind_hang(self, group: BacklogGroup, handler: str) -> Cause:
+        if handler in self.hangs:
+            return self.of_hang(self.hangs[handler], blocks_work=True)
+        return Cause(BlockerCode.HANGING, INCIDENT, Scope("all"), group.at, wording.shared_cause)
+
+    def _limit_severity(self, cause: Cause, group: BacklogGroup) -> BlockerSeverity:
+        if cause.code is BlockerCode.RATE:
+            return INFO if (cause.until_at or 0) - self._now < OVERDUE_US else WARNING
+        started_at = self.activity.last_starts.get(gate_of(cause.scope), self._now)
+        return _wait_severity(self._now - max(group.at, started_at))
+
+
+def gate_of(scope: Scope) -> Gate:
+    """Return the limit scope with the same kind and name."""
+    return Gate(GateKind[scope.kind.upper()], scope.name)
+
+
+def _wait_severity(idle_us: int) -> BlockerSeverity:
+    """Rate a queue behind attempts that seem healthy, by the time for which it has not moved."""
+    return INFO if idle_us < OVERDUE_US else WARNING if idle_us < LONG_WAIT_US else INCIDENT

@@ -1,0 +1,108 @@
+"""Adds up the work behind each cause, and ranks the resulting blockers."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from dataclasses import dataclass
+from typing import Final
+
+from redrive.domain.identity import derive_id
+from redrive.insight.health.causes import Cause, Scope
+from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport, WorkBlocker
+from redrive.ledger.records import Count
+
+_SEVERITY_RANKS: Final = {severity: rank for rank, severity in enumerate((*BlockerSeverity, None))}
+_CODE_RANKS: Final = {code: rank for rank, code in enumerate(BlockerCode)}
+
+
+@dataclass(slots=True)
+class _Entry:
+    cause: Cause
+    delivery: str | None
+    waiting: int = 0
+    more: bool = False
+
+    @property
+    def severity(self) -> BlockerSeverity:
+        return self.cause.severity or BlockerSeverity.INFO
+
+
+class BlockerList:
+    """The causes that have been found so far."""
+
+    def __init__(self, now: int) -> None:
+        self._now = now
+        self._entries: dict[tuple[BlockerCode, Scope, str], _Entry] = {}
+
+    def add(self, cause: Cause, waiting: Count, delivery: str | None = None) -> None:
+        """Add work to a cause. Its most severe and then oldest occurrence supplies the wording and the example."""
+        entry = self._entries.setdefault((cause.code, cause.scope, cause.detail), _Entry(cause, delivery))
+        if _urgency(cause) < _urgency(entry.cause):
+            entry.cause, entry.delivery = cause, delivery or entry.delivery
+        entry.waiting += waiting.count
+        entry.more |= waiting.more
+
+    def has(self, cause: Cause) -> bool:
+        """Return whether work has been added to a cause."""
+        return (cause.code, cause.scope, cause.detail) in self._entries
+
+    def report(self, limit: int, *, complete: bool = True) -> HealthReport:
+        """Return the first ``limit`` blockers, and the totals of all. Ordinary waits are left out."""
+        entries = [entry for entry in self._entries.values() if entry.cause.severity is not None]
+        entries.sort(key=lambda entry: (-entry.waiting, entry.cause.since_at, entry.cause.scope.name))
+        turns = Counter[tuple[BlockerCode, BlockerSeverity, str]]()
+
+        def rank(entry: _Entry) -> tuple[int, int, bool, int]:
+            turns[_kind(entry)] += 1
+            code = entry.cause.code
+            stops_everything = code in (BlockerCode.NO_WORKER, BlockerCode.PAUSED) and entry.cause.scope.kind == "all"
+            return _SEVERITY_RANKS[entry.severity], turns[_kind(entry)], not stops_everything, _CODE_RANKS[code]
+
+        entries.sort(key=rank)
+        return HealthReport(
+            now_at=self._now,
+            healthy=all(entry.severity is BlockerSeverity.INFO for entry in entries),
+            complete=complete,
+            totals=self._totals(entries),
+            blockers=tuple(map(self._describe, entries[:limit])),
+        )
+
+    def _totals(self, entries: list[_Entry]) -> tuple[BlockerTotal, ...]:
+        by_kind = defaultdict(list)
+        for entry in entries:
+            by_kind[_kind(entry)].append(entry)
+        return tuple(
+            BlockerTotal(
+                *kind,
+                blockers=len(members),
+                waiting=Count(sum(entry.waiting for entry in members), any(entry.more for entry in members)),
+                since_at=min(self._now, *(entry.cause.since_at for entry in members)),
+            )
+            for kind, members in by_kind.items()
+        )
+
+    def _describe(self, entry: _Entry) -> WorkBlocker:
+        cause, scope, words = entry.cause, entry.cause.scope, entry.cause.describe()
+        raw_id = derive_id("blocker", cause.code.value, scope.kind, scope.name, scope.tenant or "", cause.detail)
+        return WorkBlocker(
+            id=f"blk_{raw_id[:8].hex()}",
+            code=cause.code,
+            severity=entry.severity,
+            scope=scope.kind,
+            name=scope.name,
+            tenant=scope.tenant,
+            since_at=min(cause.since_at, self._now),
+            waiting=Count(entry.waiting, entry.more),
+            summary=words.summary,
+            remedy=words.remedy,
+            command=words.command,
+            delivery=entry.delivery,
+        )
+
+
+def _urgency(cause: Cause) -> tuple[int, int]:
+    return _SEVERITY_RANKS[cause.severity], cause.since_at
+
+
+def _kind(entry: _Entry) -> tuple[BlockerCode, BlockerSeverity, str]:
+    return entry.cause.code, entry.severity, entry.cause.scope.kind

@@ -1,0 +1,258 @@
+"""The search for everything that blocks the work of one tenant, or of all."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection
+from functools import partial
+from typing import Final
+
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.outcome import Category
+from redrive.insight.explanation import describe_failure
+from redrive.insight.failures.records import FailureGroup, FailureKind, FailureState
+from redrive.insight.failures.snapshot import CurrentFailures
+from redrive.insight.health import wording
+from redrive.insight.health.causes import (
+    INCIDENT,
+    LONG_WAIT_US,
+    OVERDUE_US,
+    WARNING,
+    Cause,
+    CauseFinder,
+    Scope,
+    gate_of,
+)
+from redrive.insight.health.ranking import BlockerList
+from redrive.insight.health.records import BlockerCode, HealthReport
+from redrive.ledger.records import NONE, Count
+from redrive.ledger.statements import prefer_index_scans
+from redrive.ledger.stats import backlog, duties, load, replays
+from redrive.ledger.stats.backlog import BacklogGroup
+from redrive.ledger.stats.failures import destination_names
+from redrive.ledger.stats.load import WaitCondition
+from redrive.ledger.tx import Tx
+
+MAX_BLOCKERS: Final = 1_000
+_MAX_FAILURE_GROUPS: Final = 200
+_MAX_LOOKUPS: Final = 500
+"""Number of unusable destinations whose deliveries are looked up separately in a large backlog."""
+_EVERYTHING: Final = Gate(GateKind.ALL)
+
+
+def survey_health(
+    tx: Tx,
+    now: int,
+    *,
+    tenant: str | None = None,
+    within: Gate = _EVERYTHING,
+    limit: int = 100,
+    ignored_handlers: Collection[str] = (),
+    failures: CurrentFailures | None = None,
+) -> HealthReport:
+    """Return the ranked blockers.
+
+    Args:
+        tx: A read transaction.
+        now: Ledger time.
+        tenant: Survey only this tenant's work, and reveal nothing about other tenants.
+        within: Survey only the work in this limit scope.
+        limit: Maximum number of blockers to describe.
+        ignored_handlers: Handlers whose work is left out.
+        failures: The current failures of ``tenant``, if the caller also uses them.
+    """
+    failures = failures or CurrentFailures(tx, now, tenant)
+    prefer_index_scans(tx)
+    survey = _Survey(tx, now, tenant, within, ignored_handlers)
+    survey.add_backlog()
+    survey.add_pauses()
+    survey.add_hangs()
+    survey.add_stopped_sequences()
+    is_complete = survey.add_failures(failures)
+    if within == _EVERYTHING:
+        survey.add_dead_letters()
+        survey.add_background_work()
+        survey.add_overloads()
+    return survey.blockers.report(limit, complete=is_complete and not any(group.more for group in survey.groups))
+
+
+class _Survey:
+    """The steps of one survey, which each add to ``blockers``."""
+
+    def __init__(self, tx: Tx, now: int, tenant: str | None, within: Gate, ignored_handlers: Collection[str]) -> None:
+        self._tx, self._now, self._tenant, self._within = tx, now, tenant, within
+        self._ignored_handlers = ignored_handlers
+        self._finder = CauseFinder(tx, now, tenant, is_confined=tenant is not None)
+        self.blockers = BlockerList(now)
+        lost = [group for group in self._finder.activity.running if group.condition == WaitCondition.LOST]
+        self.groups = list(filter(self._includes, [*self._read_waiting(), *lost, *backlog.awaiting_turn(tx, now)]))
+
+    def _includes(self, group: BacklogGroup) -> bool:
+        return (
+            self._tenant in (None, group.tenant)
+            and group.handler not in self._ignored_handlers
+            and (self._within == _EVERYTHING or self._within in group.scopes)
+        )
+
+    def _read_waiting(self) -> list[BacklogGroup]:
+        """Read the waiting deliveries. A sample of a large backlog is completed with those of unusable destinations."""
+        groups = backlog.waiting_groups(self._tx, self._now, self._tenant)
+        versions = {group.envelope_version for group in groups if group.handler == WEBHOOK and group.more}
+        if not versions:
+            return groups
+        sampled = {group.destination for group in groups}
+        missed = [row for row in self._finder.destinations.values() if row.destination_id not in sampled]
+        missed = [row for row in missed if not (row.is_removed or row.is_disabled_by_customer)]
+        missed.sort(
+            key=lambda row: (not row.enabled, row.is_endpoint, -(row.secrets_expired_at or row.disabled_at or 0))
+        )
+        pairs = [(row.tenant, row.destination_id) for row in missed[:_MAX_LOOKUPS]]
+        return groups + backlog.webhook_groups(self._tx, self._now, pairs, versions)
+
+    def add_backlog(self) -> None:
+        for group, cause in self._finder.examine(self.groups):
+            self.blockers.add(cause, Count(group.size, group.more), group.delivery if cause.severity else None)
+
+    def add_pauses(self) -> None:
+        """Add the pauses behind which no work was found."""
+        paused = [gate for gate in self._finder.pauses if _EVERYTHING in (self._within, gate) or gate == self._within]
+        registered = destination_names(self._tx, [gate.name for gate in paused if gate.kind is GateKind.DESTINATION])
+        owners = {Gate(GateKind.DESTINATION, key): tenant for key, (tenant, _) in registered.items()}
+        owners |= {gate: gate.name for gate in paused if gate.kind is GateKind.TENANT}
+        visible = [gate for gate in paused if gate == _EVERYTHING or self._tenant in (None, owners.get(gate))]
+        self._finder.load_limits(visible)
+        unknown = Count(0, more=any(group.more for group in self.groups))
+        for gate in filter(self._finder.limits.__contains__, visible):
+            for cause in self._finder.of_scope(self._finder.limits[gate], owners.get(gate)):
+                if cause.code is BlockerCode.PAUSED and not self.blockers.has(cause):
+                    self.blockers.add(cause, unknown)
+
+    def add_hangs(self) -> None:
+        """Add the hung attempts themselves, and the deliveries that wait for their locks and sequences."""
+        hung = {group.seq: group for group in self._finder.activity.hung if self._includes(group)}
+        queues = backlog.queues_behind(self._tx, hung)
+        for hang in self._finder.hangs.values():
+            example = next((hung[seq].delivery for seq in hang.seqs if seq in hung), None)
+            is_in_scope = self._within in (_EVERYTHING, Gate(GateKind.HANDLER, hang.handler))
+            if example or (is_in_scope and hang.handler not in self._ignored_handlers):
+                behind = sum(queue.behind.count for queue in queues if queue.seq in hang.seqs)
+                self.blockers.add(self._finder.of_hang(hang, blocks_work=behind > 0), Count(behind), example)
+
+    def add_stopped_sequences(self) -> None:
+        queues = {queue.seq: queue for queue in backlog.stopped_sequences(self._tx, self._tenant)}
+        for head in filter(self._includes, backlog.load_deliveries(self._tx, self._now, queues)):
+            self.blockers.add(self._finder.of_sequence(queues[head.seq], head), queues[head.seq].behind, head.delivery)
+
+    def add_failures(self, failures: CurrentFailures) -> bool:
+        """Add the failure groups that need attention, and return whether the whole failed backlog was examined."""
+        report = failures.report(_MAX_FAILURE_GROUPS)
+        groups = [group for group in report.groups if self._within in _scopes(group)]
+        self._add_limited_tenants([group for group in groups if group.state is FailureState.STUCK])
+        for group in groups:
+            is_job = group.kind is not FailureKind.DESTINATION and group.handler not in self._ignored_handlers
+            if is_job and group.state is FailureState.FAILING and not _only_stops_sequences(group):
+                describe = partial(wording.failing, group.subject, group.cause, group.recover_command)
+                severity, scope = (
+                    WARNING if group.paused else INCIDENT,
+                    Scope(group.kind.value, group.name, group.tenant),
+                )
+                cause = Cause(BlockerCode.FAILING, severity, scope, group.first_seen_at, describe, detail=group.id)
+                self.blockers.add(cause, Count(group.waiting + group.dead + group.blocked, group.more), group.example)
+        self._add_failing_destinations(failures, groups)
+        return report.complete
+
+    def _add_limited_tenants(self, groups: list[FailureGroup]) -> None:
+        """Add the limits of stuck tenants, which are found sooner than others, and in a backlog of any size."""
+        self._finder.load_limits(group.gate for group in groups)
+        for group in groups:
+            view = self._finder.limits.get(group.gate)
+            for cause in self._finder.of_scope(view, group.name) if view else ():
+                if cause.severity is None and cause.code.value == group.stuck_reason:
+                    waiting = NONE if self.blockers.has(cause) else Count(group.waiting, group.more)
+                    self.blockers.add(
+                        cause._replace(severity=WARNING, since_at=group.first_seen_at), waiting, group.example
+                    )
+
+    def _add_failing_destinations(self, failures: CurrentFailures, groups: list[FailureGroup]) -> None:
+        """Add each failing webhook destination, including those beyond the listed ``groups``."""
+        failing = {
+            destination: failed
+            for destination, failed in failures.destinations()[0].items()
+            if failed.state is FailureState.FAILING
+            and failed.category != Category.DESTINATION_DISABLED
+            and destination not in self._finder.destinations  # that has a cause of its own
+        }
+        listed = {group.destination: group for group in reversed(groups)}
+        backlogs = Counter[str]()
+        for queued in self.groups:
+            backlogs[queued.destination] += queued.size
+        for destination, (tenant, name) in destination_names(self._tx, failing).items():
+            failed, group, scope = (
+                failing[destination],
+                listed.get(destination),
+                Scope("destination", destination, tenant),
+            )
+            scopes = {_EVERYTHING, Gate(GateKind.HANDLER, WEBHOOK), Gate(GateKind.TENANT, tenant), gate_of(scope)}
+            if (
+                self._within not in scopes
+                or self._tenant not in (None, tenant)
+                or (group and _only_stops_sequences(group))
+            ):
+                continue
+            subject, failure = (
+                f"destination {name}{wording.of_tenant(tenant)}",
+                describe_failure(failed.category, failed.status),
+            )
+            command = group.recover_command if group else f"redrive recover --destination {destination}"
+            severity = INCIDENT if scopes.isdisjoint(self._finder.pauses.keys()) else WARNING
+            cause = Cause(
+                BlockerCode.FAILING,
+                severity,
+                scope,
+                failed.since_at,
+                partial(wording.failing, subject, failure, command),
+            )
+            waiting = max(failed.waiting, backlogs[destination]) + (group.dead if group else 0)
+            self.blockers.add(cause, Count(waiting, more=group is None or group.more), group.example if group else None)
+
+    def add_dead_letters(self) -> None:
+        count, died_at = backlog.count_dead_letters(self._tx, self._tenant)
+        if died_at is not None:
+            scope = Scope("all") if self._tenant is None else Scope("tenant", self._tenant, self._tenant)
+            describe = partial(wording.dead_letters, count, self._tenant)
+            self.blockers.add(Cause(BlockerCode.DEAD_LETTERS, WARNING, scope, died_at, describe), count)
+
+    def add_background_work(self) -> None:
+        """Add the started replays and overdue schedules that wait for a worker."""
+        if self._finder.activity.workers:
+            return
+        cause = Cause(BlockerCode.NO_WORKER, INCIDENT, Scope("all"), self._now, wording.no_worker)
+        for replay in replays.list_running(self._tx, self._tenant):
+            self.blockers.add(cause._replace(since_at=replay.decided_at or self._now), Count(replay.progress.remaining))
+        due = duties.next_due(self._tx, self._now - OVERDUE_US, duties.Served()) if self._tenant is None else None
+        if due is not None and due.at < self._now - OVERDUE_US:
+            self.blockers.add(cause._replace(since_at=due.at), NONE)
+
+    def add_overloads(self) -> None:
+        due = [group for group in self.groups if group.is_due]
+        if self._tenant is not None or not self._finder.activity.workers:
+            return
+        count = Count(sum(group.size for group in due), any(group.more for group in due))
+        unpaused = [group for group in due if self._finder.pauses.keys().isdisjoint(group.scopes)]
+        for overload in load.overloads(self._tx, self._now, count):
+            gate = gate_of(Scope(overload.kind, overload.name))
+            since_at = min((group.at for group in unpaused if gate in group.scopes), default=self._now)
+            severity = INCIDENT if self._now - since_at >= LONG_WAIT_US else WARNING
+            scope = Scope(overload.kind, overload.name, self._finder.names.owner(gate))
+            cause = Cause(BlockerCode.OVERLOAD, severity, scope, since_at, partial(wording.overload, overload))
+            self.blockers.add(cause, overload.waiting)
+
+
+def _scopes(group: FailureGroup) -> tuple[Gate, ...]:
+    return _EVERYTHING, group.gate, Gate(GateKind.HANDLER, group.handler or "")
+
+
+def _only_stops_sequences(group: FailureGroup) -> bool:
+    """Return whether the blockers of stopped sequences already cover a failure."""
+    return group.blocked > 0 and not group.waiting

@@ -1,0 +1,235 @@
+"""The summary, remedy and command of each cause. No other module puts a blocker into words."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from redrive.domain.gates import Breaker, Gate, GateKind
+from redrive.domain.handlers import runs_user_code
+from redrive.domain.text import plural
+from redrive.insight import capacity
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.gate_names import ScopeFormatter
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.records import Count, format_whole_seconds
+from redrive.ledger.statements import sql
+from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
+from redrive.ledger.stats.hangs import Hang, end_command
+from redrive.ledger.stats.load import Load, WaitCondition
+from redrive.ledger.times import format_utc
+from redrive.ledger.tx import Tx
+
+
+class Wording(NamedTuple):
+    """A cause in words, with the action to take and its command."""
+
+    summary: str
+    remedy: str
+    command: str | None = None
+
+    def __str__(self) -> str:
+        return f"{self.summary}; {self.remedy}" + (f": {self.command}" if self.command else "")
+
+
+def format_time(us: int, now: int) -> str:
+    """Format a time as ``2026-08-21 10:02:00Z (3 min ago)``."""
+    return f"{format_utc(us, digits=abs(us - now) < 10_000_000)} ({format_relative_time(us, now)})"
+
+
+def format_relative_time(us: int, now: int) -> str:
+    """Format a time as ``3 min ago``, ``in 0.2 s`` or ``now``."""
+    distance_us = abs(us - now)
+    if distance_us < 50_000:
+        return "now"
+    text = f"{distance_us / 1e6:.1f} s" if distance_us < 10_000_000 else format_whole_seconds(distance_us)
+    return f"in {text}" if us > now else f"{text} ago"
+
+
+def worker_command(names: Iterable[str]) -> str:
+    """Return the command that starts a worker for these pools."""
+    return " ".join(["redrive worker", *(f"--pool {name}" for name in sorted(set(names)))])
+
+
+def of_tenant(tenant: str) -> str:
+    """Return the words that follow the name of a tenant's object."""
+    return "" if tenant == "default" else f" of tenant {tenant}"
+
+
+def _since(at: int | None, now: int) -> str:
+    return "" if at is None else f" since {format_time(at, now)}"
+
+
+def _in_parentheses(text: str | None) -> str:
+    return f" ({text})" if text else ""
+
+
+# --- workers -----------------------------------------------------------------------------------------
+
+
+def no_worker() -> Wording:
+    return Wording("no worker is running", "start one", "redrive up")
+
+
+def unserved(group: BacklogGroup, pool: str | None) -> Wording:
+    summary = f"no running worker executes handler {group.handler} with envelope version {group.envelope_version}"
+    if pool is None:
+        return Wording(summary, "start one whose application has that handler", worker_command(()))
+    return Wording(f"{summary} in pool {pool}", "start one", worker_command([pool]))
+
+
+def hanging(hang: Hang, tenant: str | None) -> Wording:
+    state = "stuck past the timeout" if hang.past_timeout else "making no progress"
+    owner = of_tenant(min(hang.tenants)) if len(hang.tenants) == 1 else ""
+    location = f" at {hang.location}" if hang.location else ""
+    summary = f"handler {hang.handler} has {plural(hang.attempts, 'attempt')}{owner} {state}{location}"
+    if not hang.seqs:
+        return Wording(summary, "pause the handler and restart its workers")
+    return Wording(summary, "unless that is expected, end the hang", end_command(hang.handler, tenant))
+
+
+def not_starting(group: BacklogGroup, *, is_busy: bool) -> Wording:
+    subject, command = f"due deliveries of handler {group.handler}", f"redrive why {group.delivery}"
+    if group.condition == WaitCondition.LOST:
+        summary = f"attempts of handler {group.handler} lost their worker, and have not been recovered"
+        return Wording(summary, "check the logs of the workers and the relay", command)
+    if is_busy:
+        remedy = "inspect long attempts with redrive worker stacks, or add a worker"
+        return Wording(f"{subject} wait for busy workers", remedy, _worker_for(group))
+    summary = f"{subject} do not start, and the cause is unknown"
+    return Wording(summary, "check the logs of the workers and the relay, or start a new worker", _worker_for(group))
+
+
+def _worker_for(group: BacklogGroup) -> str:
+    return worker_command([group.pool] if group.pool else ())
+
+
+def overload(load: Load) -> Wording:
+    summary = capacity.describe_overload(load).removeprefix("overloaded: ")
+    return Wording(summary, capacity.format_remedies(load))
+
+
+def shared_cause() -> Wording:
+    """Replace the wording of a cause whose details would reveal other tenants' work."""
+    return Wording("deliveries wait for a resource that tenants share", "contact an operator of all tenants")
+
+
+# --- deliveries and destinations ---------------------------------------------------------------------
+
+
+def sequence_stopped(queue: KeyQueue, head: BacklogGroup) -> Wording:
+    target = f" to destination {head.destination_name}" if head.destination_name else ""
+    option = " --include-retryable" if runs_user_code(head.handler) else ""
+    return Wording(
+        f"sequence {queue.name!r}{target}{of_tenant(head.tenant)} is stopped by dead letter {head.delivery}",
+        "discard the dead letter, or fix its cause and replay it",
+        f"redrive replay {head.delivery}{option} --reason fixed",
+    )
+
+
+def held(group: BacklogGroup) -> Wording:
+    return Wording(
+        f"deliveries{of_tenant(group.tenant)} are held by an operator",
+        "list them with redrive delivery list --held, and release each one",
+        f"redrive delivery release {group.delivery} --reason checked",
+    )
+
+
+def disabled(destination: UnusableDestination, now: int) -> Wording:
+    if destination.is_removed:
+        return Wording("the destination was removed", "a running worker will cancel its deliveries")
+    subject = f"destination {destination.name}{of_tenant(destination.tenant)}"
+    summary = f"{subject} is disabled{_since(destination.disabled_at, now)}{_in_parentheses(destination.disabled_why)}"
+    if destination.is_disabled_by_customer:
+        return Wording(summary, "its deliveries wait until the customer enables it")
+    if destination.probe_at is not None:
+        summary += f"; next trial delivery {format_time(destination.probe_at, now)}"
+    return Wording(summary, "enable it", f"redrive destination enable {_arguments(destination)}")
+
+
+def secrets_expired(destination: UnusableDestination, expired_at: int, now: int) -> Wording:
+    subject = f"the last signing secret of destination {destination.name}{of_tenant(destination.tenant)}"
+    summary = f"{subject} expired {format_time(expired_at, now)}, so nothing can be sent"
+    file_name = f"{destination.destination_id}-{expired_at // 1_000_000}.secret"
+    command = f"redrive destination rotate-secret {_arguments(destination)} --generate-secret {file_name}"
+    return Wording(summary, "add a secret that the workers can read, and give it to the receiver", command)
+
+
+def _arguments(destination: UnusableDestination) -> str:
+    return f"{shlex.quote(destination.name)} --tenant {shlex.quote(destination.tenant)}"
+
+
+def failing(subject: str, cause: str, command: str | None) -> Wording:
+    return Wording(f"{subject} {cause}", "fix the cause, then recover the deliveries", command)
+
+
+def dead_letters(count: Count, tenant: str | None) -> Wording:
+    summary = f"{count} open dead letter{'' if count == Count(1) else 's'}"
+    option = "" if tenant is None else f" --tenant {shlex.quote(tenant)}"
+    return Wording(summary, "see why", f"redrive failures{option}")
+
+
+# --- limit scopes ------------------------------------------------------------------------------------
+
+
+class ScopeWording:
+    """The wording of the restrictions on limit scopes. Each method can query the ledger."""
+
+    def __init__(self, tx: Tx, now: int, names: ScopeFormatter) -> None:
+        self._tx, self._now, self._names = tx, now, names
+
+    def paused(self, view: GateView) -> Wording:
+        until, summary = view.paused_until_at, f"{self._names.gate(view.gate)} is paused"
+        end = "must be resumed manually" if until is None else f"resumes {format_time(until, self._now)}"
+        for since, _, actor, reason, stops_age in self._tx.rows(sql("why_pause"), (int(view.gate.kind), view.name)):
+            summary += f' by {actor}{_since(since, self._now)} ("{reason}")'
+            end += "; deliveries do not expire while paused" if stops_age else ""
+        return Wording(f"{summary}; {end}", "end the pause", f"redrive resume {self._options(view)} --reason over")
+
+    def throttled(self, view: GateView) -> Wording:
+        name = self._names.gate(view.gate)
+        limiter = name if view.gate.kind is GateKind.DESTINATION else f"a receiver for {name}"
+        until = format_time(view.blocked_until_at or self._now, self._now)
+        summary = f"{limiter} is rate limiting us until {until}{_in_parentheses(view.blocked_why)}"
+        return Wording(summary, "deliveries continue then; see the backlog", self._why(view.gate))
+
+    def breaker(self, view: GateView) -> Wording:
+        now, until = self._now, view.breaker_until_at or self._now
+        events = gates.history(self._tx, view.gate, 10)
+        reason = next((reason for _, _, event, reason in events if event in ("opened", "reopened")), None)
+        details = f"{_since(view.breaker_since_at, now)}{_in_parentheses(reason)}"
+        if view.breaker == Breaker.OPEN.label:
+            state = f"open{details}; next trial delivery {format_time(until, now) if until > now else 'now'}"
+        elif until > now:
+            state = f"half-open{details}: a trial delivery is running, with a result due by {format_time(until, now)}"
+        else:
+            state = f"half-open{details}: a trial delivery was lost, so another will be sent"
+        summary = f"circuit breaker of {self._names.gate(view.gate)} {state}"
+        return Wording(summary, "it closes when a trial delivery succeeds; see the backlog", self._why(view.gate))
+
+    def rate(self, view: GateView) -> Wording:
+        limit = f"{self._names.gate(view.gate)}'s rate limit of {view.rate}"
+        if view.gate.kind is GateKind.ALL:
+            limit = f"the global rate limit of {view.rate}"
+        elif view.origin == gates.ADAPTIVE:
+            limit = f"{self._names.gate(view.gate)}'s adaptive rate limit of {view.rate} (learned from 429 responses)"
+        summary = f"waiting for {limit}, next token {format_relative_time(view.next_token_at or self._now, self._now)}"
+        return Wording(summary, "raise or remove the limit", f"redrive limit set {self._options(view)} --rate none")
+
+    def concurrency(self, view: GateView) -> Wording:
+        (oldest_at,) = self._tx.rows(sql("why_places"), (int(view.gate.kind), view.name, self._now))[0]
+        oldest = "" if oldest_at is None else f", the oldest{_since(oldest_at, self._now)}"
+        usage = f"{view.in_use} of {view.concurrency} attempts running{oldest}"
+        return Wording(
+            f"waiting for the concurrency limit of {self._names.gate(view.gate)}: {usage}",
+            "wait for the running attempts, or raise the limit",
+            f"redrive limit set {self._options(view)} --concurrency {view.in_use + 1}",
+        )
+
+    def _options(self, view: GateView) -> str:
+        is_job_destination = view.gate.kind is GateKind.DESTINATION and self._names.owner(view.gate) is None
+        return self._names.options(view.gate) + (" --as-is" if is_job_destination else "")
+
+    def _why(self, gate: Gate) -> str:
+        return "redrive why" if gate.kind is GateKind.ALL else f"redrive why {self._names.options(gate)}"

@@ -1,0 +1,157 @@
+-- The unfinished work and its surroundings, for the health model. claim.sql defines routes, shares, flows, lanes and stages.
+-- Statements that return "tallies" have the columns of backlog._Tally.
+
+-- name: backlog_scan (postgres)
+-- Tallies of the first waiting deliveries in index ranges, each followed by its range's position, its share and its flow.
+-- Lane 3 stands for the deliveries outside the ready queue. $1 JSON array of backlog._Range $2 now $3 cap per range
+WITH r AS MATERIALIZED (
+  SELECT n - 1 AS position, (j ->> 0)::bigint AS route, (j ->> 1)::smallint AS lane, (j ->> 2)::bigint AS first_share,
+         (j ->> 3)::bigint AS first_flow, (j ->> 4)::bigint AS last_share, (j ->> 5)::bigint AS last_flow
+  FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS e (j, n)
+)
+SELECT (min(ARRAY[s.available_at, s.seq]))[2], count(*), min(s.available_at), r.position, s.share, s.flow
+FROM r CROSS JOIN LATERAL (
+  (SELECT seq, share, flow, hold, stage, available_at FROM {schema}.delivery_state
+   WHERE r.lane < 3 AND disposition = 0 AND hold = 0 AND stage = 0 AND route = r.route AND lane = r.lane
+     AND (share, flow) >= (r.first_share, r.first_flow) AND (share, flow) <= (r.last_share, r.last_flow)
+   ORDER BY share, flow, priority, available_at LIMIT $3::bigint)
+  UNION ALL
+  (SELECT seq, share, flow, hold, stage, available_at FROM {schema}.delivery_state
+   WHERE r.lane = 3 AND disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = r.route
+     AND (share, flow) >= (r.first_share, r.first_flow) AND (share, flow) <= (r.last_share, r.last_flow)
+   ORDER BY share, flow LIMIT $3::bigint)
+) s
+GROUP BY r.position, s.share, s.flow, s.hold, s.stage = 2, s.available_at > $2::bigint
+
+-- name: backlog_scan (sqlite)
+WITH r AS MATERIALIZED (
+  SELECT key AS position, value ->> 0 AS route, value ->> 1 AS lane, value ->> 2 AS first_share,
+         value ->> 3 AS first_flow, value ->> 4 AS last_share, value ->> 5 AS last_flow
+  FROM json_each(?1)
+)
+SELECT s.seq, count(*), min(s.available_at), r.position, s.share, s.flow
+FROM r CROSS JOIN json_each(CASE WHEN r.lane < 3 THEN (
+  SELECT json_group_array(seq) FROM (
+    SELECT seq FROM delivery_state INDEXED BY delivery_state_fair
+    WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = r.route AND lane = r.lane
+      AND (share, flow) >= (+r.first_share, +r.first_flow) AND (share, flow) <= (+r.last_share, +r.last_flow)
+    ORDER BY share, flow LIMIT ?3)
+) ELSE (
+  SELECT json_group_array(seq) FROM (
+    SELECT seq FROM delivery_state INDEXED BY delivery_state_aside
+    WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = r.route
+      AND (share, flow) >= (+r.first_share, +r.first_flow) AND (share, flow) <= (+r.last_share, +r.last_flow)
+    ORDER BY share, flow LIMIT ?3)
+) END) j
+CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value
+GROUP BY r.position, s.share, s.flow, s.hold, s.stage = 2, s.available_at > ?2
+
+-- name: backlog_running (postgres)
+-- Tallies of the running attempts, with their latest start. Leases last at most an hour. $1 now $2 rows to scan
+SELECT min(seq), count(*), max(started_at) FROM (
+  SELECT seq, route, flow, disposition, started_at, leased_until FROM {schema}.delivery_state
+  WHERE disposition <= 1 AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) <= $1::bigint + 3600000000
+  ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $2::bigint
+) AS expiring WHERE disposition = 1
+GROUP BY route, flow, leased_until > $1::bigint
+
+-- name: backlog_running (sqlite)
+SELECT min(seq), count(*), max(started_at) FROM (
+  SELECT seq, route, flow, started_at, leased_until FROM delivery_state INDEXED BY delivery_state_leased
+  WHERE disposition = 1 LIMIT ?2
+) GROUP BY route, flow, leased_until > ?1
+
+-- name: backlog_of_replay
+-- Tallies of a replay's queued deliveries. $1 redrive $2 now
+SELECT min(s.seq), count(*), min(s.available_at)
+FROM {schema}.redrive_item i CROSS JOIN {schema}.delivery_state s
+WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND s.disposition + 0 = 0
+GROUP BY s.route, s.flow, s.hold, s.stage = 2, s.available_at > $2::bigint
+
+-- name: backlog_examples (postgres)
+-- Deliveries as backlog.BacklogGroup. The condition is numbered as in why_live, and is null for a dead letter.
+-- $1 JSON array of seqs $2 now
+SELECT s.seq, d.delivery_id, d.handler, d.envelope_version, (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq),
+       d.destination, d.tenant, x.name, x.credential,
+       CASE WHEN s.disposition > 1 THEN NULL WHEN s.disposition = 1 THEN (s.leased_until <= $2::bigint)::integer
+            WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
+            WHEN s.available_at > $2::bigint THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END,
+       CASE WHEN s.disposition = 4 THEN (SELECT max(l.died_at) FROM {schema}.dead_letter l WHERE l.seq = s.seq)
+            WHEN s.leased_until <= $2::bigint THEN s.leased_until ELSE coalesce(s.started_at, s.available_at) END
+FROM json_array_elements_text($1::text::json) AS j (seq)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint OFFSET 0) s
+CROSS JOIN LATERAL (SELECT d.delivery_id, d.handler, d.envelope_version, d.destination, d.tenant FROM {schema}.delivery d
+                    WHERE d.seq = s.seq OFFSET 0) d
+LEFT JOIN LATERAL (SELECT x.name, x.credential FROM {schema}.destination x
+                   WHERE d.handler = 'webhook' AND x.destination_id = d.destination OFFSET 0) x ON true
+
+-- name: backlog_examples (sqlite)
+SELECT s.seq, d.delivery_id, d.handler, d.envelope_version, (SELECT o.pool FROM job_options o WHERE o.seq = s.seq),
+       d.destination, d.tenant, x.name, x.credential,
+       CASE WHEN s.disposition > 1 THEN NULL WHEN s.disposition = 1 THEN s.leased_until <= ?2
+            WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
+            WHEN s.available_at > ?2 THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END,
+       CASE WHEN s.disposition = 4 THEN (SELECT max(l.died_at) FROM dead_letter l WHERE l.seq = s.seq)
+            WHEN s.leased_until <= ?2 THEN s.leased_until ELSE coalesce(s.started_at, s.available_at) END
+FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
+LEFT JOIN destination x ON d.handler = 'webhook' AND x.destination_id = d.destination
+
+-- name: backlog_unusable_destinations
+-- The destinations that are disabled, or whose secrets all have an expiry, as backlog.UnusableDestination with the settings.
+-- $1 tenant, or null for all
+SELECT x.destination_id, x.tenant, x.name, x.enabled, x.disabled_at, x.disabled_why, x.probe_at,
+       (SELECT count(*) FROM {schema}.managed_endpoint e WHERE e.destination_id = x.destination_id),
+       CASE WHEN x.settings NOT LIKE '%"until":null%' THEN x.settings END
+FROM (SELECT * FROM {schema}.destination WHERE $1::text IS NULL
+      UNION ALL SELECT * FROM {schema}.destination WHERE tenant = $1::text) AS x
+WHERE x.enabled = 0 OR (x.settings NOT LIKE '%"until":null%' AND x.settings LIKE '%"until":%')
+
+-- name: backlog_behind (postgres)
+-- The locks and sequences whose turn these deliveries have, as backlog.KeyQueue. $1 JSON array of seqs $2 cap per key
+SELECT q.seq, q.key_id, (SELECT m.name FROM {schema}.order_member m WHERE m.seq = q.seq AND m.key_id = q.key_id),
+       (SELECT count(*) FROM (SELECT 1 FROM {schema}.order_queue b WHERE b.key_id = q.key_id AND b.seq <> q.seq
+                              LIMIT $2::bigint) AS behind)
+FROM json_array_elements_text($1::text::json) AS j (seq)
+CROSS JOIN LATERAL (SELECT q.seq, q.key_id FROM {schema}.order_queue q WHERE q.seq = j.seq::bigint OFFSET 0) q
+WHERE (SELECT t.seq FROM {schema}.order_turn t WHERE t.key_id = q.key_id) = q.seq
+
+-- name: backlog_behind (sqlite)
+SELECT q.seq, q.key_id, (SELECT m.name FROM order_member m WHERE m.seq = q.seq AND m.key_id = q.key_id),
+       (SELECT count(*) FROM (SELECT 1 FROM order_queue b WHERE b.key_id = q.key_id AND b.seq <> q.seq LIMIT ?2))
+FROM json_each(?1) j CROSS JOIN order_queue q ON q.seq = j.value
+WHERE (SELECT t.seq FROM order_turn t WHERE t.key_id = q.key_id) = q.seq
+
+-- name: backlog_dead_holders
+-- The dead letters that have a sequence's turn. $1 lowest share $2 highest share
+SELECT t.seq FROM {schema}.order_turn t
+WHERE t.key_id & 1 = 1 AND (SELECT s.disposition = 4 AND s.share BETWEEN $1::bigint AND $2::bigint
+                            FROM {schema}.delivery_state s WHERE s.seq = t.seq)
+
+-- name: backlog_awaiting_turn
+-- The first deliveries of keys that have no holder, and wait for a worker to review them. $1 wake-ups to scan
+SELECT (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = w.key_id ORDER BY q.place, q.seq LIMIT 1)
+FROM (SELECT key_id FROM {schema}.order_wakeup ORDER BY wakeup LIMIT $1::bigint) AS w
+WHERE (SELECT (SELECT q.seq FROM {schema}.order_queue q WHERE q.seq = t.seq AND q.key_id + 0 = t.key_id)
+       FROM {schema}.order_turn t WHERE t.key_id = w.key_id) IS NULL
+
+-- name: backlog_last_finishes
+-- When workers last reported a finished attempt of each handler. Not every handler has a counter, so the others get the
+-- end of the minute. $1 first minute
+SELECT handler, min(at) FROM (
+  SELECT handler, max(counted_at) AS at FROM {schema}.work_counter WHERE counter = 'attempts' GROUP BY handler
+  UNION ALL
+  SELECT handler, max(start_at) + 60000000 FROM {schema}.handler_period WHERE minutes = 1 AND start_at >= $1::bigint
+  GROUP BY handler
+) AS finishes GROUP BY handler
+
+-- name: backlog_dead_letters
+-- A capped count of the open dead letters and the earliest of those counted, without the endpoints that their customers
+-- have disabled. $1 tenant, or null for all $2 the reason that such an endpoint records $3 cap
+SELECT count(*), min(died_at) FROM (
+  SELECT died_at FROM (
+    SELECT destination, died_at FROM {schema}.dead_letter WHERE state = 'open' AND $1::text IS NULL
+    UNION ALL SELECT destination, died_at FROM {schema}.dead_letter WHERE state = 'open' AND tenant = $1::text
+  ) AS letters
+  WHERE destination NOT IN (SELECT destination_id FROM {schema}.destination WHERE enabled = 0 AND disabled_why = $2::text)
+  LIMIT $3::bigint
+) AS counted
