@@ -46,7 +46,7 @@ class BlockerList:
         """Return whether work has been added to a cause."""
         return (cause.code, cause.scope, cause.detail) in self._entries
 
-    def report(self, limit: int, *, complete: bool = True) -> HealthReport:
+    def report(self, limit: int, *, complete: bool = True, incidents_only: bool = False) -> HealthReport:
         """Return the first ``limit`` blockers, and the totals of all. Ordinary waits are left out."""
         entries = [entry for entry in self._entries.values() if entry.cause.severity is not None]
         entries.sort(key=lambda entry: (-entry.waiting, entry.cause.since_at, entry.cause.scope.name))
@@ -59,12 +59,15 @@ class BlockerList:
             return _SEVERITY_RANKS[entry.severity], turns[_kind(entry)], not stops_everything, _CODE_RANKS[code]
 
         entries.sort(key=rank)
+        listed = [
+            entry for entry in entries[:limit] if entry.severity is BlockerSeverity.INCIDENT or not incidents_only
+        ]
         return HealthReport(
             now_at=self._now,
             healthy=all(entry.severity is BlockerSeverity.INFO for entry in entries),
             complete=complete,
             totals=self._totals(entries),
-            blockers=tuple(map(self._describe, entries[:limit])),
+            blockers=tuple(map(self._describe, listed)),
         )
 
     def _totals(self, entries: list[_Entry]) -> tuple[BlockerTotal, ...]:

@@ -48,6 +48,7 @@ def survey_health(
     tenant: str | None = None,
     within: Gate = _EVERYTHING,
     limit: int = 100,
+    incidents_only: bool = False,
     ignored_handlers: Collection[str] = (),
     failures: CurrentFailures | None = None,
 ) -> HealthReport:
@@ -59,6 +60,7 @@ def survey_health(
         tenant: Survey only this tenant's work, and reveal nothing about other tenants.
         within: Survey only the work in this limit scope.
         limit: Maximum number of blockers to describe.
+        incidents_only: Describe only incidents. The totals still count every blocker.
         ignored_handlers: Handlers whose work is left out.
         failures: The current failures of ``tenant``, if the caller also uses them.
     """
@@ -74,7 +76,8 @@ def survey_health(
         survey.add_dead_letters()
         survey.add_background_work()
         survey.add_overloads()
-    return survey.blockers.report(limit, complete=is_complete and not any(group.more for group in survey.groups))
+    is_complete &= not any(group.more for group in survey.groups)
+    return survey.blockers.report(limit, complete=is_complete, incidents_only=incidents_only)
 
 
 class _Survey:
