@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from redrive.config.alert_target import parse_alert_target
 from redrive.config.limits import validate_limits
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
@@ -96,6 +97,8 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
         signature_formats: Named HMAC schemes, such as ``{"legacy": {"header": "X-Signature", "algorithm": "sha1"}}``.
         endpoint_template: Settings, quotas and event catalog of customers' endpoints, such as ``{"max_endpoints": 5}``.
         task_defaults: Options for every handler and task that does not set them, such as ``{"timeout": "5m"}``.
+        alerts: Where workers report incidents: a handler's name, a webhook or Slack URL, or a reference to a URL such
+            as ``env:ALERTS_URL``.
 
     Raises:
         InvalidInput: A setting is invalid.
@@ -125,6 +128,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
         signature_formats: Mapping[str, Any] | None = None,
         endpoint_template: EndpointTemplate | Mapping[str, Any] | None = None,
         task_defaults: TaskDefaults | Mapping[str, Any] | None = None,
+        alerts: str | None = None,
     ) -> None:
         super().__init__(
             ledger,
@@ -139,6 +143,7 @@ class Redrive(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry):
         )
         self._task_defaults = check_task_defaults({} if task_defaults is None else task_defaults)
         self.mechanism = check_mechanism(mechanism)
+        self.alerts = None if alerts is None else parse_alert_target(alerts)
         self._retention = None if retention is None else RetentionRules.parse(retention)
         self._default_retention: tuple[RetentionRules, int] | None = None
         self.configured_limits: Mapping[Gate, Limit] | None = None if limits is None else validate_limits(limits)

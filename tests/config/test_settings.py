@@ -52,6 +52,7 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "check_schemas": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "console": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
     "probe": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
+    "alerts": [(c, c) for c in ("page", "b", "c", "d", "e")],
     "public_url": [(f"HTTPS://Ops.example.com:443/{c}/", f"https://ops.example.com/{c}") for c in "ABcde"],
     "trusted_proxies": [(f"10.{n}.0.0/16,::1", (f"10.{n}.0.0/16", "::1/128")) for n in range(5)],
     "sign_in_link": [("false", False), ("true", True), ("false", False), ("true", True), ("false", False)],

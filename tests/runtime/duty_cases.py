@@ -225,6 +225,17 @@ def failures(scene):
     return scene.has("failure_snapshot")
 
 
+def alerts(scene):
+    notices = []
+    app = scene.open(lambda app: app.handler("page")(lambda context, notice: notices.append(notice)), alerts="page")
+    scene.is_broken = True
+    for key in range(2):
+        app.enqueue("job", key=key, sequence="order", on_dead="block")
+    app.run(burst=True)
+    scene.pass_time("30s")
+    return lambda: bool(notices)
+
+
 def retention(scene):
     app = scene.open(retention={"delivered": "1d"})
     app.enqueue("job", key=1)
@@ -259,5 +270,6 @@ CASES = {
     DutyKind.HOLDS: Case(holds, False),
     DutyKind.LIMITS: Case(limits, False),
     DutyKind.FAILURES: Case(failures, False),
+    DutyKind.ALERTS: Case(alerts, True, ("child", "sandbox")),
     DutyKind.RETENTION: Case(retention, False, ("child", "sandbox")),
 }

@@ -18,6 +18,7 @@ from starlette.responses import Response
 from starlette.routing import Route, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from redrive.alerts.health_url import HealthUrl
 from redrive.api import errors
 from redrive.api.authorization import RESTRICT_PARAMETER, Caller
 from redrive.api.customer_errors import for_customer
@@ -98,7 +99,10 @@ class Api:
         # Literal path segments must be matched before placeholders.
         ordered_paths = sorted(paths, key=lambda path: [part.startswith("{") for part in path.split("/")])
         api_routes = [Route(API_PREFIX + path, _PathHandler(self, paths[path])) for path in ordered_paths]
+        health_url = HealthUrl(lambda: app.ledger)
         public_routes = [
+            Route("/healthz", health_url.respond),
+            Route(f"{API_PREFIX}/healthz", health_url.respond),
             Route(f"{API_PREFIX}/openapi.json", _serve_openapi),
             Route(f"{API_PREFIX}/errors/{{code}}", _serve_error_doc),
         ]

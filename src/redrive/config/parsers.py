@@ -9,6 +9,7 @@ from ipaddress import ip_network
 from typing import Any, Final, NamedTuple
 
 from redrive._compat import lazy_names
+from redrive.config.alert_target import parse_alert_target
 from redrive.config.limits import format_table
 from redrive.domain.instants import read_instant
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
@@ -265,6 +266,9 @@ def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None)
 
 ADDRESS: Final = ValueType(
     _parse_listen_address, "ADDRESS", display=lambda pair: ":".join(map(str, pair)) if pair else OFF
+)
+ALERT_TARGET: Final = ValueType(
+    lambda raw, name: parse_alert_target(raw), "TARGET", display=lambda target: target and str(target)
 )
 BOOLEAN: Final = ValueType(boolean, "", _boolean_from_text, cli_type=bool)
 COUNT: Final = ValueType(integer, "N", _integer_from_text)

@@ -50,6 +50,7 @@ from redrive.worker.settings import WorkerSettings
 if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policy import RetentionPolicy
+    from redrive.config.alert_target import AlertTarget
     from redrive.domain.schedule import Schedule
     from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.signature_formats import SignatureFormat
@@ -310,6 +311,13 @@ class Settings:
         types.ADDRESS,
         "``HOST:PORT`` at which a worker serves its liveness and readiness probes, ``/live`` and ``/ready``.",
         default_text="off",
+    )
+    alerts: AlertTarget | None = setting(
+        None,
+        types.ALERT_TARGET,
+        "Where workers report incidents: a handler's name, a webhook or Slack URL, or ``env:NAME`` with the URL.",
+        default_text="no alerts",
+        secret=True,
     )
 
     def origin(self, name: str) -> str:

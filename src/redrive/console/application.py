@@ -12,6 +12,7 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route, Router
 from starlette.types import Receive, Scope, Send
 
+from redrive.alerts.health_url import HealthUrl
 from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor
 from redrive.config.recovery import with_file_rules
@@ -219,6 +220,7 @@ class Console:
         self._background_queries = BackgroundQueries()
         routes = [
             Route("/static/{name}", self._serve_asset),
+            Route("/healthz", HealthUrl(lambda: app.ledger).respond, methods=["GET"]),
             Route("/sign-in", self._sign_in_page, methods=["GET"]),
             Route("/sign-in", self._sign_in, methods=["POST"]),
             Route("/sign-in/{link}", self._follow_link, methods=["GET"]),

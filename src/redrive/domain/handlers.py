@@ -12,6 +12,8 @@ CLEANUP: Final = "cleanup"
 """The handler that processes a sweep's partitions."""
 SWEEPS: Final = frozenset({SWEEP, CLEANUP})
 """Handlers that delete rows across all tenants, regardless of the job's tenant."""
+ALERT: Final = "redrive.alert"
+"""The handler of the jobs that send alert notices. A background duty runs them, so no worker lists it."""
 QUEUE_PREFIX: Final = "queue."
 """Prefix of the handlers that publish to configured queues."""
 OWN_RETENTION: Final = "ledger"

@@ -9,8 +9,6 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from redrive.domain.identity import UNIQUE
-from redrive.domain.policy import JOBS
 from redrive.domain.values import duration_us
 from redrive.endpoints import store
 from redrive.errors import ConfigError, InvalidInput
@@ -21,8 +19,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.failure_streaks import MIN_FAILURES
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Row, Tx
-from redrive.producer.job_spec import JobSpec, prepare_job
-from redrive.producer.producer import MIB
+from redrive.producer.notices import enqueue_notice
 from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
 from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, EndpointTemplate, stored_template
 from redrive.webhooks.signature_formats import Scheme, check_known
@@ -106,7 +103,6 @@ def _send_notices(
     thresholds = (duration_us(template.failing_after), MIN_FAILURES)
 
     def notify(tx: Tx, now: int, endpoint_id: str) -> bool:
-        """Enqueue a notice in the transaction that records it, so that it is neither lost nor repeated."""
         tx.rows(sql("destination_lock"), (endpoint_id,))
         for _, tenant, notice in tx.rows(sql("endpoint_notices_due"), (*thresholds, endpoint_id)):
             endpoint = store.find_endpoint(tx, tenant, endpoint_id)
@@ -118,9 +114,8 @@ def _send_notices(
                 "reason": endpoint.disabled_reason,
                 "failing_since": None if endpoint.first_failure_at is None else format_iso(endpoint.first_failure_at),
             }
-            spec = JobSpec(str(template.notify), payload, UNIQUE, tenant, policy=JOBS if handler is None else None)
             tx.run(sql("endpoint_notice_sent"), (endpoint_id, notice))
-            ledger.accept_own(tx, now, [prepare_job(spec, handler, True, MIB, lambda: now)])
+            enqueue_notice(ledger, tx, now, handler=handler or str(template.notify), tenant=tenant, payload=payload)
             return True
         return False
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
+    from redrive.config.alert_target import AlertTarget
     from redrive.domain.delivery import NewDelivery
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.policy import Policy
@@ -59,6 +60,8 @@ class Application(Protocol):
     def ledger(self) -> Ledger: ...
     @property
     def address_policy(self) -> AddressPolicy: ...
+    @property
+    def alerts(self) -> AlertTarget | None: ...
     @property
     def cleanup_policies(self) -> SweepScheduleHost: ...
     @property

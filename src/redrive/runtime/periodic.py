@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from redrive.config.alert_target import resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.maintenance.election import try_acquire_turn
@@ -28,6 +29,7 @@ from redrive.scheduling.tenant_scheduler import TenantScheduler
 from redrive.webhooks.disabling import AutoDisabler
 from redrive.worker.duties import IDLE, Duty, FunctionDuty
 from redrive.worker.maintenance import DutyResult, in_thread
+from redrive.worker.middleware import with_middleware
 from redrive.worker.pool_routes import DISCOVERY_INTERVAL_S
 from redrive.worker.tally import INTERVAL_S as REPORT_S
 
@@ -108,6 +110,12 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
     # A sandbox keeps every delivery for the test's assertions.
     if not app.is_sandboxed and _has_retention_period(app) and not schedules_retention(app):
         yield _Retention(app)
+    if app.alerts is not None and not app.is_sandboxed and DutyKind.ALERTS.roles & host.roles:
+        from redrive.alerts.duty import AlertDuty
+
+        target, middleware = resolve_alert_target(app.alerts, app.job_handlers), app.hooks.registered.job
+        receiver = with_middleware(app.job_handlers[target], middleware) if isinstance(target, str) else target
+        yield AlertDuty(app.ledger, receiver, app.random)
 
 
 def pool_discovery(discover: Callable[[], Awaitable[bool]]) -> Duty:

@@ -43,12 +43,13 @@ class RelayRole:
         self.routes = sorted(worker_routes(app))
         self.pools = pool_routes(app)
         schedules = sorted((schedule.name, str(schedule.timing)) for schedule in app.known_schedules.values())
-        # Processes with the same broker, handlers, schedules and retention elect one relay between them.
+        # Processes with the same broker, handlers, schedules, retention and use of alerts elect one relay between them.
         fingerprint = (
             broker.where,
             [*sorted(self.pools.routes), *app.worker_settings.pools],
             schedules,
             str(app.retention),
+            *(() if app.alerts is None else ("alerts",)),
         )
         self._name = f"relay {hashlib.sha256(repr(fingerprint).encode()).hexdigest()[:16]}"
         self._relay = Relay(app.ledger, broker, self.pools.routes, app.worker_settings.slots, claim_locally)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fnmatch import fnmatchcase
 
+from redrive.config.alert_target import resolve_alert_target
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.spelling import did_you_mean
 from redrive.errors import ConfigError
@@ -15,8 +16,11 @@ def select_handlers(app: Application) -> list[str]:
     """Register the built-in handlers that schedules need, and return the names of the handlers that workers run.
 
     Raises:
-        ConfigError: A name or pattern matches no handler, or every handler is excluded.
+        ConfigError: A name or pattern matches no handler, every handler is excluded, or the target of ``alerts`` is
+            missing.
     """
+    if app.alerts is not None and not app.is_sandboxed:
+        resolve_alert_target(app.alerts, app.job_handlers)
     if schedules_retention(app):
         app.cleanup_policies.serve_schedules()
     settings, names = app.worker_settings, [*sorted(app.job_handlers), WEBHOOK]

@@ -234,6 +234,7 @@ def check(session: CliSession) -> int | None:
 
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
+    from redrive.config.alert_target import check_alert_target
     from redrive.insight.missing_handlers import check_handlers
     from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage
@@ -243,7 +244,7 @@ def check(session: CliSession) -> int | None:
     from redrive.webhooks.stored_secrets import check_keys
 
     has_consumers = any(queue.consume for queue in (session.settings.queues or {}).values())
-    app = session.app(handlers=has_consumers)
+    app = session.app(handlers=has_consumers or isinstance(session.settings.alerts, str))
     try:
         retention = app.retention
     except RedriveError:  # the default depends on the ledger, whose problem the checks report
@@ -268,6 +269,8 @@ def check(session: CliSession) -> int | None:
     if has_schema and session.selected_tenant is None:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
             findings += check_handlers(app.ledger, lambda: _handler_names(session))
+    if app.alerts is not None:
+        findings.append(check_alert_target(app.alerts, app.job_handlers))
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))
     if app.queues:

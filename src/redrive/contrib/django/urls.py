@@ -2,7 +2,11 @@
 
 from django.urls import path
 
-from redrive.contrib.django.views import console
+from redrive.contrib.django.views import console, health
 
 app_name = "redrive"
-urlpatterns = [path("", console, name="console"), path("<path:path>", console, name="console")]
+urlpatterns = [
+    path("", console, name="console"),
+    path("healthz", health, name="health"),
+    path("<path:path>", console, name="console"),
+]

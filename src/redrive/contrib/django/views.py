@@ -13,6 +13,7 @@ from django.http import HttpRequest, HttpResponseBase
 from django.urls import NoReverseMatch, is_valid_path, reverse
 from django.utils.module_loading import import_string
 from django.views.decorators.csrf import csrf_exempt
+from django.views.decorators.http import require_safe
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.asgi_adapter import call_asgi
@@ -41,6 +42,14 @@ def _serve(request: HttpRequest, path: str = "") -> HttpResponseBase:
 
 # The console checks the origin of each POST itself. On SQLite, ATOMIC_REQUESTS would lock out its writes.
 console = transaction.non_atomic_requests(app.config.database)(csrf_exempt(_serve))
+
+
+def _serve_health(request: HttpRequest) -> HttpResponseBase:
+    return call_asgi(_console(), request, request.path.removesuffix("/healthz"), user=None)
+
+
+health = transaction.non_atomic_requests(app.config.database)(require_safe(_serve_health))
+health.login_required = False  # for LoginRequiredMiddleware
 
 
 def _login_url() -> str | None:

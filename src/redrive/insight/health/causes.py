@@ -10,6 +10,7 @@ from functools import cache, cached_property, partial
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind
+from redrive.domain.handlers import ALERT
 from redrive.domain.units import MINUTE, SECOND
 from redrive.insight.health import wording
 from redrive.insight.health.activity import FleetActivity
@@ -199,6 +200,8 @@ class CauseFinder:
             yield Cause(BlockerCode.NO_WORKER, severity, Scope("all"), group.at, wording.no_worker)
 
     def _find_unserved(self, handler: str, envelope_version: int, pool: str | None) -> Scope | None:
+        if handler == ALERT:
+            return None
         if unserved_pool := self._coverage.unserved_pool(handler, envelope_version, pool):
             return Scope("pool", unserved_pool)
         is_served = (handler, envelope_version) in self._coverage.routes_in(pool)

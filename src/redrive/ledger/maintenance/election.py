@@ -18,6 +18,11 @@ def try_acquire_turn(ledger: Ledger, job: str, every_s: float) -> bool:
     return changed > 0
 
 
+def set_turn_time(ledger: Ledger, job: str, at: int) -> None:
+    """Set the ledger time from which the wait for the next turn of ``job`` is measured. Blocks."""
+    ledger.transact_sync(lambda tx, now: tx.run(sql("maintenance_set"), (job, at)), "maintenance")
+
+
 def release_turn(ledger: Ledger, job: str) -> None:
     """Let the next caller of :func:`try_acquire_turn` win immediately. Blocks."""
     ledger.transact_sync(lambda tx, now: tx.run(sql("maintenance_forget"), (job,)), "maintenance")

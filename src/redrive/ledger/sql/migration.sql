@@ -186,6 +186,7 @@ DROP TABLE IF EXISTS managed_endpoint;
 DROP TABLE IF EXISTS endpoint_template;
 DROP TABLE IF EXISTS endpoint_quota;
 DROP TABLE IF EXISTS failure_snapshot;
+DROP TABLE IF EXISTS alert_group;
 DROP TABLE IF EXISTS failure_streak;
 
 -- name: schema_drop (postgres)

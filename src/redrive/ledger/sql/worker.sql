@@ -40,6 +40,11 @@ SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text
 INSERT INTO {schema}.maintenance AS m (job, ran_at) VALUES ($1::text, $2::bigint)
 ON CONFLICT (job) DO UPDATE SET ran_at = excluded.ran_at WHERE m.ran_at <= $3::bigint
 
+-- name: maintenance_set
+-- $1 job $2 time
+INSERT INTO {schema}.maintenance (job, ran_at) VALUES ($1::text, $2::bigint)
+ON CONFLICT (job) DO UPDATE SET ran_at = excluded.ran_at
+
 -- name: maintenance_forget
 -- $1 job
 DELETE FROM {schema}.maintenance WHERE job = $1::text

@@ -17,6 +17,10 @@ from redrive.ledger.stats import replays
 from redrive.ledger.tables import destinations, schedules, tenant_schedules
 from redrive.ledger.tx import Tx
 
+ALERT_REVIEW: Final = "alert review"
+"""The ``maintenance`` row whose time is when an alert may next open, resolve or be sent again."""
+_ALERT_REVIEW_EXPIRY_US: Final = 600_000_000
+"""An overdue review stops asking for workers after this long, because they may no longer have the setting."""
 _MAX_KEYS: Final = 1000
 
 
@@ -93,6 +97,11 @@ def _probes_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
     return _at(*(probe_at for destination_id, probe_at in probes if destination_id in held))
 
 
+def _alerts_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
+    rows = tx.rows(sql("maintenance_ran"), (ALERT_REVIEW,))
+    return _at(*(at for (at,) in rows if at > now - _ALERT_REVIEW_EXPIRY_US))
+
+
 class DutyKind(enum.Enum):
     """Every background duty, in the order in which an idle worker runs them before it exits.
 
@@ -117,6 +126,7 @@ class DutyKind(enum.Enum):
     HOLDS = "reconciling held deliveries", DutyRole.RELAY
     LIMITS = "cleaning up pauses and limits", DutyRole.RELAY
     FAILURES = "counting failures", DutyRole.RELAY
+    ALERTS = "sending alerts", DutyRole.RELAY, _alerts_due
     RETENTION = "retention", DutyRole.RELAY
 
     def __init__(

@@ -8,7 +8,9 @@ from collections import Counter
 from typing import Final
 
 from redrive.domain.delivery import Disposition, HoldReason
+from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.gates import Breaker
+from redrive.domain.handlers import ALERT
 from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.limits import gates, pauses
@@ -122,7 +124,7 @@ def _summarize_waiting(
 
     Held deliveries are excluded.
     """
-    served_routes = {route for worker in workers for route in worker.routes}
+    served_routes = {route for worker in workers for route in worker.routes} | {(ALERT, CURRENT_VERSION)}
     total, oldest = 0, None
     unserved_pools = pools.unserved_pools(tx, now)
     waiting = Counter[tuple[str, int, str]]()

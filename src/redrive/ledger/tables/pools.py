@@ -8,6 +8,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import NewDelivery
+from redrive.domain.handlers import ALERT
 from redrive.domain.identity import compute_route_id
 from redrive.domain.job_options import encode_options
 from redrive.domain.pools import DEFAULT_POOL, Route, route_name, serves
@@ -94,7 +95,7 @@ class Coverage:
         The default pool is returned only if workers run other pools instead of it.
         """
         selections = [pools for routes, pools in self._workers if (handler, envelope_version) in routes]
-        if any(serves(selected, pool) for selected in selections):
+        if handler == ALERT or any(serves(selected, pool) for selected in selections):
             return None
         if pool is None and self._workers and not any(serves(pools, None) for _, pools in self._workers):
             return DEFAULT_POOL

@@ -28,6 +28,11 @@ def log_in(name, *roles, **fields):
 
 
 class Console(TransactionTestCase):
+    def test_health_url_needs_no_login(self):
+        with self.modify_settings(MIDDLEWARE={"append": "django.contrib.auth.middleware.LoginRequiredMiddleware"}):
+            assert self.client.get("/ops/jobs/healthz").json() == {"status": "ok"}
+            assert self.client.head("/ops/jobs/healthz?require_worker").status_code == 503
+
     def test_console_access_follows_django_permissions(self):
         job = create_group.enqueue("staff").delivery_id
         page = f"/ops/jobs/deliveries/{job}"

@@ -1,0 +1,1 @@
+"""Alerts: notices about incidents, and the health URL."""

@@ -1,0 +1,87 @@
+"""The content of alert notices, as JSON and as Slack messages."""
+
+from __future__ import annotations
+
+import html
+import re
+from collections.abc import Sequence
+from typing import Any, Final, Literal, TypedDict
+
+from redrive.hints import current_hints
+from redrive.insight.health.records import WorkBlocker
+from redrive.ledger.times import format_iso
+
+_MAX_LISTED: Final = 5
+_REPEATED_BACKTICK: Final = re.compile(r"`(?=`)")
+
+
+class AlertNotice(TypedDict):
+    """The JSON object that a handler or URL receives. ``docs/monitoring.md`` describes the fields."""
+
+    id: str
+    status: Literal["opened", "resolved"]
+    confirmed: bool
+    environment: str
+    at: str
+    code: str
+    summary: str
+    count: int
+    waiting: int
+    since_at: str
+    remedy: str
+    command: str
+    blockers: list[dict[str, Any]]
+
+
+def opened_notice(alert_id: str, blockers: Sequence[WorkBlocker], environment: str, now: int) -> AlertNotice:
+    """Describe a new alert. ``blockers`` are in the order of the health report."""
+    first, hints = blockers[0], current_hints()
+    return AlertNotice(
+        id=alert_id,
+        status="opened",
+        confirmed=True,
+        environment=environment,
+        at=format_iso(now),
+        code=first.code.value,
+        summary=first.summary + (f" (and {len(blockers) - 1:,} more)" if len(blockers) > 1 else ""),
+        count=len(blockers),
+        waiting=sum(blocker.waiting.count for blocker in blockers),
+        since_at=format_iso(min(blocker.since_at for blocker in blockers)),
+        remedy=hints.apply(first.remedy) + (f" ({hints.password_note})" if hints.password_note else ""),
+        command=hints.apply(first.command or "redrive status"),
+        blockers=[
+            {**blocker.as_dict(), "command": blocker.command and hints.apply(blocker.command)}
+            for blocker in blockers[:_MAX_LISTED]
+        ],
+    )
+
+
+def resolved_notice(opened: AlertNotice, now: int) -> AlertNotice:
+    """Describe the end of an alert."""
+    return {**opened, "status": "resolved", "at": format_iso(now)}
+
+
+def slack_message(notice: AlertNotice) -> dict[str, str]:
+    """Convert a notice to the body of a Slack incoming webhook."""
+    title = f"*redrive alert {notice['status']}* in {notice['environment']} ({notice['id']})"
+    if notice["status"] == "resolved":
+        parts = [title, _code_block(notice["summary"])]
+        if not notice["confirmed"]:
+            parts.append("The incident is no longer seen, but the backlog is too large to examine completely.")
+    else:
+        others = [f"Also: {blocker['summary']}" for blocker in notice["blockers"][1:]]
+        parts = [
+            title,
+            _code_block("\n".join([notice["summary"], f"Remedy: {notice['remedy']}", *others])),
+            f"Deliveries waiting: {notice['waiting']:,}. Since {notice['since_at']}. Run:",
+            _code_block(notice["command"]),
+        ]
+    return {"text": "\n".join(parts)}
+
+
+def _code_block(text: str) -> str:
+    """Quote text so that it cannot mention users, add links or end the block.
+
+    Two single quotes separate backticks without changing the value of a shell-quoted argument.
+    """
+    return "```\n" + _REPEATED_BACKTICK.sub("`''", html.escape(text, quote=False)) + "\n```"

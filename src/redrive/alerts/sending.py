@@ -1,0 +1,118 @@
+"""Sends notices to a handler or URL, outside the worker's slots, threads and connection pool."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import json
+import logging
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Final
+
+from redrive.alerts.notices import slack_message
+from redrive.alerts.store import lease_notices
+from redrive.config.alert_target import AlertWebhook
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
+from redrive.domain.envelope import Decoders
+from redrive.domain.identity import to_text
+from redrive.domain.outcome import SUCCESS, Category, Flag, Outcome, OutcomeKind
+from redrive.domain.ports import LeaseGuard
+from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.alert_leases import LEASE_HOLDER
+from redrive.process.threads import to_daemon_thread
+from redrive.webhooks.outcomes import OutcomeTable
+from redrive.webhooks.sender import HttpEndpoint, Request, Sender, Timeouts
+from redrive.worker.jobs import JobHandler
+from redrive.worker.outcomes import TIMED_OUT
+from redrive.worker.threads import Threads
+
+TIMEOUT_S: Final = 20.0
+"""The time limit of one attempt. Its lease is longer, and so needs no heartbeat."""
+_LEASE_US: Final = 30_000_000
+_HTTP_TIMEOUTS: Final = Timeouts(first_byte=10.0, total=15.0)
+_CONCURRENCY: Final = 8
+_SUPERSEDED: Final = Outcome(OutcomeKind.NO_OP, Category.NOTHING_TO_DO)
+_log = logging.getLogger("redrive.alerts")
+
+
+class NoticeSender:
+    """Runs the notices' jobs and records their outcomes. ``random`` returns a float in [0, 1) for retry jitter."""
+
+    def __init__(self, ledger: Ledger, target: JobHandler | AlertWebhook, random: Callable[[], float]) -> None:
+        self._ledger = ledger
+        self._target = target
+        self._random = random
+        self._threads: Threads | None = None
+
+    async def send_due(self) -> bool:
+        """Make one attempt at the notices that are due, and return whether any succeeded."""
+        leases = await to_daemon_thread(lease_notices, self._ledger, _CONCURRENCY, _LEASE_US)
+        return any(await asyncio.gather(*map(self._attempt, leases)))
+
+    def close(self) -> None:
+        """Release the handler's threads. The sender can be used again afterwards."""
+        threads, self._threads = self._threads, None
+        if threads is not None:
+            threads.close()
+
+    async def _attempt(self, lease: Lease) -> bool:
+        started_at = time.monotonic()
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                outcome = await self._send(lease) or TIMED_OUT
+        except TimeoutError:
+            outcome = TIMED_OUT
+        if outcome.kind not in SUCCESS:
+            cause = f"HTTP {outcome.status}" if outcome.status else outcome.category.value
+            _log.warning("%s: could not send an alert notice: %s", to_text("dlv", lease.delivery_id), cause)
+        if not outcome.flags & Flag.CLOSED_IN_HANDLER:
+            outcome = replace(outcome, message=None, result=None)  # they may quote the notice
+            duration_us = int((time.monotonic() - started_at) * 1e6)
+            completion = AttemptCompletion.of(lease, outcome, self._random(), duration_us)
+            while await self._ledger.close_attempts(LEASE_HOLDER, [completion]) == [CompletionStatus.LATER]:
+                pass  # the ledger has already waited for the row's lock
+        return outcome.kind in SUCCESS
+
+    async def _send(self, lease: Lease) -> Outcome | None:
+        if not lease.payload:
+            return _SUPERSEDED
+        if isinstance(self._target, AlertWebhook):
+            return await _post(self._target, lease)
+        threads = self._threads = self._threads or Threads(_CONCURRENCY, "redrive-alerts")
+        handler = copy.copy(self._target)
+        handler.decoders, handler._threads, handler._stopped = Decoders(), lambda: threads, lambda lease: False
+        return await handler.execute(lease._replace(handler=handler.name), _FixedLease())
+
+
+class _FixedLease(LeaseGuard):
+    """A lease that is never extended."""
+
+    def __init__(self) -> None:
+        self._ends_at = time.monotonic() + TIMEOUT_S
+
+    def start(self) -> None:
+        return None
+
+    def occupy(self, until: Awaitable[object]) -> None:
+        return None
+
+    def holds(self) -> bool:
+        return time.monotonic() < self._ends_at
+
+
+async def _post(webhook: AlertWebhook, lease: Lease) -> Outcome:
+    """Post a notice. Every failure is retried, because the operator may still correct the URL or the receiver."""
+    url, sender = webhook.url, Sender()
+    # The URL is the operator's own configuration, so SSRF protection does not apply.
+    endpoint = HttpEndpoint(url.scheme, url.host, url.port, lambda address: None, local_names=True)
+    headers = [(b"Content-Type", b"application/json"), (b"webhook-id", to_text("dlv", lease.delivery_id).encode())]
+    body = json.dumps(slack_message(json.loads(lease.payload))).encode() if webhook.is_slack else lease.payload
+    try:
+        observation = await sender.send(Request(endpoint, url.target, headers, body, _HTTP_TIMEOUTS, fresh=True))
+    finally:
+        await sender.close(grace_s=0.2)
+    outcome = OutcomeTable().classify(observation, lease.started_at)
+    kind = outcome.kind if outcome.kind in (*SUCCESS, OutcomeKind.UNKNOWN) else OutcomeKind.RETRYABLE
+    return Outcome(kind, outcome.category, status=outcome.status, retry_after_us=outcome.retry_after_us)

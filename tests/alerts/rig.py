@@ -1,0 +1,60 @@
+"""Hand-made health reports, and an application that sends alerts on a manual clock."""
+
+import json
+
+from tests.support.duties import run_duties
+
+from redrive import Permanent, Redrive
+from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
+from redrive.ledger.records import Count
+from redrive.ledger.stats.duties import DutyKind
+
+SECRET_PATH = "/services/T0/s3cr3t"
+
+
+def blocker(name, code="hanging", scope="handler", tenant=None, severity="incident"):
+    return WorkBlocker(
+        id=f"blk_{code}_{name}",
+        code=BlockerCode(code),
+        severity=BlockerSeverity(severity),
+        scope=scope,
+        name=name,
+        tenant=tenant,
+        since_at=1_000_000,
+        waiting=Count(7),
+        summary=f"{name} is {code}",
+        remedy="fix it",
+        command=f"redrive why --handler '{name}'",
+    )
+
+
+def report(now, blockers, complete=True):
+    return HealthReport(now_at=now, healthy=not blockers, complete=complete, totals=(), blockers=tuple(blockers))
+
+
+def create_app(url, clock, **options):
+    app = Redrive(url, clock=clock, **options)
+
+    @app.handler("job")
+    async def job(context, payload):
+        if payload == "bad":
+            raise Permanent("broken")
+
+    return app
+
+
+def stop_sequence(app, tenant="acme"):
+    """Enqueue a sequence whose first job will stop it."""
+    for key in ("bad", "ok"):
+        app.enqueue("job", key, key=key, tenant=tenant, sequence="order", on_dead="block")
+
+
+def survey_after(app, clock, *delays):
+    """Run the duty after each delay, as a newly started worker would."""
+    for delay in delays:
+        clock.advance(delay)
+        run_duties(app, DutyKind.ALERTS)
+
+
+def received(hooks):
+    return [json.loads(body) for path, _, body in hooks.seen if path == SECRET_PATH]
