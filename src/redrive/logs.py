@@ -69,9 +69,16 @@ class JsonFormatter(logging.Formatter):
         _context_enabled = True
         super().__init__(*args, **kwargs)
 
+    def message_of(self, record: logging.LogRecord) -> str:
+        """Format the message, replacing third-party exceptions with their class names since they may quote row data."""
+        args = record.args
+        if isinstance(args, tuple):
+            args = tuple(_redacted(arg) for arg in args)
+        return str(record.msg) % args if args else str(record.msg)
+
     def format(self, record: logging.LogRecord) -> str:
         """Return the record as one line of JSON."""
-        message = _format_message(record)
+        message = self.message_of(record)
         timestamp = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
         fields: dict[str, Any] = {
             "time": timestamp.replace("+00:00", "Z"),
@@ -89,14 +96,6 @@ class JsonFormatter(logging.Formatter):
             frames = traceback.extract_tb(exc.__traceback__)[-_MAX_FRAMES:]
             fields["at"] = [f"{frame.filename}:{frame.lineno} {frame.name}" for frame in frames]
         return json.dumps(fields)
-
-
-def _format_message(record: logging.LogRecord) -> str:
-    """Format the message, replacing third-party exceptions with their class names since they may quote row data."""
-    args = record.args
-    if isinstance(args, tuple):
-        args = tuple(_redacted(arg) for arg in args)
-    return str(record.msg) % args if args else str(record.msg)
 
 
 def _redacted(value: object) -> object:

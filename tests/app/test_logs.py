@@ -65,7 +65,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.slow
 @pytest.mark.promise("logs-as-json")
 def test_json_log_lines_identify_their_delivery(shop: Path) -> None:
-    assert 'app = "shop:app"' in ok("init", "--app", "shop:app").err
+    ok("init", "--app", "shop:app")
     delivery_id = ok("enqueue", "card", "1", "--key", "a", "--app", "shop:app", "-o", "json").json["delivery"]
     worker_run = call("worker", "--until-idle", "--app", "shop:app", "--log-format", "json", "-v", cwd=shop)
     records = json_lines(worker_run.err)

@@ -241,7 +241,8 @@ def test_refused_connection_reports_its_cause_and_a_hint(ledger: str, postgres: 
         return error["code"], error["message"], error["hint"]
 
     code, message, hint = init_error(ledger.replace("postgres:", "nobody:"))
-    assert (code, hint) == ("ledger_unavailable", "check user, password and pg_hba.conf")
+    assert code == "ledger_unavailable"
+    assert "pg_hba.conf" in hint
     assert "login" in message
     code, message, hint = init_error(ledger + "_not")
     assert (code, hint) == ("not_a_ledger", "create the database first")

@@ -12,6 +12,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from jinja2 import Environment, nodes
 from starlette.testclient import TestClient
 from tests.support.cli_rig import LOCAL, ok, receiver, run
 from tests.support.commands import ROOT_COMMAND
@@ -21,12 +22,17 @@ from tests.support.pages import ROOT
 from redrive import Permanent, Redrive
 from redrive.console import Console
 from redrive.domain.actor import Role
+from redrive.domain.hints import CONNECTION_OPTIONS, HintBuilder, find_commands
 
 SUGGESTION = re.compile(
     rf"(?:^ *|: |with )redrive ((?:{'|'.join(ROOT_COMMAND.commands)})(?![\w:-]).*?)"
     r"(?=$|[;),`]|(?<!\.)\. | +[(|>#]| &&|</code>)",
     re.MULTILINE,
 )
+MENTION = re.compile(rf"\bredrive (?:{'|'.join(ROOT_COMMAND.commands)})(?![\w:-])|(?<=run: )redrive [a-z]")
+COMMAND_END = re.compile(r"[;)`\n]|, |(?<!\.)\.(?: |$)| +[(|>#]| (?:&&|again|and|first|or|to|with|without)(?: |$|,)")
+PROSE = ()
+"""Phrases that name a command, or resemble one, without suggesting that the reader paste it."""
 PLACEHOLDER = "1111"
 """Replaces the expressions in an f-string. It is valid both as text and as a number."""
 LONG_RUNNING = ("worker", "up", "console", "api", "relay", "demo")
@@ -34,8 +40,10 @@ TENANT = "acme & co"
 
 
 def strings(node: ast.AST) -> Iterator[str]:
-    """Yield a module's string literals, including help texts."""
-    if isinstance(node, ast.JoinedStr):
+    """Yield a module's string literals, and the examples in its docstrings."""
+    if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
+        yield from re.findall(r"Example: .*", str(node.value.value))
+    elif isinstance(node, ast.JoinedStr):
         yield "".join(str(part.value) if isinstance(part, ast.Constant) else PLACEHOLDER for part in node.values)
     elif isinstance(node, ast.Constant) and isinstance(node.value, str):
         yield node.value
@@ -44,10 +52,39 @@ def strings(node: ast.AST) -> Iterator[str]:
             yield from strings(child)
 
 
+def template_text(node: nodes.Node) -> str:
+    if isinstance(node, nodes.Concat):
+        return "".join(map(template_text, node.nodes))
+    if isinstance(node, nodes.CondExpr):
+        return template_text(node.expr1)
+    return str(node.value) if isinstance(node, nodes.Const) else PLACEHOLDER
+
+
+def template_strings(source: str) -> Iterator[str]:
+    """Yield a template's inline code and the arguments of its ``cmd`` macros."""
+    yield from re.findall(r"<code>(redrive .*?)</code>", re.sub(r"{{.*?}}", PLACEHOLDER, source))
+    if "cmd(" in source:
+        for call in Environment(autoescape=True).parse(source).find_all(nodes.Call):
+            if getattr(call.node, "attr", getattr(call.node, "name", None)) == "cmd":
+                yield " ".join(map(template_text, call.args))
+
+
+def source_strings() -> Iterator[tuple[str, str]]:
+    """Yield the file name and text of every literal in the source and templates."""
+    for path in (ROOT / "src").rglob("*.py"):
+        if "redrive " in (source := path.read_text()):
+            yield from ((path.name, re.sub("</?code>", "`", text)) for text in strings(ast.parse(source)))
+    for path in (ROOT / "src").rglob("*.html"):
+        yield from ((path.name, text) for text in template_strings(path.read_text()))
+
+
 def usage_error(line: str) -> str | None:
     """Parse a command line without running it, and return the error, if any."""
     command, words = ROOT_COMMAND, shlex.split(line)
     try:
+        if words[0].startswith("-"):
+            context = command.make_context("redrive", list(words))
+            words = words[-len(context.args) - 1 :]
         while hasattr(command, "commands") and words and not words[0].startswith("-"):
             if words[0] not in command.commands and hasattr(command, "default_command"):
                 break
@@ -61,21 +98,25 @@ def usage_error(line: str) -> str | None:
 
 @pytest.mark.slow
 def test_commands_suggested_in_messages_are_valid_cli_syntax() -> None:
-    lines = {
-        match[1].removesuffix("."): path.name
-        for path in (ROOT / "src").rglob("*.py")
-        for text in strings(ast.parse(path.read_text()))
-        for match in SUGGESTION.finditer(text)
-        if match[0].startswith(": ")
-    }
-    assert len(lines) > 100
-    assert usage_error("destination test")
+    builder = HintBuilder.from_options({**dict.fromkeys(CONNECTION_OPTIONS, "a b"), "ledger": "sqlite:///a.db"})
+    assert usage_error("--app a:b destination test")
     assert usage_error("release halt --all")
-    # An expression is a value, or it expands to options.
-    errors = {
-        line: (name, usage_error(line)) for line, name in lines.items() if usage_error(line.replace(PLACEHOLDER, ""))
-    }
-    assert {line: error for line, error in errors.items() if error[1]} == {}
+    errors, count = {}, 0
+    for name, text in source_strings():
+        starts = find_commands(text)
+        for match in MENTION.finditer(text):
+            if any(prose in text[max(0, match.start() - 20) : match.end() + 40] for prose in PROSE):
+                continue
+            count += 1
+            command = COMMAND_END.split(text[match.start() :])[0]
+            line = builder.apply(command).removeprefix("redrive ")
+            if match.start() not in starts:
+                errors[name, text] = "the hint builder does not recognize this command; put it after a colon"
+            # An expression is a value, or it expands to options.
+            elif (error := usage_error(line)) and usage_error(line.replace(PLACEHOLDER, "")):
+                errors[name, text] = error
+    assert not errors, "\n".join(f"{place}: {error}" for place, error in errors.items())
+    assert count > 300
 
 
 def copy_ledger(source: str, target: str) -> None:

@@ -156,7 +156,8 @@ def test_command_suggested_by_retry_tuning_applies_the_recommended_policy(deploy
     monkeypatch.setattr(attempt_history, "PAGE_DELIVERIES", 4)
     monkeypatch.setattr(attempt_history, "PAGE_ATTEMPTS", 2)
     assert run_tune(deployment) == run_tune(deployment, "--destination", "crm") == finding
-    command = ok(*arguments(deployment)).out.splitlines()[-1]
+    assert ok(*arguments(deployment)).out.splitlines()[-1].endswith("--max-attempts 4")
+    command = finding["change"]["text"]
     ok(*shlex.split(command.replace("${LEDGER_URL:?}", deployment.app.url))[1:])
     applied = deployment.app.destinations.get("crm", tenant="acme").settings.policy
     assert applied == replace(QUICK, max_attempts=4)

@@ -24,6 +24,7 @@ from redrive.cli.dry_run import DryRun, run_dry
 from redrive.cli.filter_help import COMMON_FILTER_NAMES, HelpAll, only_common_filters
 from redrive.cli.output import Output, OutputMode
 from redrive.errors import InvalidInput, NotFound, RedriveError
+from redrive.hints import use_hints
 
 if TYPE_CHECKING:
     from redrive.cli.session import CliSession
@@ -351,6 +352,12 @@ def _name_tenant_in_error(session: CliSession, exc: RedriveError) -> None:
         exc.hint = f"{exc.hint}; " * bool(exc.hint) + f"{setting}, unless you pass --all-tenants"
 
 
+def _name_connection_in_error(exc: RedriveError) -> None:
+    """Point to the connection options if there is no ledger, because the user may have meant another one."""
+    if (exc.hint or "").endswith(": redrive init"):
+        exc.hint = f"select an existing ledger with --app, --ledger or --profile, or {exc.hint}"
+
+
 def _was_passed(ctx: typer.Context, name: str | None) -> bool:
     source = ctx.get_parameter_source(name or "")
     return source is not None and source.name == "COMMANDLINE"
@@ -361,13 +368,15 @@ def _run_command(ctx: typer.Context, session: CliSession, function: Callable[[],
     output.set_up_logging()
     try:
         try:
-            status = function() or 0
+            with use_hints(output.hints):
+                status = function() or 0
         finally:
             session.close()
         sys.stdout.flush()
     except RedriveError as exc:
         _name_flag_in_error(ctx, exc)
         _name_tenant_in_error(session, exc)
+        _name_connection_in_error(exc)
         output.error(exc)
         if output.verbosity > 0 and exc.__cause__ is not None and output.is_table:
             traceback.print_exception(exc.__cause__)
@@ -384,6 +393,8 @@ def _run_command(ctx: typer.Context, session: CliSession, function: Callable[[],
         return report_write_error(output, exc)
     except Exception as exc:
         return report_unexpected_error(output, exc)
+    finally:
+        output.explain_omitted_password()
     return status
 
 

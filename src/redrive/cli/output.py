@@ -16,6 +16,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from redrive.domain.hints import HintBuilder, find_commands
 from redrive.domain.text import plural as plural
 from redrive.errors import RedriveError
 from redrive.ledger.times import format_ago as format_ago
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from redrive.logs import JsonFormatter
 
 _UNPRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
+_ATTEMPT_LOGGER: Final = "redrive.worker.attempts"
 _STYLES: Final = {
     "delivered": ("●", "green"),
     "no_op": ("●", "green"),
@@ -62,6 +64,20 @@ TERMINAL_HEADINGS: Final = {
 }
 """Column headings shown on a terminal, by piped heading. Piped headings never change, because scripts read them."""
 Cell = str | Text
+"""Text to print. Commands in a ``str`` get the user's connection options, but a ``Text`` is never changed."""
+_HINT_COLUMNS: Final = frozenset({"COMMAND", "HINT", "WHAT TO DO"})
+"""The only table columns in which commands are completed."""
+_DATA_FIELDS: Final = frozenset(
+    {"arguments", "description", "destination", "event", "key", "lock", "message", "progress", "reason"}
+    | {"requested by", "sequence", "tenant", "tenants"}
+)
+"""Labels of the fields that show user data, in which commands are never completed."""
+
+
+class _CommandText(str):
+    """Text with a command, which a line break would make impossible to paste."""
+
+    __slots__ = ()
 
 
 class OutputMode(enum.StrEnum):
@@ -116,6 +132,9 @@ class Output:
         self.mode = mode
         self.verbosity = verbosity
         self.no_input = no_input
+        self.hints = HintBuilder()
+        """Adds the user's connection options to the commands in messages."""
+        self._has_printed_ledger_option = False
         self._json_formatter: JsonFormatter | None = None
         self.out = Console(file=sys.stdout, highlight=False, emoji=False, markup=False)
         self.err = Console(file=sys.stderr, highlight=False, emoji=False, markup=False)
@@ -129,6 +148,31 @@ class Output:
     def is_piped(self) -> bool:
         """Whether stdout is not a terminal. Tables then keep the columns of earlier versions, which scripts rely on."""
         return not self.out.is_terminal
+
+    # --- suggested commands -------------------------------------------------------------------------
+
+    def complete_commands(self, text: str) -> str:
+        """Add the connection options to the commands in text that is about to be printed."""
+        completed = self.hints.apply(text)
+        self._has_printed_ledger_option |= completed != text and "ledger" in self.hints.options
+        return completed
+
+    def _complete_cell(self, cell: Cell) -> Cell:
+        return _CommandText(self.complete_commands(cell)) if isinstance(cell, str) and find_commands(cell) else cell
+
+    def _complete_record(self, record: logging.LogRecord) -> bool:
+        """Complete the commands in one of redrive's own log records. Records of attempts quote user data."""
+        if record.name.startswith("redrive.") and record.name != _ATTEMPT_LOGGER:
+            with contextlib.suppress(Exception):  # the handler reports a record that cannot be formatted
+                message = self._json_formatter.message_of(record) if self._json_formatter else record.getMessage()
+                if (completed := self.complete_commands(message)) != message:
+                    record.msg, record.args = completed, ()
+        return True
+
+    def explain_omitted_password(self) -> None:
+        """Print how to supply the ledger's password, if it was left out of a printed command."""
+        if self._has_printed_ledger_option and self.hints.password_note:
+            self.note(f"note: {self.hints.password_note}")
 
     # --- data ---------------------------------------------------------------------------------------
 
@@ -155,6 +199,11 @@ class Output:
 
     def table(self, head: Sequence[str], rows: Iterable[Sequence[Cell]], *, right: Sequence[str] = ()) -> None:
         """Print a table. Piped output has one line per row, without truncation or colour."""
+        if hint_columns := {column for column, name in enumerate(head) if name in _HINT_COLUMNS}:
+            rows = (
+                [self._complete_cell(cell) if column in hint_columns else cell for column, cell in enumerate(row)]
+                for row in rows
+            )
         if not self.out.is_terminal:
             self._write_plain_table([list(head), *([_flatten_cell(cell) for cell in row] for row in rows)])
             return
@@ -162,28 +211,42 @@ class Output:
         for name in head:
             heading = TERMINAL_HEADINGS.get(name, name)
             rich_table.add_column(heading, justify="right" if name in right else "left", overflow="fold")
+        footnotes: list[str] = []  # a column would wrap a command
         for row in rows:
-            rich_table.add_row(*(cell if isinstance(cell, Text) else Text(escape_controls(cell)) for cell in row))
+            cells = list(row)
+            for column, cell in enumerate(row):
+                if isinstance(cell, _CommandText):
+                    footnotes.append(cell)
+                    cells[column] = f"see [{len(footnotes)}]"
+            rich_table.add_row(*map(_to_text, cells))
         self.out.print(rich_table)
+        for number, footnote in enumerate(footnotes, 1):
+            self.out.print(_to_text(f"[{number}] {footnote}"), soft_wrap=True)
 
     def print_fields(self, pairs: Iterable[tuple[str, Cell]]) -> None:
         """Print label and value pairs in two columns."""
+        pairs = [(name, value if name in _DATA_FIELDS else self._complete_cell(value)) for name, value in pairs]
         if not self.out.is_terminal:
             self._write_plain_table([[name, _flatten_cell(value)] for name, value in pairs])
             return
-        rich_table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), show_header=False)
-        rich_table.add_column(style="bold", no_wrap=True)
-        rich_table.add_column(overflow="fold")
+        width = max((len(name) for name, _ in pairs), default=0)
         for name, value in pairs:
-            rich_table.add_row(name, value if isinstance(value, Text) else Text(escape_controls(value)))
-        self.out.print(rich_table)
+            if isinstance(value, _CommandText):
+                self.out.print(Text.assemble((name.ljust(width + 2), "bold"), _to_text(value)), soft_wrap=True)
+                continue
+            rich_table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), show_header=False)
+            rich_table.add_column(style="bold", no_wrap=True)
+            rich_table.add_column(overflow="fold")
+            rich_table.add_row(name.ljust(width), _to_text(value))
+            self.out.print(rich_table)
 
     def line(self, text: Cell, style: str = "") -> None:
         """Print one line of human-readable data."""
+        text = self._complete_cell(text)
         if not self.out.is_terminal:
             self._write(_flatten_cell(text) + "\n")
             return
-        self.out.print(text if isinstance(text, Text) else Text(escape_controls(text), style=style), soft_wrap=False)
+        self.out.print(_to_text(text, style), soft_wrap=isinstance(text, _CommandText))
 
     def raw(self, text: str) -> None:
         """Print text without escaping or wrapping, ending it with a newline."""
@@ -218,17 +281,18 @@ class Output:
 
     def print_stderr(self, text: str) -> None:
         """Print a message to stderr in every mode."""
-        if self._log_as_json(logging.INFO, text):
-            return
-        self.err.print(Text(escape_controls(text)), soft_wrap=not self.err.is_terminal)
+        if not self._log_as_json(logging.INFO, text):
+            self._print_message(text)
+
+    def _print_message(self, text: str, label: str = "", style: str = "") -> None:
+        """Print one labelled line to stderr. It is wrapped only on a terminal, and only if it has no command."""
+        message = Text.assemble((label, style), escape_controls(self.complete_commands(text)))
+        self.err.print(message, soft_wrap=not self.err.is_terminal or bool(find_commands(text)))
 
     def warn(self, text: str) -> None:
         """Print a warning to stderr, except with JSON output, which reserves stderr for one error document."""
         if self.is_table and not self._log_as_json(logging.WARNING, text):
-            self.err.print(
-                Text("warning: ", style="bold yellow").append(escape_controls(text), style="not bold"),
-                soft_wrap=not self.err.is_terminal,
-            )
+            self._print_message(text, "warning: ", "bold yellow")
 
     def error(self, error: RedriveError) -> None:
         """Print an error and its hint to stderr, as one document in the JSON modes."""
@@ -237,21 +301,15 @@ class Output:
     def failure(self, shown: Mapping[str, Any]) -> None:
         """Print an error that is given as a dictionary."""
         if not self.is_table:
-            sys.stderr.write(json.dumps({"error": dict(shown)}) + "\n")
+            hint = {"hint": self.complete_commands(shown["hint"])} if shown.get("hint") else {}
+            sys.stderr.write(json.dumps({"error": {**shown, **hint}}) + "\n")
             return
         if self._log_as_json(logging.ERROR, "; ".join(filter(None, (shown["message"], shown.get("hint"))))):
             return
-        self.err.print(
-            Text("error: ", style="bold red").append(escape_controls(shown["message"]), style="not bold"),
-            soft_wrap=not self.err.is_terminal,
-        )
+        self._print_message(shown["message"], "error: ", "bold red")
         if shown.get("hint"):
-            self.err.print(
-                Text("hint: ", style="bold").append(
-                    "\n".join(map(escape_controls, shown["hint"].split("\n"))), style="not bold"
-                ),
-                soft_wrap=not self.err.is_terminal,
-            )
+            for number, line in enumerate(shown["hint"].split("\n")):
+                self._print_message(line, "" if number else "hint: ", "bold")
 
     def confirm(self, question: str, *, yes: bool) -> None:
         """Prompt for confirmation. Raise :class:`NotConfirmed` if the user declines or cannot be prompted.
@@ -304,12 +362,13 @@ class Output:
         formatter = TextFormatter(log_format, date_format)
         formatter.converter = time.gmtime
         handler.setFormatter(self._json_formatter or formatter)
+        handler.addFilter(self._complete_record)
         return handler
 
     def _log_as_json(self, level: int, text: str) -> bool:
         """Write the message as a JSON log record if that format is enabled, and return whether it is."""
         if self._json_formatter is not None:
-            record = logging.LogRecord("redrive.cli", level, "", 0, text, None, None)
+            record = logging.LogRecord("redrive.cli", level, "", 0, self.complete_commands(text), None, None)
             sys.stderr.write(self._json_formatter.format(record) + "\n")
         return self._json_formatter is not None
 
@@ -319,7 +378,7 @@ class Output:
         if self.verbosity != 0 or not self.is_table:
             yield
             return
-        log = logging.getLogger("redrive.worker.attempts")
+        log = logging.getLogger(_ATTEMPT_LOGGER)
         handler = self._make_handler("%(asctime)sZ %(message)s", "%H:%M:%S")
         level, propagate = log.level, log.propagate
         log.addHandler(handler)
@@ -367,6 +426,10 @@ class ProgressReporter:
         elif time.monotonic() - self._shown_at >= self.EVERY_S:
             self._shown_at = time.monotonic()
             self._output.note(f"{self._label}: {done:,}" + (f" of {total:,}" if total else ""))
+
+
+def _to_text(cell: Cell, style: str = "") -> Text:
+    return cell if isinstance(cell, Text) else Text(escape_controls(cell), style=style)
 
 
 def _flatten_cell(cell: Cell) -> str:

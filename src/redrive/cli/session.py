@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import os
 import sys
 import traceback
 import warnings
@@ -16,6 +17,7 @@ from redrive.cli.garbage import restore_collections_at_exit
 from redrive.cli.output import Output, OutputMode
 from redrive.config.settings import Settings, load
 from redrive.domain.actor import Actor, Role
+from redrive.domain.hints import HintBuilder
 from redrive.domain.units import UnitWarning
 from redrive.errors import ConfigError, Conflict, RedriveError
 
@@ -29,6 +31,8 @@ if TYPE_CHECKING:
     from redrive.operations.history import History
     from redrive.operations.operator_api import Operations
 
+LAUNCHER_VARIABLE: Final = "_REDRIVE_LAUNCHER"
+"""Set by ``manage.py redrive`` for itself and its children: the ``--app`` that it adds, a space, and its command."""
 _ADDRESS_SETTINGS: Final = ("allowed_private", "allowed_ports", "allow_http")
 
 
@@ -50,6 +54,7 @@ class CliSession:
         self.config = config
         self.profile = profile
         self.out = Output(mode, verbosity=verbosity, no_input=no_input)
+        self.out.hints = _hint_builder({**self.flags, "config": config, "profile": profile})
         self.all_tenants = all_tenants
         """Whether the command ignores the tenant setting."""
         self.status = 0
@@ -277,6 +282,14 @@ class CliSession:
         if not isinstance(target, Redrive):
             raise ConfigError(f"{app_label}: it is a {type(target).__name__}, not a Redrive", param="app")
         return target
+
+
+def _hint_builder(options: Mapping[str, Any]) -> HintBuilder:
+    """Return the builder that repeats this command line's program and connection options."""
+    implied_app, _, program = os.environ.get(LAUNCHER_VARIABLE, "").partition(" ")
+    if program and options.get("app") == implied_app:
+        return HintBuilder.from_options({**options, "app": None}, program=program)
+    return HintBuilder.from_options(options)
 
 
 def _check_same_template(settings: Settings, app: Redrive) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from functools import cache, cached_property
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote, urlencode, urlsplit
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
+from jinja2.ext import Extension
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse
 
@@ -18,7 +20,9 @@ from redrive import __version__
 from redrive.console import formatting
 from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.hints import HintBuilder
 from redrive.errors import RedriveError
+from redrive.hints import current_hints
 from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.records import Count, PauseView
 from redrive.ledger.tables.redrives import RedriveView
@@ -53,12 +57,21 @@ def assets_version() -> str:
     return sha256(b"".join(content for _, content in assets().values())).hexdigest()[:12]
 
 
+class _InlineCommands(Extension):
+    """Completes the commands that a template's own text has in ``<code>`` elements."""
+
+    def preprocess(self, source: str, name: str | None, filename: str | None = None) -> str:
+        """Pass each command through the page's hint builder."""
+        return re.sub(r'<code>(redrive [^<{"]+)</code>', r'<code>{{ hints.apply("\1") }}</code>', source)
+
+
 @cache
 def templates() -> Environment:
     """Return the Jinja environment, with autoescaping enabled."""
     environment = Environment(
         loader=PackageLoader("redrive.console"),
         autoescape=True,
+        extensions=[_InlineCommands],
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
@@ -92,6 +105,11 @@ class RequestContext:
     def link_params(self) -> dict[str, str]:
         """Query parameters added to every link on the page."""
         return {}
+
+    @property
+    def hints(self) -> HintBuilder:
+        """Completes the page's commands. A user who is not signed in does not learn where the ledger is."""
+        return current_hints().with_placeholders()
 
     def href(self, path: str, **query: object) -> str:
         """Build a console URL, omitting parameters that are None."""
@@ -146,6 +164,7 @@ class RequestContext:
         theme = self.request.cookies.get(THEME_COOKIE)
         common_variables = {
             "url": self.href,
+            "hints": self.hints,
             "form": self.form,
             "posted": self.stands is not None,
             "error": self.error,
@@ -186,6 +205,13 @@ class UserContext(RequestContext):
         """Whether the host application authenticated the user. If so, the console has no sign-out button."""
         self.origin = origin
         """The console's public URL, if a proxy rewrites the Host header."""
+
+    @property
+    def hints(self) -> HintBuilder:
+        """Completes the page's commands. Restricted users connect through the API, so they get no options."""
+        if not self.actor.is_unrestricted:
+            return HintBuilder()
+        return self.request.scope.get("redrive_hints") or current_hints()
 
     @cached_property
     def now(self) -> int:

@@ -144,3 +144,12 @@ def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
     project.manage("migrate")
     project.shell("from shop.customers import sign_up; sign_up('customer@example.org')")
     assert "mail to customer@example.org" in project.manage("redrive", "worker", "--burst")
+
+
+@pytest.mark.full
+def test_suggested_commands_use_manage_py(on_sqlite: Project) -> None:
+    on_sqlite.manage("migrate")
+    _, script, *arguments = on_sqlite.manage("redrive", "token", "list", "--pythonpath=.").rpartition(": ")[2].split()
+    assert script.endswith("manage.py")
+    assert arguments[:4] == ["redrive", "--pythonpath=.", "token", "create"]
+    on_sqlite.manage(*arguments)

@@ -19,11 +19,12 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.checks import CheckResult, check_retention, ok, warning
-from redrive.process.dry_run import current_dry_run, stop_if_dry_run
+from redrive.process.dry_run import current_dry_run, describe_change, stop_if_dry_run
 from redrive.queues import broker
 from redrive.queues.url import DATABASE
 
 if TYPE_CHECKING:
+    from redrive.cli.init_options import InitOptions
     from redrive.ledger.migrate import SchemaMigration
 
 ShowSql = Annotated[bool, typer.Option("--sql", help="Print the SQL that would run, and change nothing")]
@@ -62,16 +63,21 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
     another environment refuse to use it. In a project without a configuration file, a new ledger gets a retention
     period of 30 days, which is stored in the ledger and written to redrive.toml.
 
+    Unless the project already has a ledger, --app and --ledger are recorded in redrive.toml, without the password.
+    With --profile, they are recorded in that profile, which may be new.
+
     Example: redrive init --ledger postgresql://app@localhost/shop --environment production
     """
+    from redrive.cli.init_options import InitOptions
     from redrive.config.settings import FILE
     from redrive.config.starter import STARTER_RETENTION, write_starter
     from redrive.ledger import opening
     from redrive.ledger.tables.retention import history_start, store_default_rules
 
+    options = InitOptions(session)
     app = session.app()
     if current_dry_run() is not None:
-        _describe_init(session, allow_published=allow_published)
+        _describe_init(session, options, allow_published=allow_published)
     migrations = opening.create(app.url, app.environment, allow_published=allow_published, progress=session.out.note)
     pending_migrations = opening.pending_migrations(app.url).held
     path = opening.path(app.url)
@@ -83,6 +89,7 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
     if default_rules is not None:
         app.ledger.transact_sync(partial(store_default_rules, rules=default_rules))
     wrote_config = is_new_project and write_starter(Path.cwd(), app.ledger.read_sync(history_start))
+    has_recorded = options.record(created=created)
     if not session.out.is_table:
         session.out.document(
             {
@@ -92,7 +99,7 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
                 "steps": [migration.label for migration in migrations],
                 "pending": [migration.label for migration in pending_migrations],
                 "created": created,
-                "config_written": FILE if wrote_config else None,
+                "config_written": options.file if has_recorded else FILE if wrote_config else None,
             }
         )
         return 0
@@ -104,7 +111,8 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
             f"ledger {location} already exists; applied {', '.join(migration.label for migration in migrations)}"
         )
     else:
-        session.out.line(f"ledger {location} already exists for environment {app.environment!r}; nothing was changed")
+        outcome = "" if has_recorded else "; nothing was changed"
+        session.out.line(f"ledger {location} already exists for environment {app.environment!r}{outcome}")
     if wrote_config:
         session.out.note(f"wrote {FILE}")
     if default_rules == STARTER_RETENTION:
@@ -117,8 +125,6 @@ def init(session: CliSession, allow_published: AllowPublished = False) -> int | 
             'retention = { delivered = "30d", no_op = "30d", cancelled = "30d", dead = "90d" }'
         )
     _note_pending_migrations(session, pending_migrations)
-    if session.settings.origin("app").startswith("flag "):
-        session.out.note(f'other commands also need --app, unless you add app = "{session.settings.app}" to {FILE}')
     session.out.note("next, to send webhooks:")
     session.out.note("  redrive destination add orders https://example.com/hooks --generate-secret orders.secret")
     session.out.note("  redrive publish order.paid '{\"order\": 1}' --event-id order-1")
@@ -196,17 +202,21 @@ def _is_new_project(session: CliSession) -> bool:
     return not (has_retention or has_config_file(session.settings) or Path(FILE).exists())
 
 
-def _describe_init(session: CliSession, *, allow_published: bool) -> None:
+def _describe_init(session: CliSession, options: InitOptions, *, allow_published: bool) -> None:
     """End a dry run of ``init``, which must not create the file or the schema."""
     from redrive.config.settings import FILE
     from redrive.ledger import opening
 
     app = session.app()
     if opening.check_creation(app.url, app.environment, allow_published=allow_published):
+        if options.should_record(created=False):
+            describe_change(f"write {options.file}")
         _describe_migrations(app.url, app.environment, allow_published=allow_published)
     changes = [f"create ledger {opening.path(app.url) or opening.redact_url(app.url)} for {app.environment!r}"]
     if _is_new_project(session):
         changes.append(f"write {FILE}")
+    elif options.should_record(created=True):
+        changes.append(f"write {options.file}")
     stop_if_dry_run(*changes, created=True)
 
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import shlex
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
-from urllib.parse import urlsplit
 
 import typer
 
@@ -177,18 +177,13 @@ def _analyse(
     elif destination is None:
         suggested_change = change.for_handler(history.handler, history.timelines, policy)
     else:
-        suggested_change = change.for_destination(destination, policy, _connection_options(session))
+        # Scripts that run the command from the JSON output pass a URL with a password in LEDGER_URL.
+        uses_variable = session.out.hints.password_note and not session.out.is_table
+        suggested_change = change.for_destination(
+            destination, policy, ['--ledger "${LEDGER_URL:?}"'] if uses_variable else []
+        )
+        suggested_change = replace(suggested_change, text=session.out.complete_commands(suggested_change.text))
     return TuningFinding(destination, recovery, advice, suggested_change)
-
-
-def _connection_options(session: CliSession) -> list[str]:
-    """Return the quoted options with which another command reaches the same ledger, without revealing a password."""
-    flags = {**session.flags, "config": session.config, "profile": session.profile}
-    quoted = {name: shlex.quote(value) for name, value in flags.items() if value is not None}
-    url = urlsplit(session.flags.get("ledger", ""))
-    if url.password or "password" in url.query:
-        quoted["ledger"] = '"${LEDGER_URL:?}"'
-    return [f"--{name} {value}" for name, value in quoted.items()]
 
 
 def _save_scenario(session: CliSession, findings: list[TuningFinding], path: Path) -> None:

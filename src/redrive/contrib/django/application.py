@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from redrive.contrib.django.test_transaction import SavepointMirror
 
 T = TypeVar("T")
+MANAGE_COMMAND: Final = "python manage.py redrive"
 WORKER_APP: Final = "redrive.contrib.django.worker:app"
 _OPTIONS: Final = inspect.signature(Redrive).parameters.keys() - {"ledger", "environment"}
 

@@ -21,10 +21,12 @@ MAX_IN_MEMORY: Final = 1024 * 1024
 """Larger responses, such as CSV exports, are buffered in a temporary file."""
 
 
-def call_asgi(application: ASGIApp, request: HttpRequest, root_path: str, *, user: object) -> HttpResponseBase:
+def call_asgi(
+    application: ASGIApp, request: HttpRequest, root_path: str, *, user: object, **extra_scope: object
+) -> HttpResponseBase:
     """Return the response of an application that is mounted at ``root_path``."""
     isolate_event_loops()
-    scope = {**_build_scope(request), "root_path": root_path, "user": user}
+    scope = {**_build_scope(request), "root_path": root_path, "user": user, **extra_scope}
     with contextlib.ExitStack() as cleanup:
         body = cleanup.enter_context(SpooledTemporaryFile(MAX_IN_MEMORY))
         start = async_to_sync(_run_application)(application, scope, request.body, body)

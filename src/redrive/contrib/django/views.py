@@ -15,11 +15,12 @@ from django.utils.module_loading import import_string
 from django.views.decorators.csrf import csrf_exempt
 from django.views.decorators.http import require_safe
 
-from redrive.contrib.django.application import app
+from redrive.contrib.django.application import MANAGE_COMMAND, app
 from redrive.contrib.django.asgi_adapter import call_asgi
 from redrive.contrib.django.conf import read_config
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.domain.actor import Actor, Role
+from redrive.domain.hints import HintBuilder
 
 if TYPE_CHECKING:
     from redrive.console import Console
@@ -37,7 +38,8 @@ def _serve(request: HttpRequest, path: str = "") -> HttpResponseBase:
     actor = import_string(read_config().console_actor)(request)
     if not isinstance(actor, Actor):
         raise PermissionDenied("The redrive console requires a permission such as redrive.viewer.")
-    return call_asgi(_console(), request, request.path.removesuffix(path).rstrip("/"), user=actor)
+    hints = HintBuilder.from_options({}, program=MANAGE_COMMAND)
+    return call_asgi(_console(), request, request.path.removesuffix(path).rstrip("/"), user=actor, redrive_hints=hints)
 
 
 # The console checks the origin of each POST itself. On SQLite, ATOMIC_REQUESTS would lock out its writes.

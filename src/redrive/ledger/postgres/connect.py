@@ -405,7 +405,12 @@ _BY_STATE: Final[Sequence[tuple[str, type[RedriveError], str, str | None]]] = (
     ("40", LedgerBusy, "rolled back the transaction", "it is safe to retry"),
     ("57P", LedgerUnavailable, "is shutting down or starting up", "it is safe to retry"),
     ("08", LedgerUnavailable, "cannot be reached", "check host, port and network"),
-    ("28", LedgerUnavailable, "rejected the login", "check user, password and pg_hba.conf"),
+    (
+        "28",
+        LedgerUnavailable,
+        "rejected the login",
+        "check user, password and pg_hba.conf; a password that is not in the URL goes in PGPASSWORD or ~/.pgpass",
+    ),
     ("3D000", NotALedger, "does not exist: there is no such database", "create the database first"),
     ("42501", LedgerError, "denied access to this user", "list the missing privileges with: redrive check"),
     (
