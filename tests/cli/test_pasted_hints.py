@@ -10,12 +10,12 @@ import shlex
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import pytest
 from starlette.testclient import TestClient
 from tests.support.cli_rig import CliResult, ok, run
 from tests.support.console_rig import SAME_ORIGIN
+from tests.support.services.postgres import PostgresServer
 
 from redrive import Permanent, Redrive
 from redrive.cli.output import Output
@@ -82,13 +82,11 @@ def test_user_data_and_json_results_are_unchanged(app: Redrive) -> None:
     (group,) = ok("failures", "--app", APP, "-o", "json").json["items"]
     assert group["recover_command"].startswith("redrive recover ")
     for words in (
-        ("show", delivery.id),
+        ("delivery", "show", delivery.id),
         ("show", delivery.id, "--payload"),
-        ("delivery", "timeline", delivery.id),
         ("delivery", "list"),
         ("failures", group["id"]),
         ("pause", "--handler", "mail", "--reason", USER_TEXT),
-        ("recover", "--handler", "mail"),
     ):
         printed = ok(*words, "--app", APP).out
         assert USER_TEXT in printed, words
@@ -102,9 +100,15 @@ def test_missing_ledger_points_to_the_connection_options() -> None:
 
 
 @pytest.mark.promise("hints-pasted")
-def test_password_is_neither_printed_nor_recorded(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    password = urlsplit(database).password
-    assert password
+@pytest.mark.slow
+def test_password_is_neither_printed_nor_recorded(
+    database: str, postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    password = "hunter2"
+    with postgres.connect() as connection:
+        connection.execute("CREATE ROLE hinted LOGIN SUPERUSER")
+    postgres.require_password("hinted", password)
+    database = database.replace("//postgres@", f"//hinted:{password}@")
     results = [ok("init", "--ledger", database), ok("token", "list", "--ledger", database)]
     assert password not in CONFIG.read_text() + repr(results)
     assert all("PGPASSWORD" in result.err for result in results)

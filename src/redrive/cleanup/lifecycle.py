@@ -145,7 +145,8 @@ def _warn_if_unmatched(forget: Collection[str], changes: Iterable[SchemaChange])
     """Warn about each policy to forget that left nothing in any database. Repeating the command is not an error."""
     for name in sorted(set(forget).difference(*(change.forgotten for change in changes))):
         _log.warning(
-            "--forget %s matches no undeclared hold source or guard; redrive sweep check prints the names to use", name
+            "--forget %s matches no undeclared hold source or guard; for the names to use, run: redrive sweep check",
+            name,
         )
 
 

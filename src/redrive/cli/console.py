@@ -46,7 +46,7 @@ def serve_console(session: CliSession) -> Iterator[None]:
             link = app.tokens.create_sign_in_link(settings.actor, Role.ADMIN)
             session.out.note(f"console: {url}/sign-in/{link} (single-use link, valid for one hour)")
         else:
-            session.out.note(f"console: {url}/ (sign in with a token from redrive token create)")
+            session.out.note(f"console: {url}/ (sign in with a token from redrive token create --role admin)")
         yield
     finally:
         server.close()

@@ -100,6 +100,11 @@ def escape_controls(text: object) -> str:
     return _UNPRINTABLE.sub(lambda match: match[0].encode("unicode_escape").decode("ascii"), str(text))
 
 
+def verbatim(text: str, style: str = "") -> Text:
+    """Mark a line or field as user data, so that anything in it that resembles a command is printed unchanged."""
+    return Text(escape_controls(text), style=style)
+
+
 def format_time(us: int, now: int) -> str:
     """Format a time as both relative and absolute: ``3 min ago (2026-08-21 02:00:00Z)``."""
     return f"{format_ago(us, now)} ({format_utc(us)})"
@@ -161,8 +166,8 @@ class Output:
         return _CommandText(self.complete_commands(cell)) if isinstance(cell, str) and find_commands(cell) else cell
 
     def _complete_record(self, record: logging.LogRecord) -> bool:
-        """Complete the commands in one of redrive's own log records. Records of attempts quote user data."""
-        if record.name.startswith("redrive.") and record.name != _ATTEMPT_LOGGER:
+        """Complete the commands in one of redrive's own log records. Records of attempts and jobs quote user data."""
+        if record.name.startswith("redrive.") and record.name not in (_ATTEMPT_LOGGER, "redrive.jobs"):
             with contextlib.suppress(Exception):  # the handler reports a record that cannot be formatted
                 message = self._json_formatter.message_of(record) if self._json_formatter else record.getMessage()
                 if (completed := self.complete_commands(message)) != message:
@@ -429,7 +434,7 @@ class ProgressReporter:
 
 
 def _to_text(cell: Cell, style: str = "") -> Text:
-    return cell if isinstance(cell, Text) else Text(escape_controls(cell), style=style)
+    return cell if isinstance(cell, Text) else verbatim(cell, style)
 
 
 def _flatten_cell(cell: Cell) -> str:

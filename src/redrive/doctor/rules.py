@@ -54,7 +54,7 @@ ADVICE: Final = {
     Rule.NEVER_SUCCEEDS: "do not retry permanent failures, and pause a destination that is down",
     Rule.ONLY_JUST: "spread the retries over a longer period; one more failure would have exhausted them",
     Rule.NO_WORKER: "start a worker that has this handler, or cancel its pending deliveries",
-    Rule.STUCK_PLAN: "inspect the plan with redrive show, then approve, resume, end or recreate it",
+    Rule.STUCK_PLAN: "inspect the plan with redrive show ID, then approve, resume, end or recreate it",
     Rule.NO_LIMIT: "limit the attempts, for example with max_retries in Celery or maxReceiveCount in SQS",
     Rule.ENQUEUE_LOOP: "raise Retry instead of enqueuing the job again, so that the attempt limit applies",
 }

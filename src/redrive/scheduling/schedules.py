@@ -372,7 +372,8 @@ class Schedules:
                 raise Conflict(
                     f"schedule {name} is still defined by {defined_by}",
                     param="name",
-                    hint=f"delete its definition and deploy first; to stop it now, use redrive schedule pause {name}",
+                    hint="delete its definition and deploy first; "
+                    f"to stop it now, use redrive schedule pause {name} --reason TEXT",
                 )
             before = json.dumps({"handler": state.handler, "timing": state.timing})
             after = json.dumps({"skipped": schedules.remove(tx, now, name)})

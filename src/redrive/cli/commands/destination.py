@@ -418,7 +418,10 @@ def _describe_secrets(destination: Destination, now: int) -> str:
         if secret.until is None or secret.until > now
     ]
     if destination.settings.secrets and not active_secrets:
-        return "every secret has expired: deliveries are deferred until you run redrive destination rotate-secret"
+        return (
+            "every secret has expired: deliveries are deferred until you run "
+            f"redrive destination rotate-secret {_command_arguments(destination)} --generate-secret FILE"
+        )
     return "\n".join(active_secrets) or "nothing: requests are not signed"
 
 

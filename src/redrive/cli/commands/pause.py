@@ -10,7 +10,7 @@ import typer
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.explain import pause_text
 from redrive.cli.gates import GATE_OPTIONS, apply_to_gate, gate_from_options, gate_json, gate_options, gate_text
-from redrive.cli.output import plural
+from redrive.cli.output import plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.values import duration_us
@@ -65,7 +65,7 @@ def pause(
     if not session.out.is_table:
         session.out.document(gate_json(session, new_pause))
         return 0
-    session.out.line(pause_text(new_pause, session.operations.naming.labels(), new_pause.paused_at))
+    session.out.line(verbatim(pause_text(new_pause, session.operations.naming.labels(), new_pause.paused_at)))
     scope_options = gate_options(new_pause.kind, new_pause.name, session.operations.destination_names())
     session.out.note(f"running attempts will finish. Undo with: redrive resume {scope_options} --reason over")
     return 0
