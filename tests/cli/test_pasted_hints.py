@@ -196,3 +196,24 @@ def test_options_that_cannot_be_recorded_stay_in_the_hints(text: str | None, opt
     assert CONFIG.read_text() == before
     assert URL in command
     ok(*command)
+
+
+FAILING_JOBS = """
+def fail(): raise Permanent("no account for ada@example.com")
+app.task(name="plain")(fail)
+app.handler("private", store_error_message=False)(lambda ctx, payload: fail())
+"""
+
+
+@pytest.mark.parametrize("is_new_project", [True, False])
+def test_starter_file_stores_redacted_messages_unless_the_handler_opts_out(is_new_project: bool) -> None:
+    with Path("hinted_shop.py").open("a") as module:
+        module.write(FAILING_JOBS)
+    if not is_new_project:
+        CONFIG.write_text("slots = 3\n")
+    ok("init", "--app", APP)
+    for handler in ("plain", "private"):
+        ok("enqueue", handler, "{}", "--unique")
+    ok("worker", "--until-idle")
+    messages = {group["handler"]: group["message"] for group in ok("dead", "errors", "-o", "json").json["items"]}
+    assert messages == {"plain": "no account for ***" if is_new_project else None, "private": None}

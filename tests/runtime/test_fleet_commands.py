@@ -77,7 +77,7 @@ def test_burst_worker_exits_0_and_prints_when_the_next_job_is_due(ledger: str, t
 def test_exiting_worker_reports_work_due_for_other_handlers(ledger: str, tmp_path: Path) -> None:
     for number in range(3):
         enqueue(str(number), handler="else")
-    note = "(3 due for handlers that it does not have: redrive worker versions)"
+    note = f"(3 due for handlers that it does not have: redrive --app {JOBS[1]} worker versions)"
     result = call("worker", *JOBS, "--burst", cwd=tmp_path)
     assert (result.code, result.out.count("\n")) == (0, 1)
     assert result.out.startswith("no pending")
@@ -117,7 +117,7 @@ def test_paused_deliveries_are_reported_as_throttled_not_due(ledger: str, tmp_pa
     result = call("worker", *JOBS, "--burst", cwd=tmp_path)
     assert result.code == 0
     assert re.fullmatch(r"3 due \D+throttled; nothing \D+", result.out)
-    assert re.search("3 due .*redrive why", result.err.splitlines()[-1])
+    assert re.search("3 due .*redrive --app .* why", result.err.splitlines()[-1])
     ok("resume", "--tenant", "acme", "--reason", "done", "--actor", "ops")
     ok("pause", "--tenant", "acme", "--reason", "deploy", "--actor", "ops", "--for", "45m")
     ended = call("worker", *JOBS, "--burst", "--processes", "2", "-o", "json", cwd=tmp_path).json

@@ -352,10 +352,11 @@ def _name_tenant_in_error(session: CliSession, exc: RedriveError) -> None:
         exc.hint = f"{exc.hint}; " * bool(exc.hint) + f"{setting}, unless you pass --all-tenants"
 
 
-def _name_connection_in_error(exc: RedriveError) -> None:
-    """Point to the connection options if there is no ledger, because the user may have meant another one."""
-    if (exc.hint or "").endswith(": redrive init"):
-        exc.hint = f"select an existing ledger with --app, --ledger or --profile, or {exc.hint}"
+def offer_other_ledger(hint: str) -> str:
+    """Extend a hint to create a ledger with the options that select one, because the user may have meant another."""
+    if hint.endswith(": redrive init"):
+        return f"select an existing ledger with --app, --ledger or --profile, or {hint}"
+    return hint
 
 
 def _was_passed(ctx: typer.Context, name: str | None) -> bool:
@@ -376,7 +377,7 @@ def _run_command(ctx: typer.Context, session: CliSession, function: Callable[[],
     except RedriveError as exc:
         _name_flag_in_error(ctx, exc)
         _name_tenant_in_error(session, exc)
-        _name_connection_in_error(exc)
+        exc.hint = exc.hint and offer_other_ledger(exc.hint)
         output.error(exc)
         if output.verbosity > 0 and exc.__cause__ is not None and output.is_table:
             traceback.print_exception(exc.__cause__)

@@ -117,6 +117,7 @@ class CliSession:
             hint = "run it with a database URL: --ledger sqlite:///... or postgresql://..."
             raise ConfigError("this command needs direct database access", param="ledger", hint=hint)
         from redrive.app import Redrive
+        from redrive.runtime.task_defaults import store_error_messages_by_default
 
         needs_app = handlers or not all(map(settings.is_set, ("ledger", "environment", *_ADDRESS_SETTINGS)))
         has_default_retention = settings.default_retention is not None and not settings.is_set("retention")
@@ -146,6 +147,8 @@ class CliSession:
                 app.check_schemas = settings.check_schemas
             if settings.is_set("max_payload"):
                 app.max_payload_bytes = settings.max_payload
+            if settings.store_error_message:
+                store_error_messages_by_default(app)
         else:
             app = Redrive(
                 settings.ledger,

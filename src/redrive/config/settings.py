@@ -319,6 +319,11 @@ class Settings:
         default_text="no alerts",
         secret=True,
     )
+    store_error_message: bool = setting(
+        False,
+        types.BOOLEAN,
+        "Store redacted exception messages, which viewers can read. A handler or ``task_defaults`` overrides this.",
+    )
 
     def origin(self, name: str) -> str:
         """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""

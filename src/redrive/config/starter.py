@@ -23,6 +23,10 @@ default_retention.cancelled = "30d"
 default_retention.dead = "90d"
 # Ledgers that existed before this time keep everything.
 default_retention_since = "{since}"
+
+# Store jobs' exception messages. Credentials, email addresses and long numbers are redacted, but names are not.
+# Anyone with database access, or with a viewer token or higher for the job's tenant, can read these messages.
+store_error_message = true
 """
 
 

@@ -11,7 +11,6 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
-from urllib.parse import unquote
 
 PROGRAM: Final = "redrive"
 CONNECTION_OPTIONS: Final = {
@@ -52,8 +51,13 @@ def without_credentials(url: str) -> str | None:
     if not scheme.startswith("postgres"):
         return f"{scheme}{hosts}{path}"
     user = login.partition(":")[0]
-    query = "&".join(pair for pair in query.split("&") if "=" in pair and not _SECRET_PARAMETER.search(unquote(pair)))
+    query = "&".join(pair for pair in query.split("&") if "=" in pair and not _is_secret(pair))
     return f"{scheme}{user}{'@' * bool(user)}{hosts}{path}{'?' * bool(query)}{query}"
+
+
+def _is_secret(parameter: str) -> bool:
+    decoded = re.sub("%([0-9A-Fa-f]{2})", lambda escape: chr(int(escape[1], 16)), parameter)
+    return _SECRET_PARAMETER.search(decoded) is not None
 
 
 def find_commands(text: str) -> list[int]:

@@ -60,7 +60,8 @@ def check_move(source: ConfiguredQueue, target: ConfiguredQueue) -> None:
         raise InvalidInput(
             f"cannot replay messages of {source.name} to {target.name}: {problem}",
             param="to",
-            hint="choose a queue of the same kind, or run redrive dead export FILE and convert the messages yourself",
+            hint="choose a queue of the same kind, or run redrive dead export --file FILE "
+            "and convert the messages yourself",
         )
 
 

@@ -88,9 +88,19 @@ def with_task_defaults(handler: F) -> F:
         defaults = dict(self._task_defaults)
         if getattr(options.get("policy"), "on_unknown", OnUnknown.RETRY) is not OnUnknown.RETRY:
             defaults.pop("unknown", None)  # the handler's own policy has chosen
-        return handler(self, *args, **{**defaults, **options})
+        decorator = handler(self, *args, **{**defaults, **options})
+        if "store_error_message" in defaults | options:
+            self._explicit_message_handlers.add(args[0] if args else options["name"])
+        return decorator
 
     return cast("F", register)
+
+
+def store_error_messages_by_default(app: Any) -> None:
+    """Apply the ``store_error_message`` setting to the present and future handlers that do not set the option."""
+    app._task_defaults = {"store_error_message": True, **app._task_defaults}
+    for name in app._handlers.keys() - app._explicit_message_handlers:
+        app._handlers[name]._store_error_message = True
 
 
 def register_built_in(app: Any, name: str, policy: Policy, function: Callable[..., Any]) -> None:

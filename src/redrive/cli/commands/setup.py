@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redrive import __version__
-from redrive.cli.command import COMMON_SETTINGS, command, setting_options
+from redrive.cli.command import COMMON_SETTINGS, command, offer_other_ledger, setting_options
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, RedriveError
@@ -299,7 +299,7 @@ def check(session: CliSession) -> int | None:
             check_result.check,
             session.out.format_state(check_result.state),
             check_result.value,
-            check_result.advice or "",
+            offer_other_ledger(check_result.advice or ""),
         )
         for check_result in findings
     ]
