@@ -87,6 +87,7 @@ def test_user_data_and_json_results_are_unchanged(app: Redrive) -> None:
         ("delivery", "list"),
         ("failures", group["id"]),
         ("pause", "--handler", "mail", "--reason", USER_TEXT),
+        ("recover", "--handler", "mail"),
     ):
         printed = ok(*words, "--app", APP).out
         assert USER_TEXT in printed, words

@@ -34,7 +34,7 @@ COMMAND_END = re.compile(r"[;)`\n]|, |(?<!\.)\.(?: |$)| +[(|>#]| (?:&&|again|and
 PROSE = (
     *("a redrive ledger", "own redrive policy", "another redrive worker", "redrive rehearse", "worker relay: "),
     *("as redrive ", "by redrive ", "for redrive ", "if redrive ", "until redrive ", "which redrive "),
-    *("backup copies", "pause stops them", "destination test first"),
+    *("backup copies", "pause stops them"),
 )
 """Phrases that name a command, or resemble one, without suggesting that the reader paste it."""
 INCOMPLETE = (

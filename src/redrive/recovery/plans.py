@@ -533,7 +533,7 @@ def check_plan(
         raise Conflict(
             f"no evidence that {', '.join(unchanged)} has changed since these deliveries failed ({', '.join(causes)})",
             param="selection",
-            hint="change the destination, deploy the handler, or run redrive destination test first"
+            hint="change the destination, deploy the handler, or run redrive destination test NAME first"
             if can_be_tested(preview.died)
             else "deploy a fix first, or ask an admin to change the recovery rules",
         )

@@ -11,7 +11,7 @@ from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import PACING, SELECTION, Mended, format_replay, is_interactive, show_preview
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
 from redrive.cli.filters import common_filter
-from redrive.cli.output import format_time, plural
+from redrive.cli.output import format_time, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import MAX_GENERATIONS
@@ -105,7 +105,7 @@ def _print_preview(session: CliSession, preview: RecoveryPreview) -> None:
         outcome = (
             f"the recovery will {verb} it for all its deliveries" if preview.resume else f"to {verb} it, pass --resume"
         )
-        output.line(f"{block.label} was {block.state} {when(block.since_at)} ({block.reason}); {outcome}")
+        output.line(verbatim(f"{block.label} was {block.state} {when(block.since_at)} ({block.reason}); {outcome}"))
     pace = "" if retry.last_due_at is None else f" at {retry.rate}; the last is due {when(retry.last_due_at)}"
     output.line(f"{plural(retry.count, 'waiting delivery')} would be retried early{pace}", style="bold")
     if retry.count:

@@ -13,7 +13,7 @@ import typer
 from redrive.cli.bulk import read_ids
 from redrive.cli.commands.dead import FILTERS, dead_filter
 from redrive.cli.commands.dead import Ids as Ids
-from redrive.cli.output import format_ago, format_time, format_utc, plural
+from redrive.cli.output import format_ago, format_time, format_utc, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.domain.delivery import DeadLetterCause
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
@@ -415,7 +415,7 @@ def show_report(session: CliSession, view: RedriveView) -> None:
     for group in _new_errors(session, view):
         place = f" at {group.location}" if group.location else ""
         message = f": {group.message}" if group.message else ""
-        output.line(f"{group.count:,} raised {group.error or 'a signal'} in {group.handler}{place}{message}")
+        output.line(verbatim(f"{group.count:,} raised {group.error or 'a signal'} in {group.handler}{place}{message}"))
     output.note(_status_text(session, view))
     if view.has_imports:
         output.note(
