@@ -82,6 +82,11 @@ def test_tenant_queue_depth_counts_waiting_deliveries_but_not_running_ones(harne
     harness.enqueue("elsewhere", destination="d2", handler="job2")
     harness.attempt(BUSY, harness.enqueue("retried", handler="job3").seq)
     (held,) = harness.publish("held", ["d1"])
+    harness.change(
+        "INSERT INTO @destination (destination_id, tenant, name, url, enabled, settings, created_at, updated_at)"
+        " VALUES ('d1', 'acme', 'd1', 'https://example.com/', 0, '[]', 0, 0)"
+        " ON CONFLICT (destination_id) DO UPDATE SET enabled = 0"
+    )
     assert harness.hold("d1", True) == 1
     harness.enqueue("another tenant's", tenant="other", handler="job2")
     refused = harness.enqueue("one too many")

@@ -5,6 +5,9 @@ scheduled or held. For a destination, only deliveries with the same handler and 
 on ``gate.when_full``, an enqueue over the limit is accepted and flagged, or the whole call is rejected and only a
 counter is updated.
 
+Events held for a customer's disabled endpoint count only towards that endpoint's own limit, so that one customer cannot
+fill a queue that others share.
+
 ``postgres/functions/admission.sql`` implements the same rules, because clients in any language can enqueue in SQL.
 """
 

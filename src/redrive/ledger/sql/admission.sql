@@ -19,24 +19,47 @@ SELECT count(*) FROM (
   LIMIT ?4)
 
 -- name: waiting_share (sqlite)
--- Count one tenant's waiting deliveries on a route. ?1 route ?2 share ?3 cap
+-- Count one tenant's waiting deliveries on a route, except webhooks that are set aside. ?1 route ?2 share ?3 cap
 SELECT count(*) FROM (
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_fair
   WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = ?1 AND lane IN (0, 1, 2) AND share = ?2
   UNION ALL
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_aside
-  WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = ?1 AND share = ?2
+  WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = nullif(?1, 6719790070643480654) AND share = ?2
   LIMIT ?3)
 
 -- name: waiting_route (sqlite)
--- Count a route's waiting deliveries. ?1 route ?2 cap
+-- Count a route's waiting deliveries, except webhooks that are set aside. ?1 route ?2 cap
 SELECT count(*) FROM (
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_fair
   WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = ?1
   UNION ALL
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_aside
-  WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = ?1
+  WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND route = nullif(?1, 6719790070643480654)
   LIMIT ?2)
+
+-- name: waiting_webhooks_aside (sqlite)
+-- Count the webhooks that are set aside, but not for a disabled destination. ?1 first share ?2 last share ?3 cap
+SELECT count(*) FROM (
+  SELECT 1 FROM delivery_state INDEXED BY delivery_state_webhook_aside
+  WHERE route + 0 = 6719790070643480654 AND disposition = 0 AND (stage <> 0 OR hold <> 0) AND hold <> 1
+    AND share BETWEEN ?1 AND ?2
+  LIMIT ?3)
+
+-- name: waiting_disabled (sqlite)
+-- Count a flow's deliveries that are held because its destination is disabled. ?1 flow ?2 cap
+SELECT count(*) FROM (
+  SELECT 1 FROM delivery_state INDEXED BY delivery_state_held WHERE hold <> 0 AND hold + 0 = 1 AND flow = ?1 LIMIT ?2)
+
+-- name: staff_disabled (sqlite)
+-- The disabled destinations that are not customers' endpoints. A blob sorts after all text. ?1 tenant, or null for all
+SELECT destination_id, tenant FROM destination INDEXED BY destination_staff_disabled
+WHERE enabled = 0 AND instr(name, '~') = 0 AND instr(settings, '"stored:secret-') = 0
+  AND tenant BETWEEN ifnull(?1, '') AND ifnull(?1, x'')
+
+-- name: is_customer_endpoint (sqlite)
+-- ?1 destination
+SELECT EXISTS (SELECT 1 FROM managed_endpoint WHERE destination_id = ?1)
 
 -- name: waiting_routes (sqlite)
 -- All routes with waiting deliveries, including held ones, found by a loose index scan.

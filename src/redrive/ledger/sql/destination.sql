@@ -79,7 +79,7 @@ SELECT EXISTS (
     SELECT d.seq FROM {schema}.delivery d WHERE d.destination = $1::text AND d.handler = 'webhook' OFFSET 0
   ) AS d CROSS JOIN LATERAL (
     SELECT 1 FROM {schema}.delivery_state s
-    WHERE s.seq = d.seq AND s.disposition + 0 = 0 AND s.hold + 0 = 0 OFFSET 0
+    WHERE s.seq = d.seq AND s.disposition + 0 = 0 AND s.hold + 0 IN (0, 3) OFFSET 0
   ) AS s
 )
 
@@ -87,14 +87,14 @@ SELECT EXISTS (
 -- Whether a destination has a waiting delivery that is not held. ?1 destination
 SELECT EXISTS (
   SELECT 1 FROM delivery d INDEXED BY delivery_by_destination CROSS JOIN delivery_state s NOT INDEXED ON s.seq = d.seq
-  WHERE d.destination = ?1 AND d.handler = 'webhook' AND s.disposition = 0 AND s.hold = 0
+  WHERE d.destination = ?1 AND d.handler = 'webhook' AND s.disposition = 0 AND s.hold IN (0, 3)
 )
 
 -- name: hold_destination (postgres)
 -- Add or remove the hold on a batch of a destination's waiting deliveries. Locks in seq order and waits for locks. The
 -- plan is fixed regardless of statistics: the row comparison rules out a primary key scan of delivery, and a locking
 -- subquery is never flattened into a join.
--- $1 destination $2 limit $3 new hold $4 old hold $5 after seq
+-- $1 destination $2 limit $3 new hold $4 old hold, where 0 also matches 3 (blocked) $5 after seq
 UPDATE {schema}.delivery_state SET hold = $3::smallint
 WHERE seq = ANY (ARRAY (
   SELECT s.seq
@@ -104,7 +104,7 @@ WHERE seq = ANY (ARRAY (
     ORDER BY d.destination, d.seq OFFSET 0
   ) AS d CROSS JOIN LATERAL (
     SELECT s.seq FROM {schema}.delivery_state s
-    WHERE s.seq = d.seq AND s.disposition + 0 = 0 AND s.hold + 0 = $4::smallint
+    WHERE s.seq = d.seq AND s.disposition + 0 = 0 AND coalesce(nullif(s.hold, 3), 0) = $4::smallint
     FOR UPDATE
   ) AS s
   LIMIT $2::bigint
@@ -113,11 +113,12 @@ RETURNING seq, generation, fence
 
 -- name: hold_destination (sqlite)
 -- Add or remove the hold on a batch of a destination's waiting deliveries.
--- ?1 destination ?2 limit ?3 new hold ?4 old hold ?5 after seq
+-- ?1 destination ?2 limit ?3 new hold ?4 old hold, where 0 also matches 3 (blocked) ?5 after seq
 UPDATE delivery_state SET hold = ?3
 WHERE seq IN (
   SELECT d.seq FROM delivery d INDEXED BY delivery_by_destination CROSS JOIN delivery_state s ON s.seq = d.seq
-  WHERE d.destination = ?1 AND d.seq > ?5 AND d.handler = 'webhook' AND s.disposition = 0 AND s.hold = ?4
+  WHERE d.destination = ?1 AND d.seq > ?5 AND d.handler = 'webhook' AND s.disposition = 0
+    AND coalesce(nullif(s.hold, 3), 0) = ?4
   ORDER BY d.seq LIMIT ?2
 )
 RETURNING seq, generation, fence

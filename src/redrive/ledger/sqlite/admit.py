@@ -7,8 +7,10 @@ from itertools import chain
 from typing import NamedTuple
 
 from redrive.domain import identity
-from redrive.domain.delivery import DepthLimitRejection, NewDelivery
+from redrive.domain.delivery import DepthLimitRejection, HoldReason, NewDelivery
+from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.gates import Gate, GateKind, WhenFull
+from redrive.domain.handlers import WEBHOOK
 from redrive.errors import TooMuchWaiting
 from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import admission
@@ -36,7 +38,7 @@ def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> DepthLim
     items_by_queue: dict[_Queue, list[tuple[NewDelivery, int]]] = {}
     limits: dict[Gate, tuple[int, int] | None] = {}
     for item, seq in made:
-        for queue in _queues(item):
+        for queue in _queues(tx, item):
             if queue.gate not in limits:
                 rows = tx.rows(sql("ceiling"), (int(queue.gate.kind), queue.gate.name))
                 limits[queue.gate] = (rows[0][0], rows[0][1]) if rows else None
@@ -70,10 +72,12 @@ def count_refused(tx: Tx, path: str) -> None:
         tx.run(sql("rejection_count"), (TooMuchWaiting.code, 1))
 
 
-def _queues(item: NewDelivery) -> Iterator[_Queue]:
+def _queues(tx: Tx, item: NewDelivery) -> Iterator[_Queue]:
     """Yield the tenant, destination and handler queues whose depth limits can apply to a new delivery."""
-    yield _Queue(Gate(GateKind.TENANT, item.tenant), tenant=item.tenant)
     yield _Queue(Gate(GateKind.DESTINATION, item.destination), item.handler, item.tenant)
+    if item.hold == HoldReason.DESTINATION_DISABLED and tx.rows(sql("is_customer_endpoint"), (item.destination,))[0][0]:
+        return
+    yield _Queue(Gate(GateKind.TENANT, item.tenant), tenant=item.tenant)
     yield _Queue(Gate(GateKind.HANDLER, item.handler), item.handler)
 
 
@@ -90,9 +94,12 @@ def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
     queries: Iterable[tuple[str, tuple[int, ...]]]
     if kind is GateKind.TENANT:
         queries = (("waiting_share", (route, share)) for (route,) in tx.rows(sql("waiting_routes")))
+        queries = chain(queries, _webhooks_aside(tx, item.tenant))
     elif kind is GateKind.HANDLER:
         routes = (*(identity.compute_route_id(item.handler, version) for version in versions), *pool_routes)
         queries = (("waiting_route", (route,)) for route in routes)
+        if item.handler == WEBHOOK:
+            queries = chain(queries, _webhooks_aside(tx, None))
     else:
         # Deliveries enqueued before 0.3.0 have share 0.
         queries = chain.from_iterable(
@@ -108,9 +115,20 @@ def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
         )
     total = 0
     for name, params in queries:
-        if total < limit:
-            total += tx.rows(sql(name), (*params, limit - total))[0][0]
+        total += tx.rows(sql(name), (*params, limit - total))[0][0]
+        if total >= limit:
+            break
     return total
+
+
+def _webhooks_aside(tx: Tx, tenant: str | None) -> Iterator[tuple[str, tuple[int, ...]]]:
+    """Yield the queries that count the delayed and held webhooks of one tenant, or of all if ``tenant`` is None.
+
+    None of the queries reads an event that is held for a customer's disabled endpoint.
+    """
+    yield "waiting_webhooks_aside", (0, 2**63 - 1) if tenant is None else (identity.compute_share_id(tenant),) * 2
+    for destination, owner in tx.rows(sql("staff_disabled"), (tenant,)):
+        yield "waiting_disabled", (identity.compute_flow_id(WEBHOOK, CURRENT_VERSION, destination, owner),)
 
 
 def _build_refusal(tx: Tx, now: int, queue: _Queue, max_waiting: int, waiting: int, needed: int) -> DepthLimitRejection:

@@ -36,7 +36,9 @@ DECLARE
 BEGIN
   FOR line IN
     WITH new AS MATERIALIZED (
-      SELECT u.call, u.seq, u.o, s.route, s.flow, s.share, d.handler, d.destination, d.tenant, d.envelope_version
+      SELECT u.call, u.seq, u.o, s.route, s.flow, s.share, d.handler, d.destination, d.tenant, d.envelope_version,
+             s.hold = 1 AND (SELECT true FROM {schema}.managed_endpoint e
+                             WHERE e.destination_id = d.destination) IS TRUE AS endpoint_disabled
       FROM unnest(of_seqs, of_calls) WITH ORDINALITY u (seq, call, o)
       JOIN {schema}.delivery_state s ON s.seq = u.seq JOIN {schema}.delivery d ON d.seq = u.seq
     ), at AS (
@@ -44,6 +46,7 @@ BEGIN
       FROM new n
       CROSS JOIN LATERAL (VALUES (1::smallint, n.handler), (2::smallint, n.destination), (3::smallint, n.tenant))
                          v (kind, name)
+      WHERE v.kind = 2 OR NOT n.endpoint_disabled
     )
     SELECT g.kind::int AS kind, g.name, g.max_waiting, g.when_full, count(*) AS own, max(a.envelope_version) AS version,
            min(a.handler) AS handler, min(a.destination) AS destination, min(a.tenant) AS tenant, min(a.share) AS share,
@@ -62,6 +65,11 @@ BEGIN
       CASE WHEN line.kind = 2 THEN ARRAY(SELECT {schema}.flow_of(line.handler, v, line.destination, line.tenant)
                                          FROM generate_series(greatest(1, line.version - 7), line.version) v) END,
       line.max_waiting + line.own + 1) - line.own;
+    IF line.kind = 3 OR (line.kind = 1 AND line.name = 'webhook') THEN
+      before := before + {schema}.webhooks_aside_1(CASE WHEN line.kind = 3 THEN line.tenant END,
+                                                   CASE WHEN line.kind = 3 THEN line.share END,
+                                                   line.max_waiting + 1 - before);
+    END IF;
     CONTINUE WHEN before + line.own <= line.max_waiting;
     IF line.when_full = 1 THEN
       called := {schema}.called_1(line.kind, line.name);
@@ -125,12 +133,14 @@ $$;
 
 -- Count waiting deliveries (due, scheduled or held), stopping at most. Each null filter matches everything. The last
 -- known column is written as a range and used in ORDER BY, which forces the right index regardless of statistics.
+-- Without of_flows, webhooks that are set aside are left to webhooks_aside_1.
 CREATE OR REPLACE FUNCTION {schema}.waiting_1(of_routes bigint[], of_shares bigint[], of_flows bigint[], most bigint)
 RETURNS bigint LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off
 SET enable_hashjoin = off SET enable_mergejoin = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
   found bigint;
+  webhook_route constant bigint := 6719790070643480654;
 BEGIN
   IF of_routes IS NULL THEN
     of_routes := ARRAY(
@@ -172,7 +182,8 @@ BEGIN
         WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = r AND s.lane = l::smallint
           AND s.share >= h AND s.share <= h ORDER BY s.share, s.flow LIMIT most) x
       UNION ALL
-      SELECT x.one FROM unnest(of_routes) r CROSS JOIN unnest(of_shares) h CROSS JOIN LATERAL (
+      SELECT x.one FROM unnest(array_remove(of_routes, webhook_route)) r
+      CROSS JOIN unnest(of_shares) h CROSS JOIN LATERAL (
         SELECT 1 AS one FROM {schema}.delivery_state s
         WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route = r
           AND s.share >= h AND s.share <= h ORDER BY s.share, s.flow LIMIT most) x
@@ -184,13 +195,43 @@ BEGIN
         WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route >= r AND s.route <= r
         ORDER BY s.route, s.lane, s.share LIMIT most) x
       UNION ALL
-      SELECT x.one FROM unnest(of_routes) r CROSS JOIN LATERAL (
+      SELECT x.one FROM unnest(array_remove(of_routes, webhook_route)) r CROSS JOIN LATERAL (
         SELECT 1 AS one FROM {schema}.delivery_state s
         WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route >= r AND s.route <= r
         ORDER BY s.route, s.share LIMIT most) x
       LIMIT most) w;
   END IF;
   RETURN found;
+END
+$$;
+
+-- Count the delayed and held webhooks of one tenant (or of all if of_tenant and of_share are null), stopping at most.
+-- Events held for a customer's disabled endpoint are neither counted nor read.
+CREATE OR REPLACE FUNCTION {schema}.webhooks_aside_1(of_tenant text, of_share bigint, most bigint)
+RETURNS bigint LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off
+SET enable_hashjoin = off SET enable_mergejoin = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
+BEGIN
+  RETURN (
+    WITH staff_disabled AS NOT MATERIALIZED (
+      SELECT destination_id, tenant FROM {schema}.destination
+      WHERE enabled = 0 AND strpos(name, '~') = 0 AND strpos(settings, '"stored:secret-') = 0
+    )
+    SELECT count(*) FROM (
+      (SELECT 1 FROM {schema}.delivery_state
+       WHERE route + 0 = 6719790070643480654 AND disposition = 0 AND (stage <> 0 OR hold <> 0) AND hold <> 1
+         AND share BETWEEN coalesce(of_share, 0) AND coalesce(of_share, 9223372036854775807)
+       ORDER BY share LIMIT most)
+      UNION ALL
+      SELECT x.one
+      FROM (SELECT {schema}.flow_of('webhook', 1, d.destination_id, d.tenant) AS flow
+            FROM (SELECT * FROM staff_disabled WHERE of_tenant IS NULL
+                  UNION ALL
+                  SELECT * FROM staff_disabled WHERE tenant = of_tenant) d OFFSET 0) f
+      CROSS JOIN LATERAL (
+        SELECT 1 AS one FROM {schema}.delivery_state s
+        WHERE s.hold <> 0 AND s.hold + 0 = 1 AND s.flow = f.flow LIMIT most) x
+      LIMIT most) w);
 END
 $$;
 
