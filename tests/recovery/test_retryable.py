@@ -118,6 +118,7 @@ def test_printed_command_and_recover_button_restart_a_sequence(testbed: ConsoleR
 @pytest.mark.slow
 @pytest.mark.usefixtures("cli")
 @pytest.mark.parametrize("count", [1, 21], ids=["by-id", "by-filter"])
+@pytest.mark.full_except("by-id")
 def test_previews_warn_of_the_last_replay_and_then_give_the_admins_command(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch, count: int
 ) -> None:
@@ -149,6 +150,16 @@ def test_previews_warn_of_the_last_replay_and_then_give_the_admins_command(
     assert run(*command, env={"REDRIVE_TOKEN": testbed.token("eve", Role.OPERATOR)}).error["code"] == "forbidden"
     assert run(*command).json["selected"] == count
     assert len(app.releases.list_running()) == 1
+
+
+@pytest.mark.full
+def test_recover_page_gives_the_admins_command_for_a_job_that_is_held_for_review(testbed: ConsoleRig) -> None:
+    Jobs(testbed).enqueue("payment", policy=ONCE)
+    run_worker(testbed)
+    for _ in range(3):
+        testbed.app.recoveries.start(replace(DEFAULT, doubts_settled=True), reason="checked", attended=True)
+        finish(testbed)
+    assert "--allow-in-doubt --generations 4" in testbed.browser().get("/recover?tenant=acme").text
 
 
 def test_recover_page_does_not_show_absent_values_as_filters(testbed: ConsoleRig) -> None:

@@ -91,6 +91,8 @@ def _load_choices(visit: UserContext, selection: Selection, selected_at: int | N
     if ExclusionReason.IN_DOUBT not in default.replay.left_out:
         return RecoveryChoices(default, None)
     with_unknown = load(replace(selection, doubts_settled=True), default.selected_at)
+    if default.replay.admin_command is None:  # a dead letter that is held for review may also have no replays left
+        default = replace(default, replay=replace(default.replay, admin_command=with_unknown.replay.admin_command))
     return RecoveryChoices(default, with_unknown if with_unknown.replay.selected > default.replay.selected else None)
 
 
