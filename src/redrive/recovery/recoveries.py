@@ -321,7 +321,10 @@ def _open_breakers(tx: Tx, now: int, targets: set[str], actor: str) -> tuple[str
 
 def _audit_target(selection: Selection, digest: str, actor: str) -> str:
     """Identify one user's confirmation of one preview. Times are omitted, because an age such as ``3h`` moves."""
-    filters = [getattr(selection.filter, parameter.field) for parameter in PARAMETERS if parameter.kind is not datetime]
+    values = {param.field: getattr(selection.filter, param.field) for param in PARAMETERS if param.kind is not datetime}
+    if values["lock"] is None and values["sequence"] is None:  # match the entries of 0.6.0, which lacks these filters
+        del values["lock"], values["sequence"]
+    filters = list(values.values())
     user = (str(actor), sorted(tenants_of(actor) or ()), event_types_of(actor))
     return f"recovery {_hash(digest, filters, user)[:16]}"
 
