@@ -36,6 +36,7 @@ EXTRAS = {
 
 AUDIT_DETAILS = {
     "access.refused": "The denied action | The reason",
+    "handler.interrupted": "Handler | Number of attempts, and tenant",
     "batch.cancelled": "Batch ID | Old and new state",
     "batch.results_viewed": "Batch ID |",
     "clock.repaired": "`clock` | Ledger time in microseconds",

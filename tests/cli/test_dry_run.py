@@ -21,12 +21,14 @@ from redrive.api import Api
 from redrive.cli.main import app as commands
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
+from redrive.domain.units import HOUR
+from redrive.ledger.tables import stuck
 
 READ_ONLY: Final = {
     *("check", "config", "config version", "doctor", "show", "why", "failures", "policy simulate", "policy tune"),
     *("status", "status metrics", "status stats", "worker list", "worker versions", "limit list", "token list"),
     *("destination list", "destination schema list", "delivery list", "dead list", "dead count", "dead errors"),
-    *("schedule list", "schedule next", "schedule history"),
+    *("schedule list", "schedule next", "schedule history", "worker stacks"),
     *(f"replay {name}" for name in ("list", "items", "diff", "report")),
     *(f"sweep {name}" for name in ("plan", "forecast", "list", "report", "verify", "export", "suggest", "check")),
     *(f"ledger audit {name}" for name in ("list", "export", "verify", "checkpoint")),
@@ -186,6 +188,8 @@ def check_deliveries(cli: Operator) -> None:
     cli.work()
     cli("delivery retry --destination hooks --reason fixed", yes=True)
     cli.fails("delivery retry --destination hooks --reason fixed --rate fast", yes=True)
+    cli.app.ledger.transact_sync(lambda tx, now: stuck.record(tx, now + HOUR, 0, [("hung", 1)]))
+    cli("worker interrupt --handler hung --pause --reason hung")
 
 
 def check_replays(cli: Operator) -> None:

@@ -279,5 +279,7 @@ def check_fleet(remote: RemoteCli) -> None:
     assert "delivered=90d" in remote("status").out
     assert "due" in remote("status", "--due").out
     remote("worker", "list")
+    remote("worker", "stacks")
+    remote("worker", "interrupt", "--handler", "job", "--reason", "hung")
     remote("envelope", "list")
     assert "ada" in remote("audit", "list").out

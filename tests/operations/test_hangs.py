@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from tests.support.cli_rig import ok
 from tests.support.console_rig import ConsoleRig, console_rig
-from tests.support.failing_jobs import enqueue
+from tests.support.failing_jobs import enqueue, wait
 from tests.support.hangs import LOCATION, report_hang
 from tests.support.reads_support import LEDGERS, OK, ledger_location
 
-from redrive.ledger.stats.hangs import Hang, find_hangs
+from redrive.api import Api
+from redrive.console.server import AsgiServer
+from redrive.domain.actor import Actor, Role
+from redrive.domain.units import MINUTE
+from redrive.ledger.stats.hangs import Hang, end_command, find_hangs
 from redrive.ledger.tables import stuck
 
 
@@ -41,3 +48,46 @@ def test_hang_covers_the_stalled_attempts_of_old_and_new_workers(rig: ConsoleRig
 
     rig.desk.pass_time(stuck.EXPIRY_US + 1)
     assert hangs(rig) == []
+
+
+def test_tenants_operator_sees_and_interrupts_only_its_own_stalled_attempts(rig: ConsoleRig) -> None:
+    enqueue(rig, 2)
+    own, active = rig.desk.reserve(2)
+    enqueue(rig, 1, tenant="zoe")
+    (foreign,) = rig.desk.reserve()
+    report_hang(rig.app, [own, foreign])
+    report_hang(rig.app, [active], "active", worker=2)
+    service, actor = rig.app.operations.hangs, Actor("ann", Role.OPERATOR, tenants=frozenset({"acme"}))
+    stalled, running = service.stacks(actor=actor)
+    result = service.interrupt("job", reason="hung", pause=True, actor=actor)
+    assert (result.deliveries, result.left_active, result.paused_name) == (stalled.deliveries, 1, "acme")
+    (attempt,) = rig.app.operations.attempts(*result.deliveries)
+    assert (attempt.outcome, attempt.stack[0].frames) == ("unknown", stalled.frames)
+    assert service.interrupt("job", reason="spins", include_active=True, actor=actor).deliveries == running.deliveries
+    assert [hang.seqs for hang in hangs(rig)] == [(foreign.seq,)]
+    assert list(rig.app.audit.export())[-1].action == "handler.interrupted"
+
+
+@pytest.mark.parametrize("surface", ["cli", "console"])
+@pytest.mark.slow
+@pytest.mark.full_except("sqlite-cli", "sqlite-console")
+def test_hang_is_shown_and_ended(rig: ConsoleRig, surface: str) -> None:
+    enqueue(rig, 10)
+    leases = rig.desk.reserve(10, lease_us=10 * MINUTE)
+    wait(rig, MINUTE)
+    report_hang(rig.app, leases)
+    assert rig.app.insight.statistics().slots_used == 1
+    if surface == "cli":
+        with closing(AsgiServer(Api(rig.app), "127.0.0.1", 0, only=True)) as server:
+            env = {"REDRIVE_LEDGER": server.address, "REDRIVE_TOKEN": rig.token("ops")}
+            assert LOCATION in ok("worker", "stacks", env=env).out
+            ok(*shlex.split(end_command("job"))[1:], env=env)
+    else:
+        rig.record_attempts("busy", [(5, 5)])
+        browser = rig.browser()
+        listing = browser.get("/handlers").text
+        assert listing.index("/handlers/job") < listing.index("/handlers/busy")
+        assert all("shop/jobs.py" in browser.get(path).text for path in ("/workers", "/handlers/job"))
+        assert browser.post("/handlers/job/interrupt", data={"reason": "hung", "pause": "on"}).status_code == 200
+    assert hangs(rig) == []
+    assert [pause.name for pause in rig.app.operations.pausing.active_pauses().pauses] == ["job"]

@@ -153,6 +153,34 @@ def work():
     assert sorted(finished) == list(range(10))
 
 
+def hang():
+    """Find the line at which a greenlet waits, and interrupt it."""
+    from redrive.worker import hang_monitor, stuck
+
+    hang_monitor.TICK_S = 0.01
+    hang_monitor.running_s = lambda entry: 100 * stuck.running_s(entry)
+    stopped = []
+
+    @app.handler("hangs")
+    def hangs(context, payload):
+        try:
+            time.sleep(600)
+        finally:
+            stopped.append(True)
+
+    def operate():
+        while not (stalled := [stack for stack in app.operations.hangs.stacks() if stack.stalled]):
+            gevent.sleep(0.01)
+        app.operations.hangs.interrupt("hangs", reason="hung", pause=True)
+        return stalled[0].location
+
+    app.enqueue("hangs", key="hung")
+    operator = gevent.spawn(operate)
+    app.run(burst=True)
+    assert operator.get().endswith(" in hangs")
+    assert stopped
+
+
 def crowd():
     """Enqueue, publish and read from more greenlets than the server has connections."""
 

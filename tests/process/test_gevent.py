@@ -72,6 +72,11 @@ def test_worker_runs_jobs(url: str, order: str) -> None:
 
 
 @pytest.mark.full
+def test_hung_greenlet_is_located_and_interrupted(sqlite_url: str) -> None:
+    assert stored_after("hang", sqlite_url) == {"hung"}
+
+
+@pytest.mark.full
 def test_more_greenlets_than_database_connections(url: str) -> None:
     assert len(stored_after("crowd", url)) == 500
 

@@ -130,6 +130,8 @@ def cases(world, tenant):
         "operations.destination_names": whole_ledger,
         "operations.status": whole_ledger,
         "operations.due": whole_ledger,
+        "operations.hangs.stacks": [{}, {"tenant": tenant.name}],
+        "operations.hangs.interrupt": calls_with("tenant", tenant.name, handler="job", pause=True, **REASON),
         "operations.workers": whole_ledger,
         "operations.envelopes": whole_ledger,
         "operations.retention": whole_ledger,

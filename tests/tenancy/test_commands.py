@@ -44,6 +44,8 @@ COMMANDS = {
     "destination show": NAMES,
     "timeline": [*NAMES, "{dead}", "{event}", *REPLAYS],
     "why": [*NAMES, "{dead}", *each(["--destination"], "{destination}")],
+    "worker stacks": [""],
+    "worker interrupt": [f"--handler job --pause {CHANGE}"],
     "plan list": [""],
     "plan show": REPLAYS,
     "plan items": REPLAYS,

@@ -34,6 +34,7 @@ from redrive.insight.failures.service import Failures
 from redrive.insight.why import Insight
 from redrive.operations.audit import Audit
 from redrive.operations.batches import Batches
+from redrive.operations.hangs import Hangs
 from redrive.operations.history import History
 from redrive.operations.limits import Limits
 from redrive.operations.naming import Naming
@@ -59,6 +60,7 @@ SERVICES: Final[Mapping[str, type]] = {
     "dead_letters": DeadLetters,
     "limits": Limits,
     "operations": Operations,
+    "operations.hangs": Hangs,
     "operations.naming": Naming,
     "operations.pausing": Pausing,
     "plans": Plans,

@@ -7,7 +7,7 @@ from typing import Final
 
 from redrive.cli.explain import entry_line
 from redrive.cli.session import CliSession
-from redrive.domain.stack import Stack
+from redrive.domain.stack import Stack, StackFrame
 from redrive.domain.text import plural
 from redrive.insight.repeated_attempts import RepeatedAttempts, collapse_attempts
 from redrive.ledger.records import AttemptView, TimelineEntry
@@ -41,7 +41,12 @@ def _print_stack(session: CliSession, attempt: AttemptView, earlier_count: int) 
     session.out.line(f"Stack of attempt {attempt.number}{replay}{earlier}, most recent call last:", style="bold")
     for trace in attempt.stack:
         session.out.line(f"  {trace.title}", style="red")
-        for frame in trace.frames:
-            if frame.omitted_before:
-                session.out.line(f"    ... {plural(frame.omitted_before, 'frame')} omitted", style="dim")
-            session.out.line(f"    {frame.file}:{frame.line} in {frame.function}", style="" if frame.in_app else "dim")
+        print_frames(session, trace.frames)
+
+
+def print_frames(session: CliSession, frames: Sequence[StackFrame]) -> None:
+    """Print a stack's frames, with those of libraries dimmed."""
+    for frame in frames:
+        if frame.omitted_before:
+            session.out.line(f"    ... {plural(frame.omitted_before, 'frame')} omitted", style="dim")
+        session.out.line(f"    {frame.file}:{frame.line} in {frame.function}", style="" if frame.in_app else "dim")

@@ -34,6 +34,7 @@ from redrive.ledger.records import (
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.load import Load
 from redrive.ledger.tables.retention import RetentionView
+from redrive.operations.hangs import Hangs
 from redrive.operations.naming import ResolvedScopes
 from redrive.operations.operator_api import Operations
 
@@ -173,6 +174,11 @@ class RemoteOperations(RemoteService):
         return RemoteNaming(self._http)
 
     @property
+    def hangs(self) -> RemoteHangs:
+        """The interface for inspecting and interrupting hung attempts."""
+        return RemoteHangs(self._http)
+
+    @property
     def pausing(self) -> RemotePausing:
         """The interface for pausing scopes and holding individual deliveries."""
         return RemotePausing(self._http)
@@ -223,6 +229,13 @@ class RemoteNaming(RemoteService):
     ) -> str:
         """Convert a destination that a user entered to a filter value. The server resolves names in filters itself."""
         return NO_DESTINATION if name == NO_DESTINATION_LABEL else name
+
+
+class RemoteHangs(RemoteService):
+    """Blocking client for :class:`~redrive.operations.hangs.Hangs`, which documents the arguments."""
+
+    stacks = remote(Hangs.stacks)
+    interrupt = remote(Hangs.interrupt)
 
 
 class RemotePausing(RemoteService):

@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from redrive.ledger.tables.retention import RetentionView
     from redrive.operations.audit_descriptions import AuditChange
     from redrive.operations.batches import BatchMemberPage
+    from redrive.operations.hangs import Interruption, LiveStack
     from redrive.operations.naming import ResolvedScopes
     from redrive.operations.results import JobResult
     from redrive.producer.job_spec import JobSpec
@@ -81,6 +82,22 @@ class NamingProtocol(Protocol):
     def unknown(self, filters: DeadLetterFilter | DeliveryFilter) -> NotFound | None: ...
     def labels(self) -> dict[str, str]: ...
     def resolve(self, gate: Gate, *, tenant: str | None = ..., as_is: bool = ...) -> ResolvedScopes: ...
+
+
+class HangsProtocol(Protocol):
+    """Long-running and hung attempts."""
+
+    def stacks(self, *, handler: str | None = ..., tenant: str | None = ...) -> Sequence[LiveStack]: ...
+    def interrupt(
+        self,
+        handler: str,
+        *,
+        reason: str,
+        tenant: str | None = ...,
+        pause: bool = ...,
+        include_active: bool = ...,
+        actor: str = ...,
+    ) -> Interruption: ...
 
 
 class PausingProtocol(Protocol):
@@ -131,6 +148,8 @@ class OperationsProtocol(Protocol):
     def destination_names(self) -> dict[str, str]: ...
     @property
     def naming(self) -> NamingProtocol: ...
+    @property
+    def hangs(self) -> HangsProtocol: ...
     @property
     def pausing(self) -> PausingProtocol: ...
     def exceeded_limits(self, delivery_ids: Iterable[str]) -> list[str]: ...

@@ -128,6 +128,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/destinations/{id:path}/limits": Action(settings.limit, settings.show, "change the limits of a destination"),
     "/destinations/{id:path}/secret": Action(settings.rotate, settings.show, "rotate a secret"),
     "/destinations/{id:path}/remove": Action(removal.remove, removal.show, "remove a destination"),
+    "/handlers/{id:path}/interrupt": Action(handlers.interrupt, handlers.show, "interrupt attempts"),
     "/handlers/{id:path}/pause": Action(handlers.pause, handlers.show, "pause a handler"),
     "/handlers/{id:path}/resume": Action(handlers.resume, handlers.show, "resume a handler"),
     "/pauses": Action(pauses.resume, pauses.list_pauses, "end a pause"),

@@ -37,7 +37,7 @@ class AttemptSample(NamedTuple):
     handler: str
     activity: AttemptActivity
     active_us: int
-    """Time from the attempt's start to its last activity, or 0 if it is active."""
+    """Time from the attempt's start to its last activity, or 0 if it is active or past its timeout."""
     stack: str | None
     """The encoded live stack."""
 

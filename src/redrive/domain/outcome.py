@@ -93,7 +93,7 @@ class Category(enum.StrEnum):
     HANDLER_ERROR = "handler_error"
     """The handler raised an exception or signalled ``Unknown``."""
     HANDLER_TIMEOUT = "handler_timeout"
-    """The handler exceeded its timeout."""
+    """The handler exceeded its timeout, or an operator interrupted it."""
     RETRY_REQUESTED = "retry_requested"
     """The handler signalled ``Retry`` or ``Snooze``."""
     CONFIRM_FAILED = "confirm_failed"

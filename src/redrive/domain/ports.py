@@ -59,6 +59,10 @@ class LeaseGuard(Protocol):
         """
         ...
 
+    def note_progress(self) -> None:
+        """Note that the handler has reported progress, and so is not hung."""
+        return
+
     def holds(self) -> bool:
         """Return whether the lease is definitely still held. Check before any irreversible action."""
         ...

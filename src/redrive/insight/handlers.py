@@ -14,6 +14,7 @@ from redrive.ledger.stats import fleet, handler_history
 from redrive.ledger.stats.fleet import ListedWorker
 from redrive.ledger.stats.handler_backlog import Backlogs, HandlerBacklog
 from redrive.ledger.stats.handler_history import AttemptStatistics, HandlerActivity, PeriodRange
+from redrive.ledger.stats.hangs import find_hangs
 from redrive.ledger.tx import Tx
 
 T = TypeVar("T")
@@ -28,6 +29,7 @@ class HandlerSummary:
     backlog: HandlerBacklog
     workers: Sequence[ListedWorker]
     """The live workers that run the handler."""
+    is_stalled: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,18 +60,30 @@ class HandlerStatistics:
         return self._read(window_us, lambda tx, now, span: (span, handler_history.read_throughput(tx, span)))
 
     def summaries(self, window_us: int) -> list[HandlerSummary]:
-        """List the handlers that have attempts, a backlog or a live worker: most failures first, then busiest."""
+        """List the handlers that have attempts, a backlog or a live worker: stalled, then failing, then busiest."""
 
         def query(tx: Tx, now: int, span: PeriodRange) -> list[HandlerSummary]:
             activity, backlogs, workers = handler_history.read_activity(tx, span), Backlogs(tx, now), _workers(tx, now)
+            stalled = {hang.handler for hang in find_hangs(tx, now)}
             return [
-                HandlerSummary(name, activity.get(name, HandlerActivity()), backlogs.of(name), workers.get(name, ()))
+                HandlerSummary(
+                    name,
+                    activity.get(name, HandlerActivity()),
+                    backlogs.of(name),
+                    workers.get(name, ()),
+                    is_stalled=name in stalled,
+                )
                 for name in activity.keys() | backlogs.handlers | workers.keys()
             ]
 
         return sorted(
             self._read(window_us, query),
-            key=lambda summary: (-summary.activity.failed, -summary.activity.succeeded, summary.name),
+            key=lambda summary: (
+                not summary.is_stalled,
+                -summary.activity.failed,
+                -summary.activity.succeeded,
+                summary.name,
+            ),
         )
 
     def detail(self, handler: str, window_us: int) -> HandlerDetail:

@@ -17,7 +17,7 @@ from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import attempt_id, replay_id, to_text
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.outcome import Flag
-from redrive.domain.stack import ExceptionTrace, decode_stack
+from redrive.domain.stack import ExceptionTrace, StackFrame, decode_stack
 from redrive.ledger.times import format_iso as format_iso
 from redrive.ledger.times import format_span as format_span
 from redrive.ledger.times import format_whole_seconds as format_whole_seconds
@@ -36,6 +36,8 @@ def hold_word(hold: int) -> str | None:
 def _to_json_value(name: str, value: Any) -> Any:
     if isinstance(value, Record):
         return value.as_dict()
+    if isinstance(value, StackFrame):
+        return asdict(value)
     if isinstance(value, ExceptionTrace):
         frames = [asdict(frame) for frame in value.frames]
         return {"error": value.error, "frames": frames, "relation": value.relation.value}

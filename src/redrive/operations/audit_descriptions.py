@@ -15,6 +15,7 @@ REFUSED: Final = "access.refused"
 """Audit action for a denied request. The entry's target is the attempted action."""
 _TEMPLATES: Final = {
     REFUSED: "was refused: {}",
+    "handler.interrupted": "interrupted attempts of handler {}",
     "batch.cancelled": "cancelled batch {}",
     "batch.results_viewed": "viewed the results of batch {}",
     "destination.add": "added {}",

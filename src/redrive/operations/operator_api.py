@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from redrive.ledger.integrity.verify import ClockRepair, IntegrityReport
     from redrive.ledger.queries.search import Page
     from redrive.ledger.tables.retention import PurgeCounts, RetentionRules, RetentionView
+    from redrive.operations.hangs import Hangs
     from redrive.operations.naming import Naming
     from redrive.operations.pausing import Pausing
 
@@ -399,6 +400,13 @@ class Operations:
             return bool(cancelled)
 
         return self._ledger.transact_sync(write, "operator")
+
+    @property
+    def hangs(self) -> Hangs:
+        """The interface for inspecting and interrupting hung attempts."""
+        from redrive.operations.hangs import Hangs
+
+        return Hangs(self._ledger)
 
     @property
     def pausing(self) -> Pausing:

@@ -12,7 +12,10 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ClassVar, NamedTuple, ParamSpec, TypeVar
+
+from redrive.process.running_job import RUNNING_JOB
+from redrive.process.thread_handle import ThreadHandle
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -51,7 +54,33 @@ class _LoopFuture:
             method(value)
 
 
-_Item = tuple["Future[Any] | _LoopFuture", Callable[[], Any]]
+_Item = tuple["Future[Any] | _LoopFuture", Callable[[], Any], Callable[[], Any] | None]
+"""A call's future, its function, and the value of ``RUNNING_JOB`` where it was submitted."""
+_job_calls: dict[ThreadHandle, tuple[DaemonExecutor, Future[Any] | _LoopFuture, Callable[[], Any]]] = {}
+
+
+class JobCall(NamedTuple):
+    """A call of application code that a pool thread is running for a job."""
+
+    thread: ThreadHandle
+    executor: DaemonExecutor
+    future: Future[Any] | _LoopFuture
+    job: Callable[[], Any]
+    """A weak reference to the job's ``Context``."""
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the call has not returned yet."""
+        return self.future in _job_calls.get(self.thread, ())
+
+    def abandon(self) -> None:
+        """Give the pool another thread, and keep its shutdown from waiting for this one."""
+        self.executor._replace(self.future, lambda: self.is_running)
+
+
+def job_calls() -> list[JobCall]:
+    """Return the calls that this process's pools are running for jobs. Thread-safe."""
+    return [JobCall(thread, *call) for thread, call in _job_calls.copy().items()]
 
 
 def start_thread(function: Callable[[], object], name: str) -> threading.Thread:
@@ -71,6 +100,9 @@ class DaemonExecutor(ThreadPoolExecutor):
     It subclasses ``ThreadPoolExecutor`` only because ``asyncio`` requires that of a default executor.
     """
 
+    runs_application_code: ClassVar[bool] = False
+    """Whether :func:`job_calls` lists this pool's calls."""
+
     def __init__(self, limit: int, name: str) -> None:
         super().__init__(limit, name)
         self._limit = limit
@@ -78,7 +110,7 @@ class DaemonExecutor(ThreadPoolExecutor):
         self._queue: queue.SimpleQueue[_Item | None] = queue.SimpleQueue()
         self._lock = threading.Lock()
         self._started_threads: list[threading.Thread] = []
-        self._replaced: set[Future[Any]] = set()
+        self._replaced: set[Future[Any] | _LoopFuture] = set()
         """Stuck calls whose thread has been replaced. That thread exits when its call returns."""
         self._idle_count = 0
         self._is_shut_down = False
@@ -89,7 +121,7 @@ class DaemonExecutor(ThreadPoolExecutor):
         Raise :class:`RuntimeError` after :meth:`shutdown`, or if the pool is empty and no thread can be started.
         """
         future: Future[T] = Future()
-        self._put((future, partial(function, *args, **kwargs)))
+        self._put((future, partial(function, *args, **kwargs), RUNNING_JOB.get()))
         return future
 
     def start(self, function: Callable[[], T]) -> asyncio.Future[T]:
@@ -98,7 +130,7 @@ class DaemonExecutor(ThreadPoolExecutor):
         This costs much less than ``run_in_executor``. Cancelling the future skips a call that is still queued.
         """
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        self._put((_LoopFuture(future), function))
+        self._put((_LoopFuture(future), function, RUNNING_JOB.get()))
         return future
 
     def _put(self, item: _Item) -> None:
@@ -137,8 +169,11 @@ class DaemonExecutor(ThreadPoolExecutor):
 
     def replace(self, stuck: Future[Any]) -> None:
         """Start a thread in place of the one running ``stuck``, which ends when that call returns."""
+        self._replace(stuck, lambda: not stuck.done())
+
+    def _replace(self, stuck: Future[Any] | _LoopFuture, is_running: Callable[[], bool]) -> None:
         with self._lock, contextlib.suppress(RuntimeError):  # no thread can be started: keep the old one
-            if not (self._is_shut_down or stuck.done()):
+            if is_running() and not (self._is_shut_down or stuck in self._replaced):
                 self._started_threads.append(
                     start_thread(self._run_thread, f"{self._name}-{len(self._started_threads) + 1}")
                 )
@@ -148,8 +183,11 @@ class DaemonExecutor(ThreadPoolExecutor):
                 self._idle_count += self._queue.empty()
 
     def _run_thread(self) -> None:
+        handle = ThreadHandle() if self.runs_application_code else None
         while (item := self._queue.get()) is not None:
-            future, function = item
+            future, function, job = item
+            if handle is not None and job is not None:
+                _job_calls[handle] = self, future, job
             if future.set_running_or_notify_cancel():
                 try:
                     result = function()
@@ -158,6 +196,8 @@ class DaemonExecutor(ThreadPoolExecutor):
                 else:
                     future.set_result(result)
                     del result
+            if handle is not None:
+                _job_calls.pop(handle, None)
             # A waiting thread must not keep the last payload alive.
             del item, function
             with self._lock:
@@ -177,6 +217,8 @@ class LoopThreads(DaemonExecutor):
     The standard executor waits indefinitely at loop shutdown and process exit. This one waits ``patience_s`` seconds.
     """
 
+    runs_application_code = True
+
     def __init__(self) -> None:
         super().__init__(min(32, (os.cpu_count() or 1) + 4), "redrive-asyncio")  # Python's default pool size
         self.patience_s = 0.0
@@ -187,8 +229,10 @@ class LoopThreads(DaemonExecutor):
         super().shutdown(wait=False, cancel_futures=cancel_futures)
         if wait:
             deadline = time.monotonic() + self.patience_s
+            abandoned = {call.thread.ident for call in job_calls() if call.future in self._replaced}
             for thread in self._started_threads:
-                thread.join(max(0.0, deadline - time.monotonic()))
+                if thread.ident not in abandoned:
+                    thread.join(max(0.0, deadline - time.monotonic()))
             super().shutdown(wait=False, cancel_futures=True)
 
 

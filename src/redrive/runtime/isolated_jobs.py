@@ -26,6 +26,7 @@ from redrive.worker.jobs import JobHandler
 from redrive.worker.outcomes import TIMED_OUT
 from redrive.worker.recycling import recycle_reason
 from redrive.worker.settings import WorkerSettings
+from redrive.worker.slot import RunningAttempt
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
@@ -140,11 +141,11 @@ class _IsolatedHandler:
     def __init__(self, job: JobHandler, pool: _Pool) -> None:
         self.name = job.name
         self.envelope_versions = job.envelope_versions
-        self._job = job
+        self.job = job
         self._pool = pool
 
     async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
-        return await self._job.execute(lease, guard, self._call)
+        return await self.job.execute(lease, guard, self._call)
 
     async def _call(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
         """Run the job in an idle or new child process. Return None without running it if its lease is not valid."""
@@ -157,12 +158,14 @@ class _IsolatedHandler:
         with contextlib.ExitStack() as release_if_unused:
             release_if_unused.callback(self._pool.release, process)
             # A pause may have begun, or the lease expired, while the process was starting.
-            if not reused and await to_daemon_thread(self._job.is_stopped, context._lease):
+            if not reused and await to_daemon_thread(self.job.is_stopped, context._lease):
                 return THROTTLED
             if not guard.holds():
                 return None
             guard.start()
             release_if_unused.pop_all()
+        if isinstance(guard, RunningAttempt):
+            guard.sample_child = partial(process.sampler.sample, guard.key)
         return await self._run(process, context)
 
     async def _run(self, process: JobProcess, context: Context) -> Outcome:
@@ -172,7 +175,7 @@ class _IsolatedHandler:
             async with (
                 cancellation,
                 _expire_when_cancelled(cancellation, context),
-                asyncio.timeout(self._job.timeout_of(context._lease)),
+                asyncio.timeout(self.job.timeout_of(context._lease)),
             ):
                 await process.channel.send_lease(context._lease)
                 outcome = await process.channel.receive_outcome()

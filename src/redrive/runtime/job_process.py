@@ -18,7 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from redrive import logs
-from redrive.domain.delivery import Lease, lease_key
+from redrive.domain.delivery import Lease, LeaseKey, lease_key
 from redrive.domain.outcome import OWN_FAULT
 from redrive.domain.ports import LeaseGuard
 from redrive.errors import LedgerError
@@ -26,15 +26,20 @@ from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tx import Tx
 from redrive.process import fork, group_killer
 from redrive.process.memory import resident_bytes
+from redrive.process.thread_handle import ThreadHandle
+from redrive.process.threads import start_thread
+from redrive.runtime.child_sampler import ChildSampler, Sampler, serve_samples
 from redrive.runtime.isolation import ChildLaunch
 from redrive.runtime.job_channel import JobChannel
 from redrive.worker import children
 from redrive.worker.jobs import JobHandler
+from redrive.worker.live_stack import StackSample, calls_by_guard, sample_attempt
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
 _CHANNEL_FD: Final = "_REDRIVE_JOB_CHANNEL"
+_SAMPLES_FD: Final = "_REDRIVE_JOB_SAMPLES"
 _KILLER_TIMEOUT_S: Final = 5.0
 """Seconds to wait for the group killer before killing the group directly."""
 
@@ -60,19 +65,26 @@ class JobProcess:
             self._lifeline, killer_stdin = connect()
             self._socket, channel = connect()
             self.channel = JobChannel(self._socket)
+            sampler_socket, samples = connect()
+            self.sampler = ChildSampler(sampler_socket)
             self._killer = subprocess.Popen(  # noqa: S603 - the command is our own
                 [sys.executable, "-I", "-S", group_killer.__file__], stdin=killer_stdin.fileno(), process_group=0
             )
             parent_resources.callback(self._kill_group)
             self._child: subprocess.Popen[bytes] | _ForkedProcess
             if launch is None:
-                self._child = _ForkedProcess(partial(serve, app, jobs, channel), self._killer.pid)
+                self._child = _ForkedProcess(partial(serve, app, jobs, channel, samples), self._killer.pid)
             else:
                 handshake_socket, parent_pipe = connect()
                 self._child = subprocess.Popen(  # noqa: S603
                     list(launch.command(parent_pipe.fileno())),
-                    pass_fds=(parent_pipe.fileno(), channel.fileno()),
-                    env={**os.environ, **launch.environment, _CHANNEL_FD: str(channel.fileno())},
+                    pass_fds=(parent_pipe.fileno(), channel.fileno(), samples.fileno()),
+                    env={
+                        **os.environ,
+                        **launch.environment,
+                        _CHANNEL_FD: str(channel.fileno()),
+                        _SAMPLES_FD: str(samples.fileno()),
+                    },
                     stdin=subprocess.DEVNULL,
                     process_group=self._killer.pid,
                 )
@@ -145,21 +157,36 @@ def inherited_channel() -> socket.socket | None:
     return None if fd is None else socket.socket(fileno=int(fd))
 
 
-async def serve(app: Application, jobs: Mapping[str, JobHandler], sock: socket.socket) -> None:
+async def serve(
+    app: Application, jobs: Mapping[str, JobHandler], sock: socket.socket, samples: socket.socket | None = None
+) -> None:
     """In the child, run the attempts that the worker sends until it closes the socket."""
-    channel = JobChannel(sock)
+    channel, loop_thread = JobChannel(sock), ThreadHandle()
+    running: dict[LeaseKey, Sampler] = {}
+    if samples is None and (fd := os.environ.pop(_SAMPLES_FD, None)):  # an older worker passes none
+        samples = socket.socket(fileno=int(fd))
+    if samples is not None:
+        start_thread(partial(serve_samples, samples, running), "redrive-samples")
+
+    def sample(task: asyncio.Task[None], job: JobHandler, guard: _ChildLeaseGuard) -> StackSample:
+        return sample_attempt(task, calls_by_guard().get(guard, ()), loop_thread, job.package, guard.progress_reports)
+
     with sock, contextlib.suppress(ConnectionError):
         await channel.send("ready")
         while True:
             lease = await channel.receive_lease()
+            job, guard = jobs[lease.handler], _ChildLeaseGuard(app, lease)
             # A task per attempt keeps one job's context variables from the next.
-            await asyncio.create_task(_run_attempt(app, jobs[lease.handler], lease, channel))
+            task = asyncio.create_task(_run_attempt(app, job, lease, guard, channel))
+            running[lease_key(lease)] = partial(sample, task, job, guard)
+            await task
+            running.clear()
 
 
-async def _run_attempt(app: Application, job: JobHandler, lease: Lease, channel: JobChannel) -> None:
+async def _run_attempt(app: Application, job: JobHandler, lease: Lease, guard: LeaseGuard, channel: JobChannel) -> None:
     job.timeout_s, job.enforces_timeouts = None, False  # the worker enforces it
     logs.set_log_context(lease)
-    outcome = await job.execute(lease, _ChildLeaseGuard(app, lease))
+    outcome = await job.execute(lease, guard)
     with contextlib.suppress(OSError, ValueError):
         sys.stdout.flush()  # this process may be killed during its next job
     await channel.send_outcome(outcome or OWN_FAULT, 0 if app.worker_settings.max_memory is None else resident_bytes())
@@ -171,6 +198,7 @@ class _ChildLeaseGuard(LeaseGuard):
     def __init__(self, app: Application, lease: Lease) -> None:
         self._app = app
         self._lease = lease
+        self.progress_reports = 0
         self._started = False
         """Whether the handler has started. Until then, lease checks are left to the parent worker."""
 
@@ -180,6 +208,10 @@ class _ChildLeaseGuard(LeaseGuard):
 
     def occupy(self, until: Awaitable[object]) -> None:
         """Do nothing, because attempts in the child do not time out."""
+
+    def note_progress(self) -> None:
+        """Count a progress report."""
+        self.progress_reports += 1
 
     def holds(self) -> bool:
         """Return whether this attempt still holds its lease. A ledger error counts as a lost lease."""

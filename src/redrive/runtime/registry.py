@@ -399,5 +399,6 @@ class HandlerRegistry(Producer):
 
     def _threads(self) -> Threads:
         if self._pool is None:
-            self._pool = Threads(self.worker_settings.thread_limit, "redrive-job")
+            settings = self.worker_settings
+            self._pool = Threads(settings.thread_limit + settings.overflow_slots, "redrive-job")
         return self._pool

@@ -283,6 +283,7 @@ def _create_worker(
         solo=solo,
         held_s=longest_handler_s(app),
         account=handlers.account,
+        hang_ledger=ledger,
         **options,
     )
 

@@ -9,8 +9,10 @@ from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import CLEANUP, WEBHOOK, cleanup_slots, runs_user_code
+from redrive.domain.pools import handler_of
 from redrive.domain.ports import ClaimResult
 from redrive.worker.batch_size import BatchSize
+from redrive.worker.overflow import OverflowRoom, overflow_room
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.siblings import Siblings
 from redrive.worker.slots import Slots
@@ -44,7 +46,7 @@ class ClaimPlan(NamedTuple):
 
     @property
     def omits_jobs(self) -> bool:
-        """Whether the worker has no room for jobs."""
+        """Whether the worker has no room for some or all jobs."""
         return _JOBS in self.omitted
 
 
@@ -179,6 +181,11 @@ class ClaimPlanner:
         size_limits = [self._max_size if self._batch_size is None else self._batch_size.limit]
         if job_capacity > (webhook_capacity // 2 if bulk else 0):
             size_limits.append(job_capacity)
+        elif not (bulk or starting_count) and (overflow := self._overflow_room()):
+            size_limits.append(self._within_cleanup_limit(overflow.size))
+            routes = [route for route in routes if handler_of(route) not in overflow.excluded_handlers]
+            excluded += overflow.excluded_tenants
+            omitted.add(_JOBS)
         else:
             routes = [route for route in routes if route[0] == WEBHOOK]
             omitted.add(_JOBS)
@@ -191,6 +198,19 @@ class ClaimPlanner:
             return None
         size = min(size_limits) if _JOBS in omitted else self._within_cleanup_limit(min(size_limits))
         return ClaimPlan(size, routes, excluded, frozenset(omitted), partial=bulk)
+
+    def _overflow_room(self) -> OverflowRoom | None:
+        """Return the room for other jobs, if long attempts fill the regular slots and an overflow slot is free."""
+        slots, settings = self._slots, self._settings
+        if not (slots.stuck.long_count and settings.overflow_slots) or slots.free > 0:
+            return None
+        jobs = (
+            entry
+            for entry in slots.running.values()
+            if entry.lease.handler != WEBHOOK and entry not in slots.stuck.entries
+        )
+        room = overflow_room(jobs, settings.slots, settings.overflow_slots)
+        return room if room.size > 0 else None
 
     def _job_capacity(self) -> int:
         """Return how many jobs can start: the free slots, or fewer if other worker processes are less busy."""

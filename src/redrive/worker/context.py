@@ -177,6 +177,7 @@ class Context:
         progress = check_progress(done, total, message)
         if self._control is not None:
             self._has_progress = True
+            self._guard.note_progress()
             self._control.report_progress(self._lease, progress)
 
     def cancel_requested(self) -> bool:

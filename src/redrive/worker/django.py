@@ -126,6 +126,8 @@ def _borrowing_thread() -> Iterator[None]:
 class _QueryThread(DaemonExecutor):
     """A thread that runs the ``sync_to_async`` calls of the jobs in ``borrowers``, in order."""
 
+    runs_application_code = True
+
     def __init__(self) -> None:
         super().__init__(1, "redrive-django")
         self.borrowers: set[object] = set()

@@ -22,6 +22,7 @@ from redrive.domain.ports import (
     WorkLedger,
 )
 from redrive.errors import LedgerVersion, RedriveError
+from redrive.ledger.base import Ledger
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
 from redrive.worker.burst import EXIT_POLL_INTERVAL_S, Burst
@@ -32,6 +33,7 @@ from redrive.worker.drain import drain
 from redrive.worker.exclusive import ExclusiveAttempts
 from redrive.worker.exit_condition import ExitCondition
 from redrive.worker.failures import FailureStreak
+from redrive.worker.hang_monitor import HangMonitor
 from redrive.worker.heartbeat import Heartbeat, lease_clock
 from redrive.worker.lanes import Lanes
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S, LoopWatchdog
@@ -84,6 +86,7 @@ class Worker:
         on_recorded: Called after each batch of outcomes is recorded.
         pools: The routes of the worker's pools. Without it, the worker runs only the default pool.
         recycler: Decides when the worker stops claiming, to return once its attempts have finished.
+        hang_ledger: The ledger to which long-running attempts are reported. Without it, they are not sampled.
     """
 
     def __init__(
@@ -111,7 +114,9 @@ class Worker:
         on_recorded: Callable[[], None] = lambda: None,
         pools: PoolRoutes | None = None,
         recycler: Recycler | None = None,
+        hang_ledger: Ledger | None = None,
     ) -> None:
+        self._hang_ledger = hang_ledger
         self._recycler = recycler
         self._ledger = ledger
         self._mechanism = mechanism
@@ -272,8 +277,13 @@ class Worker:
         self._claim_task = asyncio.create_task(self._claim(exit_condition))
         load_task = asyncio.create_task(self._publish_load_loop())
         drain_deadline = 0.0
+        hang_monitor = None
         try:
             try:
+                if self._hang_ledger is not None and self._slots.stuck.jobs:
+                    hang_monitor = HangMonitor(
+                        self._hang_ledger, self._slots, lambda: self.number, self._on_interrupted
+                    )
                 await asyncio.wait({self._claim_task})
             finally:
                 self.stop()
@@ -293,6 +303,8 @@ class Worker:
                     drain_deadline=drain_deadline,
                 )
         finally:
+            if hang_monitor is not None:
+                hang_monitor.stop()
             writer_task.cancel()
             maintenance_task.cancel()
             await self._shut_down(
@@ -315,6 +327,10 @@ class Worker:
     def _on_outcomes_recorded(self) -> None:
         self._slots.freed.set()
         self._on_recorded()
+
+    def _on_interrupted(self) -> None:
+        self._on_outcomes_recorded()
+        self.wake()
 
     def _on_schema_mismatch(self, exc: LedgerVersion) -> None:
         """Stop the worker because the ledger was migrated to an incompatible schema."""
@@ -500,7 +516,7 @@ class Worker:
             # An attempt that is stuck or has lost its lease may run for ever.
             stuck = self._slots.stuck.entries
             active_count = starting_count + sum(
-                not (entry.lost or entry in stuck) for entry in self._slots.running.values()
+                not (entry.lost or entry.is_stalled or entry in stuck) for entry in self._slots.running.values()
             )
             if self._exclusive_attempts.stays_reserved(active_count):
                 routes = self._planner.routes()
@@ -590,8 +606,11 @@ class Worker:
 
     async def report(self) -> None:
         """Write the statistics collected since the last report. This is a maintenance task."""
-        self._slots.stuck.scan(self._slots.running.values(), lease_clock())
-        worker_report = self._slots.stuck.add_to(self.tally.drain_report())
+        stuck = self._slots.stuck
+        stuck.scan(self._slots.running.values(), lease_clock())
+        if stuck.long_count and self._settings.overflow_slots:
+            self._planner.new_room.set()
+        worker_report = self.tally.drain_report()
         if worker_report is not None:
             await self._ledger.report(self.number, worker_report, self._settings.breaker)
 

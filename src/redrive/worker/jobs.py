@@ -171,6 +171,11 @@ class JobHandler:
         return self.decoders.versions
 
     @property
+    def package(self) -> str:
+        """The top-level package that defines the function."""
+        return self._package
+
+    @property
     def mapped_exceptions(self) -> tuple[type[BaseException], ...]:
         """The exception types for which the application has declared an outcome."""
         return tuple(self._outcomes)

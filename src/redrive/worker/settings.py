@@ -37,6 +37,7 @@ class WorkerSettings:
     Attributes:
         slots: Maximum concurrent attempts, which also bounds the attempts lost in a crash. Defaults to 100, or to 16 if
             any handler is sync and ``threads`` is not set. If you set it, webhooks count too: see ``webhook_slots``.
+            While long jobs fill the default slots, other jobs can use a quarter more.
         lease_s: Lease duration, 30 s by default. Leases are extended after a third of this time. Other workers detect a
             dead worker within ``lease_s + reap_s``, or half a lease later if they have just started.
         reap_s: Interval between checks for expired leases and deliveries. Defaults to 1 s.
@@ -51,7 +52,7 @@ class WorkerSettings:
         solo_app: The application's import path (``module:object``) for isolated processes. Detected by default.
         breaker: Circuit breaker rules for destinations.
         spare_slots: Extra slots for other destinations when slow ones occupy all regular slots. Defaults to a fifth of
-            ``slots``, or 0 with a single slot. Unless you set this, at most ``slots`` job handlers run at once.
+            ``slots``, or 0 with a single slot. Unless you set this, job handlers do not use them.
         app_version: Your application's version, recorded so that failures can be traced to a deploy.
         handlers: Names or patterns, such as ``reports.*``, of the only handlers to run. By default all handlers run.
         exclude_handlers: Names or patterns of handlers that this worker does not run.
@@ -212,6 +213,12 @@ class WorkerSettings:
         return max(1, self.slots // 5) if self.slots > 1 else 0
 
     @property
+    def overflow_slots(self) -> int:
+        """The number of extra slots for other jobs while long ones occupy the default ``slots``."""
+        is_default = self.slots is SLOTS or self.slots is SYNC_HANDLER_SLOTS
+        return self.slots // 4 if is_default and self.threads is None and self.spare_slots is None else 0
+
+    @property
     def thread_limit(self) -> int:
-        """The effective maximum number of threads for sync handlers."""
+        """The effective maximum number of threads for sync handlers, apart from overflow slots."""
         return self.slots + (self.spare_slots or 0) if self.threads is None else self.threads

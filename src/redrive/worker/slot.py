@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 
 from redrive.domain.delivery import Lease, lease_key
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.worker.heartbeat import lease_clock
+from redrive.worker.live_stack import StackSample
 
 
 class RunningAttempt(LeaseGuard):
@@ -19,11 +20,17 @@ class RunningAttempt(LeaseGuard):
         "_lock",
         "_withdrawn",
         "dropped",
+        "interrupted",
+        "is_long",
+        "is_stalled",
         "key",
         "lease",
         "lost",
         "occupied",
         "on_unknown",
+        "progress_reports",
+        "sample_child",
+        "seen_at",
         "started",
         "task",
         "valid_until",
@@ -43,6 +50,14 @@ class RunningAttempt(LeaseGuard):
         self.occupied: Awaitable[object] | None = None
         """A timed-out thread that is still running. The lease is kept until it returns."""
         self.task: asyncio.Task[None] | None = None
+        self.seen_at: float | None = None
+        """When a periodic scan first saw the started attempt, in monotonic seconds."""
+        self.is_long = self.is_stalled = False
+        self.interrupted = False
+        """Whether an operator has ended the attempt and recorded its outcome."""
+        self.progress_reports = 0
+        self.sample_child: Callable[[], StackSample | None] | None = None
+        """Samples the stack of an attempt that runs in a child process."""
         self._lock = lock or threading.Lock()
         self._withdrawn = False
         """Whether the worker has prevented the attempt from starting."""
@@ -74,6 +89,10 @@ class RunningAttempt(LeaseGuard):
         self.dropped = True
         if self.task is not None:
             self.task.cancel()
+
+    def note_progress(self) -> None:
+        """Count a progress report."""
+        self.progress_reports += 1
 
     def holds(self) -> bool:
         """Return whether the lease is certainly valid. A worker that was suspended past its expiry must not send."""

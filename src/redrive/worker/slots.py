@@ -30,7 +30,7 @@ from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account, BlockedDestinations
 from redrive.worker.outcomes import HANDLER_FAILED, error_name
 from redrive.worker.slot import RunningAttempt
-from redrive.worker.stuck import StuckAttempts
+from redrive.worker.stuck import StuckAttempts, running_s
 from redrive.worker.tally import WorkerStatistics
 from redrive.worker.webhook_slots import WebhookSlots
 
@@ -208,6 +208,16 @@ class Slots:
                 entry.drop()
                 self._finish(entry, INTERRUPTED, 0)
 
+    def release_interrupted(self, entries: Sequence[RunningAttempt], withdrawn: Sequence[RunningAttempt]) -> None:
+        """Cancel interrupted attempts and free their slots without waiting. Requeue the ``withdrawn`` deliveries."""
+        for entry in withdrawn:
+            entry.drop()
+            self._finish(entry, INTERRUPTED, 0)
+        for entry in entries:
+            entry.drop()
+            if entry.key in self.running:
+                self._release(entry, running_s(entry))
+
     async def abandon(self, within_s: float) -> None:
         """Cancel all attempts and let their leases expire. Wait up to ``within_s`` seconds for the tasks."""
         entries = list(self.running.values())
@@ -259,7 +269,7 @@ class Slots:
                 if entry.dropped or isinstance(exc, KeyboardInterrupt):
                     raise
                 outcome = _outcome_after_error(entry, exc)
-            if outcome is not None:
+            if outcome is not None and not entry.interrupted:
                 # Withdrawing also prevents a queued thread from starting the handler.
                 if outcome.kind in UNCHARGED and not entry.withdraw() and entry.started:
                     _log.error("handler %s reported %s after starting; the attempt counts", lease.handler, outcome.kind)
@@ -267,7 +277,8 @@ class Slots:
                 self._finish(entry, outcome, int((time.monotonic() - started_at) * 1e6))
         finally:
             # Remove the entry only after queueing its outcome, so that the heartbeat always finds the lease.
-            self._release(entry, time.monotonic() - started_at)
+            if not entry.interrupted:
+                self._release(entry, time.monotonic() - started_at)
 
     async def _outcome(self, entry: RunningAttempt) -> Outcome | None:
         """Run the handler and return its outcome, or None if the lease was lost before it started.

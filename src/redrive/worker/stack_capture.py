@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import dropwhile
 from pathlib import PurePath
-from types import CodeType, TracebackType
+from types import CodeType, FrameType, TracebackType
 from typing import Final
 
 from redrive.domain.stack import MAX_EXCEPTIONS, ExceptionRelation, ExceptionTrace, StackFrame, encode_stack
@@ -69,20 +69,26 @@ def _related_exceptions(exc: BaseException) -> _Chain:
 def _encode(chain: _Chain, package: str) -> str | None:
     """Encode the exceptions without the worker's own outer frames. Return None if no frame remains."""
     traces = [
-        ExceptionTrace(error_name(exc), tuple(dropwhile(_is_own, _frames(exc.__traceback__, package))), relation)
+        ExceptionTrace(error_name(exc), tuple(dropwhile(is_own_frame, _frames(exc.__traceback__, package))), relation)
         for exc, relation in chain
     ]
     return encode_stack(traces) if any(trace.frames for trace in traces) else None
 
 
-def _is_own(frame: StackFrame) -> bool:
+def is_own_frame(frame: StackFrame) -> bool:
+    """Return whether a frame is in redrive's own code."""
     return frame.file.startswith("redrive/")
+
+
+def describe_frame(frame: FrameType, line: int | None, package: str) -> StackFrame:
+    """Describe a frame without its values or source text. ``package`` is the handler's top-level package."""
+    code, parent = frame.f_code, str(frame.f_globals.get("__package__") or "")
+    path = application_path(code.co_filename, parent, package)
+    file = path or PurePath(*parent.split("."), PurePath(code.co_filename).name).as_posix()
+    return StackFrame(file, line or 0, function_name(code), in_app=path is not None)
 
 
 def _frames(entry: TracebackType | None, package: str) -> Iterator[StackFrame]:
     while entry is not None:
-        code, parent = entry.tb_frame.f_code, str(entry.tb_frame.f_globals.get("__package__") or "")
-        path = application_path(code.co_filename, parent, package)
-        file = path or PurePath(*parent.split("."), PurePath(code.co_filename).name).as_posix()
-        yield StackFrame(file, entry.tb_lineno or 0, function_name(code), in_app=path is not None)
+        yield describe_frame(entry.tb_frame, entry.tb_lineno, package)
         entry = entry.tb_next

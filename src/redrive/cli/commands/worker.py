@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from redrive.cli import hangs
 from redrive.cli.command import command, default
 from redrive.cli.output import format_ago, format_time, format_utc, plural
 from redrive.cli.session import CliSession
@@ -74,6 +75,8 @@ def register(app: typer.Typer) -> None:
     group = typer.Typer()
     default(group, settings=(*_WORKER_SETTINGS, "processes", "probe"))(worker)
     command(group, "list")(list_)
+    command(group, "stacks")(hangs.stacks)
+    command(group, "interrupt", settings=("actor",), changes=True)(hangs.interrupt)
     app.add_typer(group, name="worker")
     relay_settings = ("mechanism", "slots", "lease", "reap", "retention", "log_format", *_HANDLER_SETTINGS, "probe")
     command(app, "relay", settings=relay_settings)(relay)

@@ -11,6 +11,7 @@ from redrive.console.failure_table import handler_failures
 from redrive.console.formatting import Badge
 from redrive.console.pages.workers import status_badge
 from redrive.console.request_context import UserContext
+from redrive.domain.actor import Role, require_permission
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.values import check_label, duration_us
 from redrive.errors import InvalidInput
@@ -20,6 +21,7 @@ from redrive.ledger.records import PauseView
 RANGES: Final = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
 _DEFAULT_RANGE: Final = "1h"
 _PAUSED: Final = Badge("pause", "warn", "paused")
+_STALLED: Final = Badge("warn", "bad", "stalled")
 _NO_WORKER: Final = Badge("warn", "warn", "no worker")
 
 
@@ -33,7 +35,10 @@ def list_handlers(visit: UserContext) -> Response:
         "handlers",
         "Handlers",
         state=str(bool(summaries)),
-        handlers=[(summary, _badge(summary, pauses.get(summary.name))) for summary in summaries],
+        handlers=[
+            (summary, _STALLED if summary.is_stalled else _badge(summary, pauses.get(summary.name)))
+            for summary in summaries
+        ],
         throughput=time_charts.build_throughput(*statistics.throughput(window_us)),
         bars=time_charts.stacked_bars,
         percent=format_percent,
@@ -49,15 +54,20 @@ def show(visit: UserContext) -> Response:
     since, window_us = _selected_range(visit)
     detail = statistics.detail(visit.request.path_params["id"], window_us)
     pause, span, periods = _handler_pauses(visit).get(detail.name), detail.span, detail.periods
+    stacks = visit.app.operations.hangs.stacks(handler=detail.name, actor=visit.actor)
+    is_stalled = any(stack.stalled for stack in stacks)
     return visit.page(
         "handler.html",
         "handlers",
         f"Handler {detail.name}",
         told=[str(pause.number)] if pause else [],
-        state=f"{pause and pause.paused_at} {bool(detail.total.attempts)} {bool(detail.total.failed)}",
+        state=f"{pause and pause.paused_at} {bool(detail.total.attempts)} {bool(detail.total.failed)} "
+        f"{sorted({stack.stalled for stack in stacks})}",
+        stacks=stacks,
+        stalled=is_stalled,
         handler=detail,
         failures=handler_failures(visit, detail.name),
-        badge=_badge(detail, pause),
+        badge=_STALLED if is_stalled else _badge(detail, pause),
         pause=pause,
         throughput=time_charts.build_throughput(span, [(period.succeeded, period.failed) for period in periods]),
         durations=time_charts.build_quantile_chart(span, periods),
@@ -72,6 +82,20 @@ def show(visit: UserContext) -> Response:
         ranges=RANGES,
         since=since,
     )
+
+
+def interrupt(visit: UserContext) -> Response:
+    """End the handler's stalled attempts."""
+    require_permission(visit.actor, Role.OPERATOR, "interrupt the attempts of all tenants", None)
+    handler = _limit_scope(visit).name
+    visit.app.operations.hangs.interrupt(
+        handler,
+        reason=visit.form.get("reason", ""),
+        pause="pause" in visit.form,
+        include_active="include_active" in visit.form,
+        actor=visit.actor,
+    )
+    return visit.redirect(f"/handlers/{handler}")
 
 
 def pause(visit: UserContext) -> Response:

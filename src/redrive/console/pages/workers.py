@@ -31,6 +31,7 @@ def list_workers(visit: UserContext) -> Response:
         (schedule.next_at, schedule.name) for schedule in visit.app.schedules.list() if schedule.paused_at is None
     ]
     silent_worker = next((worker for worker in workers if worker.silent), None)
+    stalled = next((stack for stack in visit.app.operations.hangs.stacks() if stack.stalled), None)
     if not workers:
         headline = Headline(
             "dead", "bad", "No worker is running", "Nothing will be delivered until you start a worker."
@@ -45,6 +46,9 @@ def list_workers(visit: UserContext) -> Response:
             title = f"No worker is healthy; {last_seen_text}"
         lead = "When its leases expire, its attempts are recorded as unknown and other workers take over."
         headline = Headline("warn", "warn", title, lead)
+    elif stalled is not None:
+        lead = f"{plural(len(stalled.deliveries), 'attempt')} stopped at {stalled.location or 'an unknown line'}."
+        headline = Headline("warn", "warn", f"Handler {stalled.handler} is stalled", lead)
     elif unserved:
         title = f"No running worker executes {', '.join(unserved[:5])}"
         headline = Headline("warn", "warn", title, "Deliveries will wait until a worker with their handler starts.")
@@ -55,7 +59,8 @@ def list_workers(visit: UserContext) -> Response:
         "workers.html",
         "workers",
         "Workers",
-        state=str(len(workers)),
+        state=f"{len(workers)} {stalled and stalled.handler}",
+        stalled=stalled,
         found=workers,
         headline=headline,
         figures=statistics,

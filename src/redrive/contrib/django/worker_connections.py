@@ -16,9 +16,10 @@ _log = logging.getLogger("redrive.django")
 
 def fit_to_pools(settings: WorkerSettings) -> WorkerSettings:
     """Lower the default number of slots to the smallest configured pool size, so that no job waits for a connection."""
-    smallest = min(filter(None, map(pool_size, connections.settings.values())), default=settings.slots)
+    needed = settings.slots + settings.overflow_slots
+    smallest = min(filter(None, map(pool_size, connections.settings.values())), default=needed)
     is_default = settings.slots is SYNC_HANDLER_SLOTS
-    return settings.with_default_slots(smallest) if is_default and smallest < settings.slots else settings
+    return settings.with_default_slots(min(smallest, settings.slots)) if is_default and smallest < needed else settings
 
 
 def prepare_connections(job_threads: int) -> None:

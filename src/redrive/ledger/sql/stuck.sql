@@ -21,3 +21,11 @@ CROSS JOIN LATERAL (SELECT delivery_id, tenant FROM {schema}.delivery WHERE seq 
 -- name: stuck_leases (sqlite)
 SELECT s.seq, s.fence, s.started_at, d.delivery_id, d.tenant, (SELECT k.frames FROM error_stack k WHERE k.stack = e.value ->> 1)
 FROM json_each(?1) e CROSS JOIN delivery_state s ON s.seq = e.value ->> 0 CROSS JOIN delivery d ON d.seq = s.seq
+
+-- name: stuck_interrupted (postgres)
+-- The leases of these deliveries' attempts that ended with an error. $1 seqs $2 error
+SELECT a.seq, a.fence, a.started_at FROM unnest($1::text::bigint[]) AS e (seq)
+CROSS JOIN LATERAL (SELECT seq, fence, started_at FROM {schema}.attempt WHERE seq = e.seq AND excerpt = $2::text OFFSET 0) AS a
+
+-- name: stuck_interrupted (sqlite)
+SELECT a.seq, a.fence, a.started_at FROM json_each(?1) e CROSS JOIN attempt a ON a.seq = e.value WHERE a.excerpt = ?2

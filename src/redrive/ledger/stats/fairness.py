@@ -19,6 +19,7 @@ from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Record
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS, WINDOW_US, is_gate_closed
+from redrive.ledger.tables.stuck import read_reports
 from redrive.ledger.tx import Tx
 
 _MAX_TENANTS: Final = 20_000
@@ -121,6 +122,7 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
     claims, empty_claims, lock_wait, attempts, busy_us = tx.rows(sql("figures_work"), (since,))[0]
     worker_slots = [slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))]
     capacity_us = tx.rows(sql("figures_slots"), (since, now, now - LIVE_US))[0][0]
+    running_us = sum(now - max(since, attempt.started_at) for attempt in read_reports(tx, now).attempts)
     return FleetStatistics(
         now_at=now,
         since_at=since,
@@ -140,7 +142,9 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
         attempt_us=busy_us // attempts if attempts else None,
         workers=len(worker_slots),
         slots=sum(worker_slots),
-        slots_used=_rounded(min(1.0, busy_us / max(capacity_us, 1))) if worker_slots or capacity_us else None,
+        slots_used=_rounded(min(1.0, (busy_us + running_us) / max(capacity_us, 1)))
+        if worker_slots or capacity_us
+        else None,
         gates=tuple(
             _gate_statistics(view, weighted_attempts, served, elapsed_us)
             for view in gate_views

@@ -34,7 +34,7 @@ class ReportedAttempt(NamedTuple):
     tenant: str
     activity: AttemptActivity
     since_at: int
-    """When it stalled, or when it started if it is active."""
+    """When it stalled, or when it started if it is active or past its timeout."""
     stack: str | None
 
     @property

@@ -1,0 +1,93 @@
+"""``worker stacks`` and ``worker interrupt``: inspect and end hung attempts."""
+
+from __future__ import annotations
+
+import shlex
+from typing import Annotated
+
+import typer
+
+from redrive.cli.command import Reason, check_reason
+from redrive.cli.output import format_time, plural
+from redrive.cli.session import CliSession
+
+OnlyTenant = Annotated[str | None, typer.Option("--tenant", help="Only this tenant's attempts", metavar="NAME")]
+
+
+def stacks(
+    session: CliSession,
+    handler: Annotated[
+        str | None, typer.Option("--handler", help="Only this handler's attempts", metavar="NAME")
+    ] = None,
+    tenant: OnlyTenant = None,
+) -> int | None:
+    """Show the live stacks of long-running and hung attempts.
+
+    Lists the attempts that have run for 45 seconds or past their timeout, stalled ones first.
+    """
+    from redrive.cli.timeline_output import print_frames
+    from redrive.ledger.stats.hangs import end_command
+
+    groups = session.operations.hangs.stacks(handler=handler, tenant=tenant)
+    if not session.out.is_table:
+        session.out.records(group.as_dict() for group in groups)
+        return 0
+    if not groups:
+        session.out.note("no attempt has been running for 45 seconds or past its timeout")
+    now = session.now()
+    for group in groups:
+        attempts = plural(len(group.deliveries), "stalled attempt" if group.stalled else "active attempt")
+        since = format_time(group.since_at, now)
+        session.out.line(f"{group.handler}: {attempts} since {since}, oldest {group.deliveries[0]}", style="bold")
+        print_frames(session, group.frames)
+    stalled = dict.fromkeys(group.handler for group in groups if group.stalled)
+    for name in dict.fromkeys(group.handler for group in groups):
+        option = "" if name in stalled else " --include-active"
+        session.out.note(
+            f"if {name} is hung, end its attempts with: {end_command(name, session.selected_tenant)}{option}"
+        )
+    return 0
+
+
+def interrupt(
+    session: CliSession,
+    handler: Annotated[str, typer.Option("--handler", help="Handler whose attempts to end", metavar="NAME")],
+    reason: Reason,
+    tenant: OnlyTenant = None,
+    pause: Annotated[
+        bool, typer.Option("--pause", help="Also pause the handler or, with --tenant, all of that tenant's deliveries")
+    ] = False,
+    include_active: Annotated[
+        bool,
+        typer.Option(
+            "--include-active", help="Also end long-running attempts that are not stalled, such as busy loops"
+        ),
+    ] = False,
+) -> int | None:
+    """End a hung handler's stalled attempts, without restarting workers.
+
+    Each attempt counts, and has an unknown outcome to which the job's retry policy applies. Without --pause, the
+    retries and the rest of the backlog can hang again.
+
+    Example: redrive worker interrupt --handler export --pause --reason hung
+    """
+    check_reason(reason)
+    result = session.operations.hangs.interrupt(
+        handler, reason=reason, tenant=tenant, pause=pause, include_active=include_active, actor=session.actor
+    )
+    if not session.out.is_table:
+        session.out.document(result.as_dict())
+        return 0
+    session.out.line(f"interrupted {plural(len(result.deliveries), 'attempt')} of {handler}")
+    if result.left_active:
+        session.out.note(
+            f"left {plural(result.left_active, 'active attempt')} running; --include-active ends those too"
+        )
+    if result.on_old_workers:
+        session.out.note(
+            f"restart the workers of older releases to end {plural(result.on_old_workers, 'more attempt')}"
+        )
+    if result.paused_name is not None:
+        resume = shlex.join(["redrive", "resume", f"--{result.paused_kind}", result.paused_name, "--reason", "fixed"])
+        session.out.note(f"{result.paused_kind} {result.paused_name} is paused. After the fix, resume with: {resume}")
+    return 0

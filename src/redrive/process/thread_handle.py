@@ -1,0 +1,48 @@
+"""Inspection and interruption of another thread, or of the greenlet that gevent runs in its place."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import time
+from importlib import import_module
+from types import FrameType
+from typing import Any
+
+from redrive.process.greenlets import is_patched, unpatched
+
+
+class ThreadHandle:
+    """A handle on the thread that creates it."""
+
+    def __init__(self) -> None:
+        self.ident: int = unpatched("_thread", "get_ident")()
+        self._greenlet: Any = import_module("gevent").getcurrent() if is_patched() else None
+        has_clock = self._greenlet is None and hasattr(time, "pthread_getcpuclockid")
+        self._cpu_clock = time.pthread_getcpuclockid(self.ident) if has_clock else None
+
+    def frames(self) -> list[FrameType]:
+        """Return the thread's current frames, outermost first."""
+        frame = sys._current_frames().get(self.ident) if self._greenlet is None else self._greenlet.gr_frame
+        frames = []
+        while frame is not None:
+            frames.append(frame)
+            frame = frame.f_back
+        return frames[::-1]
+
+    def cpu_s(self) -> float:
+        """Return the CPU seconds that the thread has used, or 0 if that is unknown."""
+        with contextlib.suppress(OSError):  # the thread has exited
+            if self._cpu_clock is not None:
+                return time.clock_gettime(self._cpu_clock)
+        return 0.0
+
+    def throw(self, error: type[BaseException]) -> None:
+        """Raise ``error`` in the thread when it next runs Python code. Only a greenlet's blocking call is cut short."""
+        if self._greenlet is not None:
+            import_module("gevent").kill(self._greenlet, error)
+            return
+        with contextlib.suppress(ImportError):  # Python can be built without ctypes
+            import ctypes
+
+            ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self.ident), ctypes.py_object(error))
