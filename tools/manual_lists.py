@@ -44,6 +44,7 @@ AUDIT_DETAILS = {
     "dead.exported": "`dead letters` | The filters, and the size and range of each page",
     "dead.discard_approved": "Digest of the dead letters | The selection and count",
     "deliveries.cancelled deliveries.retried": "Delivery ID or `deliveries` | The selection and count, per 1,000",
+    "delivery.arguments_viewed": "`jobs` | The IDs of the jobs whose arguments were listed",
     "delivery.cancel_requested delivery.cancelled delivery.held delivery.released": "Delivery ID | Old and new state",
     "delivery.metadata_viewed delivery.payload_viewed delivery.result_viewed": "Delivery ID |",
     "destination.add destination.change": "Destination ID | Changed settings, without URL paths or header values",

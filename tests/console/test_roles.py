@@ -25,6 +25,7 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/bulk/discard/approve", {}, Role.APPROVER),
     ("/bulk/export", {}, Role.OPERATOR),
     ("/deliveries/{id}/correct", {"load": ""}, Role.OPERATOR),
+    ("/deliveries/arguments", {}, Role.OPERATOR),
     ("/deliveries/hold", {}, Role.OPERATOR),
     ("/deliveries/release", {}, Role.OPERATOR),
     ("/deliveries/{id}/settle", {"effect": "none"}, Role.OPERATOR),
@@ -151,6 +152,7 @@ def test_no_form_touches_another_tenants_work(form_rig: FormRig) -> None:
             status = form_rig.post(stranger, path, filled)
             # These bulk actions succeed, but match nothing for this tenant.
             also_allowed = {303} if path in ("/redrives/halt", "/deliveries/hold", "/deliveries/release") else set()
+            also_allowed |= {303} if path == "/deliveries/arguments" else set()  # only sets a cookie
             also_allowed |= (
                 {409} if path.startswith("/bulk/discard") else set()
             )  # the form has no digest from a preview

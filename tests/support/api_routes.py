@@ -17,6 +17,7 @@ MISSING: Final = "00000000000000000000000000"
 IDS: Final = {"delivery": "dlv", "deliveries": "dlv", "destination": "dst", "redrive": "rdr", "batch": "bch"}
 VALUES: Final[Mapping[str, Any]] = {
     "reason": "because",
+    "deliveries": [f"dlv_{MISSING}"],
     "rate": "1/s",
     "payload": {"n": 1},
     "events": [{"event_type": "order.paid", "event_id": "E", "payload": {}}],

@@ -118,6 +118,7 @@ def cases(world, tenant):
         "operations.policy": delivery(),
         "operations.attempts": delivery(),
         "operations.timeline": delivery(),
+        "operations.arguments": calls_with("deliveries", [tenant.dead, tenant.waiting]),
         "operations.payload": delivery(),
         "operations.result": delivery(),
         "operations.metadata": delivery(),

@@ -74,6 +74,7 @@ SERVICES: Final[Mapping[str, type]] = {
 """The services that the API exposes, by their attribute path on ``Redrive`` and on ``Client``."""
 _PLACEHOLDERS: Final[Mapping[str, Any]] = {"delivery": DeliveryId, "destination": DestinationName, "redrive": RedriveId}
 _HINT_OVERRIDES: Final[Mapping[Any, Any]] = {
+    Sequence[str]: tuple[str, ...],
     Rate: Pace,
     Rate | None: Pace | None,
     timedelta | str: str,

@@ -97,6 +97,7 @@ class RemoteOperations(RemoteService):
     timeline = remote(Operations.timeline)
     result = remote(Operations.result, actor=None)
     metadata = remote(Operations.metadata, actor=None)
+    arguments = remote(Operations.arguments, actor=None)
     progress = remote(Operations.progress)
     cancel = remote(Operations.cancel)
     status = remote(Operations.status, _decode_status)

@@ -18,6 +18,7 @@ from redrive.auth.resolver import ResolveActor
 from redrive.config.recovery import with_file_rules
 from redrive.console import error_page
 from redrive.console.access import TOKEN_FIELD, Access, read_form, with_security_headers
+from redrive.console.arguments import toggle_arguments
 from redrive.console.background_queries import BackgroundQueries
 from redrive.console.metrics import MetricsEndpoint
 from redrive.console.pages import (
@@ -112,6 +113,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/bulk/discard/approve": Action(bulk.approve_discard, bulk.preview_discard, "approve a discard"),
     "/bulk/export": Action(bulk.export, bulk.preview_export, "export dead letters"),
     "/deliveries/{id}/correct": Action(correction.submit, correction.show, "correct a payload"),
+    "/deliveries/arguments": Action(toggle_arguments, deliveries.search, "view payloads"),
     "/deliveries/hold": Action(deliveries.hold, deliveries.search, "hold deliveries"),
     "/deliveries/release": Action(deliveries.release, deliveries.search, "release deliveries"),
     "/deliveries/{id}/settle": Action(delivery.resolve_dead_letter, delivery.show, "discard a dead letter"),

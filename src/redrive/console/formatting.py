@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
 from redrive.domain.effect import Ambiguity
+from redrive.domain.error_text import missing_message_hint
 from redrive.domain.outcome import Category
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayState
@@ -217,6 +218,7 @@ FILTERS: Final = {
 }
 """Jinja filters. Formatters that need the current time are macros in ``parts.html``."""
 FUNCTIONS: Final = {
+    "missing_message_hint": missing_message_hint,
     "clock": clock,
     "stamp": format_timestamp,
     "minute": format_minute,

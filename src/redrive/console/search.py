@@ -18,6 +18,7 @@ from redrive.domain.identity import is_id
 from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.limits import gate_names
 from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL, PARAMETERS, DeadLetterFilter, DeliveryFilter
+from redrive.ledger.records import ABSENT
 
 TEXT_PARAM: Final = "q"
 """The query parameter for the words of a search that are not filters."""
@@ -127,6 +128,8 @@ class Search:
                 remove_url = visit.href(path, **{other: value for other, value in params.items() if other != name})
                 key = find_key(name, self.keys)
                 label = visit.destination_label(text) if name == "destination" else key.decode(text) if key else text
+                if name in ("error", "location") and text == ABSENT:
+                    label = "none"
                 chips.append(Chip(key.name if key else None, label, remove_url))
         return SearchBox(
             self,

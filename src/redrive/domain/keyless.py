@@ -21,6 +21,7 @@ RANDOM_BYTES: Final = 10
 """Number of random bytes in a generated ID."""
 _PREFIX: Final = ("redrive", "unique")
 _REQUEST_KEY: Final = re.compile("/".join((*_PREFIX, "([0-9a-f]{32})")))
+_DJANGO_TASK_KEY: Final = re.compile(r".+:[\w-]{22}@\d{16}")
 
 
 def generated_id(now_ns: int, random: bytes) -> bytes:
@@ -44,6 +45,13 @@ def is_keyless_job(delivery_id: bytes, handler: str, tenant: str, key_text: str)
 def is_keyless_event(event_id: bytes, tenant: str, key_text: str) -> bool:
     """Return whether a stored event was published with ``UNIQUE``."""
     return _is_generated(event_id, key_text, lambda key: identity.event_id(tenant, key))
+
+
+def display_key(delivery_id: str, event_id: str | None, key_text: str) -> str:
+    """Return the key to show in a list. A generated key is replaced by the ``evt_`` ID, or is empty for a job."""
+    raw_id = identity.from_text("evt", event_id) if event_id else identity.from_text("dlv", delivery_id)
+    is_generated = key_text == raw_id.hex() or _REQUEST_KEY.fullmatch(key_text) or _DJANGO_TASK_KEY.fullmatch(key_text)
+    return (event_id or "") if is_generated else key_text
 
 
 def _is_generated(raw_id: bytes, key_text: str, derive: Callable[[Key], bytes]) -> bool:

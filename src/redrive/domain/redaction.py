@@ -1,11 +1,11 @@
-"""Best-effort removal of secrets from response bodies and exception messages before they are stored."""
+"""Best-effort removal of secrets from response bodies, exception messages and listed arguments."""
 
 from __future__ import annotations
 
 import re
 
 _CONTROLS = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]+")
-_SECRETS = (
+_CREDENTIALS = (
     re.compile(r"\b(bearer|basic)\s+[^\s\"',;]+", re.IGNORECASE),
     re.compile(
         r"((?:token|secret|passw[a-z]{0,4}|passphrase|api[_-]?key|access[_-]?key|authorization|signature|cookie"
@@ -13,10 +13,22 @@ _SECRETS = (
         re.IGNORECASE,
     ),
     re.compile(r"()whs(?:ec|k)_[A-Za-z0-9+/=]*"),
+)
+_URL_PASSWORD = re.compile(r"(://[^\s/:@\"]*+:)[^\s/@\"]++(?=@)")
+_SECRETS = (
+    *_CREDENTIALS,
     re.compile(r"()[^\s@\"'<>:,;]{1,64}@[A-Za-z0-9.-]{1,255}"),
     re.compile(r"()[A-Za-z0-9+/_=-]{24,}(?:\.[A-Za-z0-9+/_=-]+)*"),
     re.compile(r"()[0-9](?:[ -]?[0-9]){8,}"),
 )
+
+
+def redact_credentials(text: str) -> str:
+    """Replace credentials with ``***`` and control characters with spaces. Keep IDs, numbers and email addresses."""
+    text = _CONTROLS.sub(" ", text)
+    for pattern in (*_CREDENTIALS, _URL_PASSWORD):
+        text = pattern.sub(r"\1***", text)
+    return text
 
 
 def redact(body: bytes, cap: int) -> str | None:

@@ -20,6 +20,7 @@ from redrive.domain.options import integer_in, one_of
 from redrive.domain.values import check_event_type, duration_us, long_duration_us, utc_us
 from redrive.endpoints import redelivery
 from redrive.endpoints.base import TenantService
+from redrive.endpoints.event_lookup import find_candidates
 from redrive.endpoints.records import (
     EXAMPLE_KEY,
     STATUSES,
@@ -57,6 +58,7 @@ class EndpointDeliveries(TenantService):
         *,
         status: str | None = None,
         event_type: str | None = None,
+        event_id: str | None = None,
         after: str | None = None,
         limit: int = 50,
         actor: str = "library",
@@ -67,6 +69,8 @@ class EndpointDeliveries(TenantService):
             endpoint: The endpoint or its ID.
             status: Only deliveries that are ``pending``, ``succeeded``, ``failed`` or ``cancelled``.
             event_type: Only deliveries of this event type.
+            event_id: Only deliveries of the event with this ``evt_`` ID or that was published with this ID, or only the
+                delivery with this ``webhook-id``. Join the parts of a composite ID with ``/``.
             after: ``next`` of the previous page.
             limit: Page size, from 1 to 100.
             actor: User whose permissions apply.
@@ -89,7 +93,10 @@ class EndpointDeliveries(TenantService):
             filters = DeliveryFilter(
                 destination=endpoint_id, handler=WEBHOOK, dispositions=states, event_type=event_type
             )
-            page = search.search_deliveries(tx, filters, before, limit)
+            among = None
+            if event_id is not None:
+                among = find_candidates(tx, self.tenant, endpoint_id, identity.key_text(event_id).strip())
+            page = search.search_deliveries(tx, filters, before, limit, among=among)
             return EndpointDeliveryPage(delivery_records(tx, page.items), page.next)
 
         return self._read(actor, query)

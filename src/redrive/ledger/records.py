@@ -15,6 +15,7 @@ from typing import Any, Final, Self
 from redrive.domain.delivery import Disposition, HoldReason, Lane
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import attempt_id, replay_id, to_text
+from redrive.domain.keyless import display_key
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.outcome import Flag
 from redrive.domain.stack import ExceptionTrace, StackFrame, decode_stack
@@ -111,6 +112,11 @@ class DeliveryView(Record):
     """Number of requests in this generation that were throttled and so are not counted in ``attempt``."""
     lock: str | None = None
     sequence: str | None = None
+
+    @property
+    def display_key(self) -> str:
+        """The key to show in a list. A generated key is replaced by the ``evt_`` ID, or is empty for a job."""
+        return display_key(self.id, self.event_id, self.key)
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
@@ -264,6 +270,11 @@ class DeadLetterView(Record):
     """The job's idempotency key, or the ID that the event was published with."""
     lock: str | None = None
     sequence: str | None = None
+
+    @property
+    def display_key(self) -> str:
+        """The key to show in a list. A generated key is replaced by the ``evt_`` ID, or is empty for a job."""
+        return display_key(self.delivery, self.event_id, self.key)
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:

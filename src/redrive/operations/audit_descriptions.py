@@ -32,6 +32,7 @@ _TEMPLATES: Final = {
     "event.payload_erased": "erased the payload of event {}",
     "secrets.rekeyed": "encrypted the stored secrets with the current key",
     "token.sessions_revoked": "revoked the sign-in links and sessions of {}",
+    "delivery.arguments_viewed": "viewed the arguments of {}",
     "delivery.payload_viewed": "viewed the payload of {}",
     "delivery.result_viewed": "viewed the result of {}",
     "delivery.metadata_viewed": "viewed the metadata of {}",

@@ -42,6 +42,7 @@ from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
+from redrive.operations.arguments import read_arguments
 from redrive.operations.results import JobResult, read_result
 
 if TYPE_CHECKING:
@@ -266,6 +267,27 @@ class Operations:
             return content_type, body
 
         return self._ledger.read_sync(query)
+
+    @operation(
+        Role.OPERATOR,
+        "view payloads",
+        BY_EVENT_TYPE,
+        post("/jobs/arguments", "list_arguments", wrapper="JobArguments.arguments"),
+    )
+    def arguments(self, deliveries: Sequence[str], *, actor: str | None = None) -> dict[str, str]:
+        """Return a one-line summary of each job's arguments, by delivery ID, with credentials masked.
+
+        Events, broker messages and jobs without arguments are omitted. Each read by an ``actor`` is recorded in the
+        audit log.
+
+        Args:
+            deliveries: Up to 1,000 delivery IDs.
+            actor: User who will see the arguments, and who needs the operator role.
+
+        Raises:
+            NotFound: A delivery does not exist, or the actor may not access it.
+        """
+        return read_arguments(self._ledger, deliveries, actor)
 
     @operation(Role.OPERATOR, "view results", BY_EVENT_TYPE, get("/deliveries/{delivery}/result", "show_result"))
     def result(self, delivery_id: str, *, actor: str | None = None) -> JobResult:

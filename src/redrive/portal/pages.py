@@ -33,6 +33,7 @@ def show_endpoint(context: CustomerContext, secret: str | None = None) -> Respon
     endpoint = endpoints.get(context.endpoint_id, actor=actor)
     status = context.query.get("status") if context.query.get("status") in STATUSES else None
     after = context.query.get("after") or None
+    event_id = context.query.get("event_id", "").strip() or None
     catalog = endpoints.event_types(actor=actor) if context.dialog in ("edit", "example") else ()
     subscriptions = endpoint.event_types or ("*",)
     return context.render(
@@ -40,8 +41,11 @@ def show_endpoint(context: CustomerContext, secret: str | None = None) -> Respon
         endpoint=endpoint,
         secret=secret,
         library_secret=_library_secret(endpoint.signatures, secret),
-        deliveries=endpoints.deliveries(endpoint, status=status, after=after, limit=PAGE_SIZE, actor=actor),
+        deliveries=endpoints.deliveries(
+            endpoint, status=status, event_id=event_id, after=after, limit=PAGE_SIZE, actor=actor
+        ),
         status=status,
+        event_id=event_id,
         after=after,
         catalog=catalog,
         subscribed=[entry for entry in catalog if any(filter_matches(text, entry.name) for text in subscriptions)],

@@ -12,6 +12,7 @@ from redrive.cli.bulk import Ids as Ids
 from redrive.cli.bulk import read_ids
 from redrive.cli.command import command
 from redrive.cli.commands.delivery import Id, timeline
+from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, print_filled_columns
 from redrive.cli.filters import (
     After,
     All,
@@ -27,6 +28,7 @@ from redrive.cli.filters import (
 from redrive.cli.output import escape_controls, format_ago, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.domain.delivery import DeadLetterCause, DeadLetterState
+from redrive.domain.error_text import missing_message_hint
 from redrive.domain.outcome import Category
 from redrive.insight.explanation import last_result
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -56,11 +58,13 @@ def list_(
     after: After = None,
     limit: Limit = 50,
     every: All = False,
+    arguments: Arguments = False,
 ) -> int | None:
     """List open dead letters, newest first.
 
     Example: redrive dead list --destination orders --since 3h
     """
+    check_arguments_option(session, arguments)
     operations = session.operations
     filters = dead_filter(session, options, deliveries)
     names = operations.destination_names()
@@ -74,23 +78,22 @@ def list_(
     print_pages(
         session,
         result_pages,
-        lambda items: _print_table(session, items, names),
+        lambda items: _print_table(session, items, names, arguments),
         lambda: empty_result_message(session, "dead letter", filters),
     )
     return 0
 
 
-def _print_table(session: CliSession, items: list[DeadLetterView], names: Mapping[str, str]) -> None:
+def _print_table(session: CliSession, items: list[DeadLetterView], names: Mapping[str, str], arguments: bool) -> None:
+    details = RowDetails(session, {view.delivery: view for view in items}, arguments)
     output, now = session.out, session.now()
     if output.out.is_terminal:
         rows: list[tuple[Any, ...]] = []
         for dead_letter in items:
             destination = names.get(dead_letter.destination, dead_letter.destination)
             task = dead_letter.scope if dead_letter.cause == DeadLetterCause.IMPORTED else None
-            summary = f"{task or dead_letter.event_type or dead_letter.handler}" + (
-                f" → {destination}" if destination else ""
-            )
-            delivery_cell = Text(dead_letter.delivery).append(f"\n{escape_controls(summary)}", style="dim")
+            name = task or dead_letter.event_type or dead_letter.handler
+            delivery_cell = details.terminal_cell(dead_letter.delivery, name, destination)
             cause_cell = Text(dead_letter.cause, style="red").append(
                 f"\n{escape_controls(last_result(dead_letter))}", style="dim"
             )
@@ -106,7 +109,7 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
                     time_cell,
                 )
             )
-        output.table(("DELIVERY", "CAUSE", "EFFECT", "TRIES", "FAILED"), rows, right=("TRIES",))
+        print_filled_columns(session, ("DELIVERY", "CAUSE", "EFFECT", "TRIES", "FAILED"), rows, right=("TRIES",))
         return
     # Scripts read columns by position, so add new ones at the end.
     headers = (
@@ -126,7 +129,7 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
         "QUEUED",
     )
     output.table(
-        headers,
+        (*headers, *details.headers),
         [
             (
                 dead_letter.delivery,
@@ -143,6 +146,7 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
                 dead_letter.effect,
                 dead_letter.last_error or "-",
                 format_utc(dead_letter.first_queued_at),
+                *details.piped_cells(dead_letter.delivery),
             )
             for dead_letter in items
         ],
@@ -179,7 +183,7 @@ def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) 
         )
         for item in counts
     ]
-    session.out.table(("COUNT", "DESTINATION", "CAUSE", "LAST", "NEWEST"), rows, right=("COUNT",))
+    print_filled_columns(session, ("COUNT", "DESTINATION", "CAUSE", "LAST", "NEWEST"), rows, right=("COUNT",))
     session.out.note(f"{plural(total, 'dead letter')} in total; list them with: redrive dead list")
     if any(item.category == Category.HANDLER_ERROR for item in counts):
         session.out.note("group them by exception with: redrive dead errors")
@@ -202,6 +206,9 @@ def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None)
         _print_error_table(session, error_groups)
         output.note(f"{plural(total, 'dead letter')} in total; see one: redrive show {error_groups[0].example}")
         output.note("to list, replay or discard one group, pass its --handler, --error and --location")
+        hints = (missing_message_hint(item.handler, item.error, item.message) for item in error_groups)
+        for hint in dict.fromkeys(filter(None, hints)):
+            output.note(hint)
     return 0
 
 
@@ -214,10 +221,10 @@ def _print_error_table(session: CliSession, groups: Sequence[ErrorGroup]) -> Non
         cells = [stacked] if output.out.is_terminal else details
         rows.append((f"{error_group.count:,}", error_group.handler, format_ago(error_group.newest_at, now), *cells))
     extra_headers = () if output.out.is_terminal else ("LOCATION", "MESSAGE")
-    output.table(("COUNT", "HANDLER", "NEWEST", "ERROR", *extra_headers), rows, right=("COUNT",))
+    print_filled_columns(session, ("COUNT", "HANDLER", "NEWEST", "ERROR", *extra_headers), rows, right=("COUNT",))
 
 
-command(group, "list", options=FILTERS)(list_)
+command(group, "list", settings=("actor",), options=FILTERS)(list_)
 command(group, "show", settings=("tenant",))(show)
 command(group, "count", options=FILTERS)(count)
 command(group, "errors", options=FILTERS)(errors)

@@ -13,6 +13,7 @@ from rich.text import Text
 
 from redrive.cli.bulk import Ids, confirm_and_apply, is_id_file, select
 from redrive.cli.command import Reason, Yes, check_reason, command
+from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, order_fields
 from redrive.cli.filters import (
     LIST_FILTERS,
     After,
@@ -25,11 +26,12 @@ from redrive.cli.filters import (
     print_pages,
     with_destination_name,
 )
-from redrive.cli.output import escape_controls, format_ago, format_time, format_utc
+from redrive.cli.output import escape_controls, format_ago, format_time, format_utc, verbatim
 from redrive.cli.session import CliSession
 from redrive.cli.timeline_output import print_timeline
 from redrive.cli.values import read_seconds
 from redrive.domain.effect import Ambiguity
+from redrive.domain.error_text import missing_message_hint
 from redrive.errors import InvalidInput, ResultUnavailable
 from redrive.insight.explanation import ExplanationInput, last_result, request_count
 from redrive.insight.reasons import StateReason
@@ -62,12 +64,18 @@ def known(session: CliSession, delivery: str) -> ExplanationInput:
 
 
 def list_(
-    session: CliSession, options: dict[str, Any], after: After = None, limit: Limit = 50, every: All = False
+    session: CliSession,
+    options: dict[str, Any],
+    after: After = None,
+    limit: Limit = 50,
+    every: All = False,
+    arguments: Arguments = False,
 ) -> int | None:
     """List deliveries, newest first. Use --all -o jsonl to stream all of them.
 
     Example: redrive delivery list --state waiting --destination orders
     """
+    check_arguments_option(session, arguments)
     operations = session.operations
     filters = delivery_filter(session, options)
     names, active_pauses = operations.destination_names(), operations.pausing.active_pauses()
@@ -81,7 +89,7 @@ def list_(
     print_pages(
         session,
         result_pages,
-        lambda items: _print_table(session, items, names, active_pauses),
+        lambda items: _print_table(session, items, names, active_pauses, arguments),
         lambda: empty_result_message(session, "delivery", filters),
     )
     return 0
@@ -95,16 +103,21 @@ def _with_paused(items: Iterable[dict[str, Any]], active_pauses: ActivePauses) -
 
 
 def _print_table(
-    session: CliSession, items: list[DeliveryView], names: Mapping[str, str], active_pauses: ActivePauses
+    session: CliSession,
+    items: list[DeliveryView],
+    names: Mapping[str, str],
+    active_pauses: ActivePauses,
+    arguments: bool,
 ) -> None:
+    details = RowDetails(session, {view.id: view for view in items}, arguments)
     output, now = session.out, session.now()
     if output.out.is_terminal:
         rows = []
         for view in items:
             label = _state_label(view, paused=_is_paused(view, active_pauses))
             state = output.format_state(label).append(f"\n{escape_controls(_last_outcome_text(view))}", style="dim")
-            delivery_cell = Text(view.id).append(
-                f"\n{escape_controls(_subject_and_destination(view, names))}", style="dim"
+            delivery_cell = details.terminal_cell(
+                view.id, view.event_type or view.handler, names.get(view.destination, view.destination)
             )
             labeled_time = _labeled_time(view)
             time_cell = Text(f"{labeled_time[0]} {format_ago(labeled_time[1], now)}").append(
@@ -116,7 +129,7 @@ def _print_table(
     # Scripts read columns by position, so add new ones at the end.
     headers = ("DELIVERY", "STATE", "TRIES", "LAST", "WHAT", "TO", "TENANT", "SCOPE", "WHEN", "UTC", "EFFECT", "ERROR")
     output.table(
-        headers,
+        (*headers, *details.headers),
         [
             (
                 view.id,
@@ -131,6 +144,7 @@ def _print_table(
                 format_utc(_labeled_time(view)[1]),
                 view.effect if view.disposition == "dead" else "-",
                 view.last_error or "-",
+                *details.piped_cells(view.id),
             )
             for view in items
         ],
@@ -228,6 +242,7 @@ def print_details(session: CliSession, view: DeliveryView) -> None:
         ("tenant", view.tenant + (f" / {view.scope}" if view.scope else "")),
         ("destination", names.get(view.destination, view.destination) or "-"),
         ("event" if view.event_id else "key", f"{view.event_type} {view.event_key}" if view.event_id else view.key),
+        *order_fields(view),
         ("generation", str(view.generation)),
         ("attempts", f"{view.attempt} of {view.max_attempts}{request_count(view)}"),
         ("accepted", format_time(view.first_queued_at, now)),
@@ -281,8 +296,12 @@ def timeline(session: CliSession, delivery: Id) -> int | None:
             output.document({**document, "entries": entries})
         return 0
     output.line(explanation, style="bold")
-    output.line(f"{view.id}  {_subject_and_destination(view, names)}  tenant {view.tenant}", style="dim")
+    labels = "".join(f"  {label} {name}" for label, name in [("tenant", view.tenant), *order_fields(view)])
+    output.line(verbatim(f"{view.id}  {_subject_and_destination(view, names)}{labels}", "dim"))
     print_timeline(session, view.id, history)
+    last_attempt = next((entry.facts for entry in reversed(history) if entry.kind == "attempt"), {})
+    if hint := missing_message_hint(view.handler, last_attempt.get("error"), last_attempt.get("message")):
+        output.note(hint)
     return 0
 
 
@@ -362,7 +381,7 @@ def release(session: CliSession, delivery: Id, reason: Reason) -> int | None:
     return 0
 
 
-command(group, "list", options=LIST_FILTERS)(list_)
+command(group, "list", settings=("actor",), options=LIST_FILTERS)(list_)
 command(group, "show", settings=("actor", "tenant"))(show)
 command(group, "timeline", settings=("tenant",))(timeline)
 command(group, "hold", settings=("actor", "tenant"), changes=True)(hold)

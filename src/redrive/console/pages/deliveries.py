@@ -11,12 +11,14 @@ from typing import Final, NamedTuple
 from starlette.responses import RedirectResponse, Response
 
 from redrive.console import filters
+from redrive.console.arguments import load_arguments
 from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Badge
 from redrive.console.key_search import find_by_key
 from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, ID_PAGES, Search, filter_keys
 from redrive.console.search_syntax import SearchKey
 from redrive.domain.delivery import Disposition
+from redrive.domain.handlers import WEBHOOK
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput, RedriveError
 from redrive.insight.bounded_queries import BoundedQueries
@@ -90,7 +92,7 @@ class DeliveryListRow(NamedTuple):
     what: str
     tenant: str
     key: str
-    """The job's idempotency key, or the ID that the event was published with."""
+    """The job's idempotency key, or the ID that the event was published with. Empty for a job's generated key."""
     to: str
     scope: str | None
     attempts: str
@@ -104,6 +106,9 @@ class DeliveryListRow(NamedTuple):
     hold: str | None = None
     """Why a waiting delivery is held. ``operator`` means a manual hold."""
     handler: str = ""
+    lock: str | None = None
+    sequence: str | None = None
+    has_destination: bool = True
 
     @property
     def in_doubt(self) -> bool:
@@ -165,6 +170,8 @@ def search(visit: UserContext) -> Response:
         "deliveries",
         "Deliveries",
         lines=rows,
+        filled={name: any(getattr(row, name) for row in rows) for name in DeliveryListRow._fields},
+        arguments=load_arguments(visit, [row.id for row in rows if row.handler != WEBHOOK]),
         actions=_ACTIONS.get(state, ()),
         results=_result_messages(visit),
         next=next_cursor,
@@ -192,6 +199,8 @@ def search(visit: UserContext) -> Response:
             visit,
             tenant=(row.tenant for row in rows),
             handler=(row.handler for row in rows),
+            lock=(row.lock for row in rows if row.lock),
+            sequence=(row.sequence for row in rows if row.sequence),
             event_type=(row.what for row in rows if row.what != row.handler),
         ),
         tenant=visit.tenant,
@@ -384,7 +393,7 @@ def _dead_letter_row(visit: UserContext, dead_letter: DeadLetterView) -> Deliver
         id=dead_letter.delivery,
         sign=DISPOSITIONS["dead"],
         tenant=dead_letter.tenant,
-        key=dead_letter.key,
+        key=dead_letter.display_key,
         what=dead_letter.event_type or dead_letter.handler,
         to=visit.destination_label(dead_letter.destination),
         scope=dead_letter.scope,
@@ -395,6 +404,9 @@ def _dead_letter_row(visit: UserContext, dead_letter: DeadLetterView) -> Deliver
         at=dead_letter.died_at,
         listed_at=dead_letter.died_at,
         handler=dead_letter.handler,
+        lock=dead_letter.lock,
+        sequence=dead_letter.sequence,
+        has_destination=bool(dead_letter.destination),
     )
 
 
@@ -410,7 +422,7 @@ def _delivery_row(visit: UserContext, delivery: DeliveryView) -> DeliveryListRow
         id=delivery.id,
         sign=DISPOSITIONS["held" if is_held else delivery.disposition],
         tenant=delivery.tenant,
-        key=delivery.event_key or delivery.key,
+        key=delivery.display_key,
         what=delivery.event_type or delivery.handler,
         to=visit.destination_label(delivery.destination),
         scope=delivery.scope,
@@ -422,4 +434,7 @@ def _delivery_row(visit: UserContext, delivery: DeliveryView) -> DeliveryListRow
         listed_at=delivery.first_queued_at,
         hold=delivery.hold if is_held else None,
         handler=delivery.handler,
+        lock=delivery.lock,
+        sequence=delivery.sequence,
+        has_destination=bool(delivery.destination),
     )

@@ -9,6 +9,7 @@ from starlette.responses import Response
 from redrive.console import filters
 from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, Search
+from redrive.domain.error_text import missing_message_hint
 from redrive.insight.bounded_queries import BoundedQueries
 
 SEARCH: Final = Search(
@@ -24,12 +25,14 @@ def list_error_groups(visit: UserContext) -> Response:
         groups, is_truncated = BoundedQueries(visit.app.ledger, visit.actor).errors(dead_filter)
     else:
         groups, is_truncated = list(visit.app.operations.dead_letter_errors(dead_filter, actor=visit.actor)), False
+    hints = (missing_message_hint(group.handler, group.error, group.message) for group in groups)
     return visit.page(
         "errors.html",
         "deliveries",
         "Dead letters by error",
         groups=[(group, query | group.filters) for group in groups],
         total=sum(group.count for group in groups),
+        message_hints=dict.fromkeys(filter(None, hints)),
         more=is_truncated,
         query=query,
         search_box=SEARCH.box(visit, handler=(group.handler for group in groups)),

@@ -22,7 +22,7 @@
     if (document.hidden || live.length === 0) return;
     // After a rejected POST, location.href is the form's action URL, so use the Refresh link instead.
     const here = document.querySelector("a[data-key=r]").href;
-    const response = await fetch(here);
+    const response = await fetch(here, { headers: { "Redrive-Refresh": "1" } });
     if (!response.ok && !pending()) return;
     const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
     if (fresh.body.dataset.state !== document.body.dataset.state) {

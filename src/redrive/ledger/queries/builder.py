@@ -6,7 +6,7 @@ BY``. PostgreSQL uses a sort order that only one index provides, and lateral sub
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 
@@ -90,12 +90,16 @@ class _SearchPlan:
     direction: Callable[[Any], Any] = sa.desc
 
 
-def delivery_statement(tx: Tx, filters: DeliveryFilter, before: int | None, limit: int) -> Select | None:
+def delivery_statement(
+    tx: Tx, filters: DeliveryFilter, before: int | None, limit: int, *, among: Sequence[int] | None = None
+) -> Select | None:
     """Build the query for up to ``limit + 1`` matching deliveries with a seq below ``before``, newest first.
 
-    Returns None if the filters contradict each other.
+    ``among`` restricts the search to the seqs of an event's deliveries. Returns None if nothing can match.
     """
-    plan = _plan_search(tx, filters, before)
+    plan = _plan_search(tx, filters, before, None if among is None else "event")
+    if plan is not None and among is not None:
+        plan = replace(plan, deliveries=[*plan.deliveries, delivery.c.seq.in_(among)]) if among else None
     return None if plan is None else _statement(tx, plan, limit)
 
 

@@ -98,14 +98,20 @@ class Page(Generic[T]):
 
 
 def search_deliveries(
-    tx: Tx, filters: DeliveryFilter, after: str | int | None = None, limit: int = 50
+    tx: Tx,
+    filters: DeliveryFilter,
+    after: str | int | None = None,
+    limit: int = 50,
+    *,
+    among: Sequence[int] | None = None,
 ) -> Page[DeliveryView]:
     """Return a page of matching deliveries, newest first. ``after`` is the previous page's ``next`` or last row key.
 
+    ``among`` restricts the search to a few seqs.
     Raises :class:`~redrive.errors.InvalidInput` for an invalid cursor or a limit outside 1 to 1,000.
     """
     prefer_index_scans(tx)
-    statement = delivery_statement(tx, filters, _parse_delivery_cursor(tx, after), _check_limit(limit))
+    statement = delivery_statement(tx, filters, _parse_delivery_cursor(tx, after), _check_limit(limit), among=among)
     rows = tx.rows(*compile_statement(tx, statement)) if statement is not None else []
     items = with_effects(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
     return Page(items, items[-1].id if len(rows) > limit else None)

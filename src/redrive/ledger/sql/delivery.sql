@@ -46,6 +46,16 @@ WHERE d.seq = $1::bigint
 SELECT d.content_type, coalesce(d.payload, e.payload) FROM delivery d LEFT JOIN event e ON e.event_seq = d.event_seq
 WHERE d.seq = ?1
 
+-- name: payload_prefixes (postgres)
+-- The start of each job's JSON payload. $1 seqs $2 bytes
+SELECT d.delivery_id, d.prefix FROM unnest($1::text::bigint[]) AS j (seq)
+CROSS JOIN LATERAL (SELECT d.delivery_id, substr(d.payload, 1, $2::integer) AS prefix FROM {schema}.delivery d
+                    WHERE d.seq = j.seq AND d.event_seq IS NULL AND d.content_type = 'application/json' OFFSET 0) AS d
+
+-- name: payload_prefixes (sqlite)
+SELECT d.delivery_id, substr(d.payload, 1, ?2) FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
+WHERE d.event_seq IS NULL AND d.content_type = 'application/json'
+
 -- name: payload_size
 -- Payload size in bytes. $1 seq
 SELECT length(coalesce(d.payload, (SELECT e.payload FROM {schema}.event e WHERE e.event_seq = d.event_seq)))

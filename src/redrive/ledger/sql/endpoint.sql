@@ -166,3 +166,11 @@ ORDER BY d.seq
 -- name: erasure_payload
 -- $1 event_seq $2 now $3 an empty payload
 UPDATE {schema}.event SET payload = $3::bytea, purged_at = $2::bigint WHERE event_seq = $1::bigint
+
+-- name: endpoint_event_deliveries
+-- An event's newest deliveries to an endpoint. The expressions force the index on event_seq.
+-- $1 event_id $2 destination $3 limit
+SELECT d.seq FROM {schema}.delivery d
+WHERE d.event_seq = (SELECT e.event_seq FROM {schema}.event e WHERE e.event_id = $1::bytea)
+  AND d.destination || '' = $2::text
+ORDER BY d.seq + 0 DESC LIMIT $3::bigint

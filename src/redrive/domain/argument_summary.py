@@ -1,0 +1,46 @@
+"""One-line summaries of jobs' arguments, for lists."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Final
+
+from redrive.domain.redaction import redact_credentials
+
+PREFIX_BYTES: Final = 2048
+"""Number of bytes at the start of a payload from which its summary is built."""
+MAX_LENGTH: Final = 120
+_MAX_ARGUMENT_LENGTH: Final = 60
+
+
+def summarize_arguments(prefix: bytes) -> str:
+    """Format the start of a JSON payload as ``order=7, to="ada"``, with credentials masked. The result may be empty."""
+    text = prefix.decode("utf-8", "ignore")
+    try:
+        arguments = [_format_argument(name, value) for name, value in _split_arguments(json.loads(text))]
+    except (ValueError, RecursionError):  # the payload is longer than the prefix
+        return _shorten(redact_credentials(text) + "…", MAX_LENGTH)
+    if len(arguments) > 1:
+        arguments = [_shorten(argument, _MAX_ARGUMENT_LENGTH) for argument in arguments]
+    return _shorten(", ".join(arguments), MAX_LENGTH)
+
+
+def _split_arguments(payload: Any) -> list[tuple[str | None, Any]]:
+    """Return (name, value) pairs. A positional argument has no name."""
+    match payload:
+        case {"task": str(), "args": list(args), "kwargs": dict(kwargs)}:  # a Django task
+            return [*((None, value) for value in args), *kwargs.items()]
+        case dict():
+            return list(payload.items())
+    return [] if payload is None else [(None, payload)]
+
+
+def _format_argument(name: str | None, value: Any) -> str:
+    label = "" if name is None else f"{name}="
+    if (masked := redact_credentials(f"{label}0")).endswith("***"):  # covers a list or an object as a whole
+        return masked
+    return redact_credentials(label + json.dumps(value, ensure_ascii=False))
+
+
+def _shorten(text: str, length: int) -> str:
+    return text if len(text) <= length else text[: length - 1] + "…"

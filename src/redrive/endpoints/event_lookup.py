@@ -1,0 +1,45 @@
+"""Find an endpoint's deliveries by an ID that a customer typed, with index lookups of the IDs derived from it."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from redrive.domain import identity
+from redrive.errors import InvalidInput
+from redrive.ledger.records import DeliveryView
+from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tx import Tx
+
+_MAX_COPIES: Final = 1000
+"""Number of an event's newest deliveries to one endpoint that a search covers. Each resend adds one."""
+
+
+def find_candidates(tx: Tx, tenant: str, endpoint_id: str, text: str) -> list[int]:
+    """Return the seqs of deliveries that ``text`` may refer to. The caller must restrict them to the endpoint."""
+    prefer_index_scans(tx)
+    event_ids, seqs = _derive_event_ids(tenant, text), list[int]()
+    with suppress(InvalidInput):
+        event_ids.append(identity.from_text("evt", text))
+    with suppress(InvalidInput):
+        seqs += (seq for (seq,) in tx.rows(sql("identities_among"), (identity.from_text("dlv", text),)))
+    for (raw_id,) in tx.rows(sql("events_among"), (b"".join(event_ids),)):
+        seqs += (seq for (seq,) in tx.rows(sql("endpoint_event_deliveries"), (bytes(raw_id), endpoint_id, _MAX_COPIES)))
+    return seqs
+
+
+def searchable_key(view: DeliveryView) -> str | None:
+    """Return the ID that the application published the event with, if a search for its text finds the event."""
+    key = view.event_key
+    if not key or not view.event_id or key.startswith("redrive/"):  # an example, a correction or a generated key
+        return None
+    return key if identity.from_text("evt", view.event_id) in _derive_event_ids(view.tenant, key.strip()) else None
+
+
+def _derive_event_ids(tenant: str, text: str) -> list[bytes]:
+    """Derive the IDs of the keys that are displayed as ``text``, such as ``"paid/7"`` and ``("paid", 7)``."""
+    event_ids = []
+    for parts in dict.fromkeys([(text,), tuple(text.split("/"))]):
+        with suppress(InvalidInput):  # too long or empty, so no event has this key
+            event_ids += [identity.event_id(tenant, key) for key in (parts, *identity.look_alikes(parts))]
+    return event_ids
