@@ -94,9 +94,12 @@ def run_scenario(name, project):
     [opened] = until(lambda: received(project.hooks), DEADLINE_S)
     opened_at = time.monotonic()
     (project.folder / "fixed").touch()
-    project.start(*shlex.split(opened["command"])[1:])
+    confirmation = ["--yes"] if name == "sequence_stopped" else []  # a terminal would prompt for it
+    project.start(*shlex.split(opened["command"])[1:], *confirmation)
     until(lambda: received(project.hooks)[1:], DEADLINE_S)
     times = f"opened after {opened_at - started_at:.0f} s, resolved {time.monotonic() - opened_at:.0f} s later"
+    if name == "hanging":  # the command also paused the handler
+        project.start("--app", "shop:app", "resume", "--handler", "hang", "--reason", "fixed")
     until(project.is_drained, DEADLINE_S)
     return f"{name}: {times}, by {opened['command']}"
 
