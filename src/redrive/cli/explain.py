@@ -2,24 +2,21 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from rich.text import Text
 
-from redrive.cli.gates import gate_options
-from redrive.cli.output import escape_controls, format_ago, format_count, format_utc, plural
+from redrive.cli.health_output import headline, progress_headline
+from redrive.cli.output import escape_controls, format_ago, format_count, format_utc
 from redrive.domain.outcome import OutcomeKind
 from redrive.insight import capacity
 from redrive.insight.explanation import ExplanationInput as ExplanationInput
 from redrive.insight.explanation import describe, last_result
 from redrive.insight.explanation import format_attempt_result as format_attempt_result
 from redrive.insight.failures.records import FailureGroup, FailureReport
-from redrive.insight.pools import worker_command
 from redrive.insight.reasons import StateReason
-from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import (
     Count,
     DeadLetterView,
@@ -27,7 +24,6 @@ from redrive.ledger.records import (
     PauseView,
     StatusView,
     TimelineEntry,
-    format_span,
 )
 
 _NAMED_FAILURES: Final = 3
@@ -44,13 +40,6 @@ _STYLES: Final = {
     OutcomeKind.UNKNOWN.value: "yellow",
     OutcomeKind.PERMANENT.value: "red",
 }
-
-
-class _Diagnosis(NamedTuple):
-    """The ledger's condition, and the action that it requires, if any."""
-
-    cause: str
-    next_step: str | None = None
 
 
 def explain(known: ExplanationInput) -> str:
@@ -78,119 +67,31 @@ def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
 
 
 def explain_status(view: StatusView, names: Mapping[str, str] | None = None, closed: Sequence[str] = ()) -> str:
-    """Summarize the ledger's most serious problem as ``cause | next step``.
+    """Summarize a status without its blockers, as ``cause | next step``. API servers before 0.7.0 provide no more.
 
     ``names`` maps destination IDs to names. ``closed`` has one description per blocked scope in ``view.closed``.
     """
-    names = names or {}
-    diagnosis = (
-        _diagnose_no_worker(view, names)
-        or _diagnose_unclaimed(view)
-        or _diagnose_pause(view, names)
-        or _diagnose_capacity(view)
-        or _diagnose_held(view)
-        or _diagnose_blocked(view, names, closed)
-        or _diagnose_progress(view)
-    )
-    dead_letters = format_count(view.dead_letters_open, "open dead letter") if view.dead_letters_open.count else ""
-    if diagnosis is None and not dead_letters:
-        if view.accepted.count:
-            return "idle: all deliveries have finished | nothing to do"
-        return "empty: no deliveries yet | add one with redrive publish or redrive enqueue"
-    cause, next_step = diagnosis or _Diagnosis("idle: no pending deliveries")
-    if dead_letters:
-        return f"{cause}; {dead_letters} | {next_step or 'see why: redrive dead count'}"
-    return f"{cause} | {next_step or 'nothing to do'}"
+    problem = describe_status_problem(view, names or {}, closed)
+    return progress_headline(view) if problem is None else headline(view, problem, "see why: redrive why")
 
 
-def _diagnose_no_worker(view: StatusView, names: Mapping[str, str]) -> _Diagnosis | None:
-    if view.workers or not (view.expired_leases or view.due.count):
-        return None
-    if view.expired_leases:
-        cause = f"stopped: {plural(view.expired_leases, 'attempt')} lost their worker, and none is running"
-    else:
-        cause = f"stopped: {_due_text(view)}, and no worker is running"
-    if not view.pauses:
-        return _Diagnosis(cause, "start one: redrive up")
-    summary, resume_command = _summarize_pauses(view, names)
-    return _Diagnosis(f"{cause}; {summary}", f"start one: redrive up, and end the pause: {resume_command}")
-
-
-def _diagnose_unclaimed(view: StatusView) -> _Diagnosis | None:
-    if not (view.unclaimed and view.workers):
-        return None
-    unclaimed = ", ".join(
-        f"{item.handler} (envelope {item.envelope_version}){f' in pool {item.pool}' if item.pool else ''}, "
-        f"for which {_waiting_text(item.waiting)}"
-        for item in view.unclaimed
-    )
-    pools = [item.pool for item in view.unclaimed if item.pool]
-    command = f": {worker_command(pools)}" if pools else ""
-    return _Diagnosis(f"partly stopped: no running worker executes {unclaimed}", f"start one that does{command}")
-
-
-def _diagnose_pause(view: StatusView, names: Mapping[str, str]) -> _Diagnosis | None:
-    if not view.pauses:
-        return None
-    summary, resume_command = _summarize_pauses(view, names)
-    severity = "stopped" if any(pause.kind == "all" for pause in view.pauses) else "partly stopped"
-    return _Diagnosis(f"{severity}: {summary}", f"end it with: {resume_command}")
-
-
-def _diagnose_capacity(view: StatusView) -> _Diagnosis | None:
-    if view.stuck_handlers:
-        stuck = ", ".join(f"{name} ({plural(count, 'attempt')})" for name, count in view.stuck_handlers.items())
-        return _Diagnosis(f"partly stopped: stuck past the timeout: {stuck}", "restart the worker if this persists")
-    if view.overloads:
-        return _Diagnosis(capacity.describe_overload(view.overloads[0]), capacity.format_remedies(view.overloads[0]))
-    return None
-
-
-def _diagnose_held(view: StatusView) -> _Diagnosis | None:
-    by_operator, blocked = view.held_singly, view.held_in_order
-    by_destination = Count(view.held.count - by_operator.count - blocked.count, view.held.more or by_operator.more)
-    if blocked.more and blocked.count and not view.disabled:
-        by_destination = Count(0)  # the rest are blocked too, but were not counted
-    parts = []
-    if by_destination.count:
-        parts.append(f"{by_destination} waiting for a disabled destination")
-    if by_operator.count:
-        parts.append(f"{by_operator} {'is' if by_operator == Count(1) else 'are'} held by an operator")
-    list_command = "redrive destination list" if by_destination.count else "redrive delivery list --held"
-    return _Diagnosis(f"partly held: {', '.join(parts)}", list_command) if parts else None
-
-
-def _diagnose_blocked(view: StatusView, names: Mapping[str, str], closed: Sequence[str]) -> _Diagnosis | None:
-    if not (view.due.count and closed):
-        return None
-    more_text = f", and {view.closed_total - 1:,} more blocked" if view.closed_total > 1 else ""
-    severity = "stopped" if view.closed[0].kind == "all" else "partly stopped"
-    return _Diagnosis(f"{severity}: {closed[0]}{more_text}", _diagnostic_command(view.closed[0], names))
-
-
-def _diagnose_progress(view: StatusView) -> _Diagnosis | None:
-    if view.due.count:
-        return _Diagnosis(f"working: {_due_text(view)}, {plural(len(view.workers), 'worker')}")
-    waiting, running = view.dispositions["waiting"], view.dispositions["leased"]
-    if not (waiting.count or running.count):
-        return None
-    pending = f"{waiting} scheduled for later, {running} running"
-    if view.held_in_order.count:
-        pending = f"{waiting} waiting, of which {view.held_in_order} for a lock or sequence"
-    return _Diagnosis(f"on time: {pending}", None if view.workers else "no worker is running; start one: redrive up")
-
-
-def _summarize_pauses(view: StatusView, names: Mapping[str, str]) -> tuple[str, str]:
-    """Describe the global pause, or else the oldest. Also return the command that ends it."""
-    pause = next((pause for pause in view.pauses if pause.kind == "all"), view.pauses[0])
-    more_text = f", and {plural(len(view.pauses) - 1, 'more pause')}" if len(view.pauses) > 1 else ""
-    resume_command = f"redrive resume {gate_options(pause.kind, pause.name, names)} --reason over"
-    return f"{pause_text(pause, names, view.now_at)}{more_text}", resume_command
-
-
-def _due_text(view: StatusView) -> str:
-    oldest = f", the oldest for {format_span(_whole_seconds(view.oldest_due_us))}" if view.oldest_due_us else ""
-    return f"{view.due} due{oldest}"
+def describe_status_problem(view: StatusView, names: Mapping[str, str], closed: Sequence[str]) -> str | None:
+    """Return the first problem that the fields of a status show, for :func:`explain_status`."""
+    if not view.workers and (view.due.count or view.expired_leases):
+        return "stopped: no worker is running"
+    held = view.held.count - view.held_in_order.count
+    problems = [
+        *(f"partly stopped: no running worker executes {item.handler}" for item in view.unclaimed if view.workers),
+        *(
+            f"{'partly ' * (pause.kind != 'all')}stopped: {pause_text(pause, names, view.now_at)}"
+            for pause in view.pauses
+        ),
+        *(f"partly stopped: stuck past the timeout: {handler}" for handler in view.stuck_handlers),
+        *map(capacity.describe_overload, view.overloads),
+        *([f"partly held: {held:,} on hold"] if held and (view.disabled or view.held_singly.count) else []),
+        *(f"partly stopped: {text}" for text in closed if view.due.count),
+    ]
+    return next(iter(problems), None)
 
 
 def explain_failures(report: FailureReport, view: StatusView) -> str:
@@ -214,7 +115,7 @@ def failure_state(group: FailureGroup) -> str:
 
 def failure_backlog(group: FailureGroup) -> str:
     """Format a failure group's counts: ``168 waiting, 2 dead``."""
-    counts = {"waiting": group.waiting, "dead": group.dead}
+    counts = {"waiting": group.waiting, "dead": group.dead, "blocked behind them": group.blocked}
     return ", ".join(f"{Count(count, group.more)} {label}" for label, count in counts.items() if count)
 
 
@@ -226,31 +127,6 @@ def failure_caveats(report: FailureReport) -> list[str]:
     if report.now_at - report.as_of_at >= _STALE_US:
         caveats.append(f"the backlog is large, and a worker counted it {format_ago(report.as_of_at, report.now_at)}")
     return caveats
-
-
-def _diagnostic_command(view: GateView, names: Mapping[str, str]) -> str:
-    """Return the command that shows why a limit scope is blocked."""
-    if view.kind == "credential":
-        return "redrive limit list"
-    if view.kind != "destination":
-        return "redrive why" if view.kind == "all" else f"redrive why --{view.kind} {shlex.quote(view.name)}"
-    return _why_destination_command(view.name, names)
-
-
-def _why_destination_command(destination: str, names: Mapping[str, str]) -> str:
-    name = names.get(destination, destination)
-    is_ambiguous = sum(other_name == name for other_name in names.values()) > 1  # Several tenants use this name.
-    return f"redrive why --destination {shlex.quote(destination if is_ambiguous else name)}"
-
-
-def _waiting_text(count: Count) -> str:
-    return f"{format_count(count, 'delivery')} {'is' if count == Count(1) else 'are'} waiting"
-
-
-def _whole_seconds(us: int | None) -> int:
-    """Round a duration of ten seconds or more down to whole seconds, for display."""
-    value = us or 0
-    return value if value < 10_000_000 else value - value % 1_000_000
 
 
 def entry_line(entry: TimelineEntry, now: int) -> tuple[str, str, Text]:

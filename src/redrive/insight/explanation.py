@@ -10,7 +10,7 @@ from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
 from redrive.domain.text import plural
-from redrive.insight.reasons import StateReason, explain_delivery
+from redrive.insight.reasons import StateReason, explain_delivery, explain_stopped_sequence
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED, IMPORTED, effect_of
@@ -55,7 +55,7 @@ _WAIT_REASON_TEXT: Final = {
     "put_off": "it was deferred without using an attempt",
     "turn": "it is queued",
 }
-_CROSS_TENANT_CODES: Final = ("in_line", "solo", "rate", "concurrency", "overload")
+_CROSS_TENANT_CODES: Final = ("in_line", "solo", "rate", "concurrency", "overload", "hanging", "not_starting")
 """Reasons that reveal other tenants' activity."""
 _SHARED_STATE_CODES: Final = ("blocked", "breaker_open", "breaker_half_open")
 """Reasons whose text describes responses and attempt counts, possibly of other tenants."""
@@ -127,6 +127,8 @@ def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True, sees_all_types: b
     delivery that blocks a sequence, which may have another event type.
     """
     view, reasons = explain_delivery(tx, now, seq, ScopeFormatter(tx))
+    if view.disposition == "dead":
+        reasons = explain_stopped_sequence(tx, seq)
     if not sees_all:
         reasons = [cause for cause in reasons if cause.code not in _CROSS_TENANT_CODES]
         reasons = [replace(cause, text="") if cause.code in _SHARED_STATE_CODES else cause for cause in reasons]
@@ -289,7 +291,7 @@ def _explain_leased(details: ExplanationInput) -> Explanation:
         since,
         summary,
         f"running: {_attempts_used(view)}",
-        main_reason.text,
+        "; ".join(reason.text for reason in (main_reason, *details.reasons[1:])),
         _describe_effect(details),
     )
 
@@ -305,6 +307,7 @@ def _explain_dead(details: ExplanationInput) -> Explanation:
         state += f"; it reached max_age {_format_time(view.deadline_at, details.now)}"
     elif last_attempt is None and facts.get("category"):
         state += f", {facts['category']}"
+    state += "".join(f"; {reason.text}" for reason in details.reasons if reason.text)
     if facts.get("destination_disabled"):
         state += f"; a 410 Gone response disabled destination {details.target}"
     if view.effect == EffectVerdict.APPLIED:

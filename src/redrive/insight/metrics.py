@@ -29,6 +29,8 @@ from redrive.domain.release import ReplayState
 from redrive.insight.failures.records import DeadLetterTotal, FailureGroup, FailureKind, FailureReport, FailureState
 from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.failures.survey import MAX_GROUPS
+from redrive.insight.health.records import HealthReport
+from redrive.insight.health.survey import survey_health
 from redrive.insight.storage import read_storage
 from redrive.ledger.base import Ledger
 from redrive.ledger.stats import gauges
@@ -73,19 +75,19 @@ def render_metrics(
     """Render all metrics. Blocks for a few ledger queries, whose cost does not grow with the ledger."""
     started_at = time.perf_counter()
 
-    def query(tx: Tx) -> tuple[Gauges, list[CounterRow], FailureReport, tuple[list[DeadLetterTotal], dict[str, int]]]:
-        snapshot = gauges.read(tx, ledger.estimate())
+    def query(tx: Tx) -> _ExpositionBuilder:
+        snapshot, page = gauges.read(tx, ledger.estimate()), _ExpositionBuilder()
         failures = CurrentFailures(tx, snapshot.now_at)
-        return snapshot, counters.totals(tx), failures.report(MAX_GROUPS), failures.dead_letters()
+        _add_delivery_metrics(page, snapshot)
+        _add_blocker_metrics(page, survey_health(tx, snapshot.now_at, limit=0, failures=failures))
+        _add_failure_metrics(page, failures.report(MAX_GROUPS))
+        _add_dead_letter_metrics(page, snapshot.now_at, *failures.dead_letters())
+        _add_pause_metrics(page, snapshot)
+        _add_replay_metrics(page, snapshot)
+        _add_counters(page, snapshot, counters.totals(tx))
+        return page
 
-    snapshot, totals, report, dead_letters = ledger.read_sync(query)
-    page = _ExpositionBuilder()
-    _add_delivery_metrics(page, snapshot)
-    _add_failure_metrics(page, report)
-    _add_dead_letter_metrics(page, snapshot.now_at, *dead_letters)
-    _add_pause_metrics(page, snapshot)
-    _add_replay_metrics(page, snapshot)
-    _add_counters(page, snapshot, totals)
+    page = ledger.read_sync(query)
     _add_storage_metrics(page, read_storage(ledger, retention))
     _add_sweep_metrics(page, backlogs())
     _add_queue_metrics(page, queues())
@@ -196,6 +198,27 @@ def _add_delivery_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
         "redrive_scheduler_last_tick_timestamp_seconds",
         "Time up to which all schedules have been processed",
         snapshot.scheduled_until / 1e6,
+    )
+
+
+def _add_blocker_metrics(page: _ExpositionBuilder, report: HealthReport) -> None:
+    series = [
+        ({"code": total.code, "severity": total.severity, "scope": total.scope}, total) for total in report.totals
+    ]
+    page.gauge(
+        "redrive_blockers",
+        "Number of reasons that work is not moving",
+        [(labels, total.blockers) for labels, total in series],
+    )
+    page.gauge(
+        "redrive_blocked_deliveries",
+        "Deliveries behind those blockers",
+        [(labels, total.waiting.count) for labels, total in series],
+    )
+    page.gauge(
+        "redrive_blocker_age_seconds",
+        "Age of the oldest of those blockers",
+        [(labels, (report.now_at - total.since_at) / 1e6) for labels, total in series],
     )
 
 

@@ -12,12 +12,13 @@ from typing import Final, NamedTuple
 
 from redrive.domain.gates import GateKind
 from redrive.domain.ports import LIVE_US
-from redrive.domain.release import ReplayState
 from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
 from redrive.insight.destination_state import DestinationStatus, classify_status
 from redrive.insight.destination_survey import MAX_SAMPLED, DestinationSurvey
 from redrive.insight.failures.records import FailureReport, FailureState
+from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport
+from redrive.insight.health.survey import survey_health
 from redrive.insight.situation import (
     DestinationSummary,
     FailingDestination,
@@ -30,10 +31,9 @@ from redrive.insight.stuck import STUCK_AFTER_US, StuckDelivery, find_stuck_deli
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import NONE, Count, PauseView
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
-from redrive.ledger.stats import fleet, load
+from redrive.ledger.stats import fleet, load, replays
 from redrive.ledger.stats.failures import latest_success_at
 from redrive.ledger.stats.load import WaitCondition
-from redrive.ledger.tables import redrives
 from redrive.ledger.tx import Tx
 
 _HISTORY: Final = 3_000
@@ -43,6 +43,17 @@ _MAX_FAILURES: Final = 50
 _MAX_COUNT: Final = 10_000
 """Cap on the count of dead letters older than the time window."""
 _ALL_TIME: Final = 0
+_MAX_BLOCKERS: Final = 12
+_STATUSES: Final = {
+    BlockerCode.NO_WORKER: OverallStatus.NO_WORKER,
+    BlockerCode.UNSERVED: OverallStatus.UNSERVED,
+    BlockerCode.FAILING: OverallStatus.FAILING,
+    BlockerCode.BREAKER_OPEN: OverallStatus.FAILING,
+    BlockerCode.SECRETS_EXPIRED: OverallStatus.FAILING,
+    BlockerCode.DEAD_LETTERS: OverallStatus.FINE,  # only those of the time window count
+}
+_KEPT_BACK_CODES: Final = (BlockerCode.PAUSED, BlockerCode.DISABLED, BlockerCode.THROTTLED)
+_QUEUE_CODES: Final = (BlockerCode.NOT_STARTING, BlockerCode.RATE, BlockerCode.CONCURRENCY)
 
 
 class DestinationPage(NamedTuple):
@@ -233,6 +244,7 @@ class _Snapshot(DestinationSurvey):
         heartbeat_times = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.MAX_WORKERS))]
         workload = self._global_workload() if self.tenant is None else self._tenant_workload()
         failures = self.failures.report(_MAX_FAILURES)
+        report = survey_health(self.tx, self.now, tenant=self.tenant, limit=_MAX_BLOCKERS, failures=self.failures)
         summary = SystemSummary(
             now_at=self.now,
             since_at=self.since,
@@ -252,15 +264,16 @@ class _Snapshot(DestinationSurvey):
             others=skipped + sum(bool(standing.destination) for standing in others),
             pauses=tuple(filter(self._is_relevant, self.pauses)),
             stuck=self._find_stuck(workload, failures),
+            health=report,
             failures=failures,
             accepted_at=self._latest_enqueue_time(),
             delivered_at=delivered_at,
-            unreleased=not live_workers and self._replay_running(),
+            unreleased=not live_workers and bool(replays.list_running(self.tx, self.tenant)),
             dead_before=NONE
             if self.dead
             else search.count_bounded(self.tx, replace(self.dead_letter_filter, since=None), _MAX_COUNT),
         )
-        return replace(summary, cause=_main_cause(summary, has_deliveries=workload.has_deliveries))
+        return replace(summary, cause=_main_cause(report, summary) if workload.has_deliveries else OverallStatus.EMPTY)
 
     def _latest_success_time(self, summaries: Sequence[DestinationSummary], *, is_sample: bool) -> int | None:
         """Return the time of the last success. The ledger is queried if ``summaries`` omit some destinations."""
@@ -278,14 +291,6 @@ class _Snapshot(DestinationSurvey):
         if stuck is None and stuck_tenants:
             return find_stuck_delivery(self.tx, self.now, stuck_tenants[0], after_us=0)
         return stuck
-
-    def _replay_running(self) -> bool:
-        """Return whether a replay is running. With a tenant, only replays limited to that tenant count."""
-        running_replays = [
-            number for number, state in self.tx.rows(sql("redrive_live")) if state == ReplayState.RELEASING
-        ]
-        tenant_sets = (set(redrives.get_replay(self.tx, number).shown.get("tenants", ())) for number in running_replays)
-        return any(self.tenant is None or tenants == {self.tenant} for tenants in tenant_sets)
 
     def _latest_enqueue_time(self) -> int | None:
         if self.tenant is None:
@@ -328,25 +333,20 @@ class _Snapshot(DestinationSurvey):
         )
 
 
-def _main_cause(summary: SystemSummary, *, has_deliveries: bool) -> OverallStatus:
-    """Choose the overall status to display: the most serious problem in the summary, or ``FINE``.
+def _main_cause(health: HealthReport, summary: SystemSummary) -> OverallStatus:
+    """Return the most serious overall status that any blocker stands for."""
+    statuses = {_overall_status(total) for total in health.totals} | {OverallStatus.FINE}
+    if summary.dead:
+        statuses.add(OverallStatus.DYING)
+    return next(status for status in OverallStatus if status in statuses)
 
-    For the least healthy destination, ``does`` is its health level, ``waits`` its waiting deliveries and ``total`` its
-    dead letters. ``unreleased`` means that a started replay has no worker.
-    """
-    if not has_deliveries:
-        return OverallStatus.EMPTY
-    if not summary.workers and (summary.due.count or summary.unreleased):
-        return OverallStatus.NO_WORKER
-    if summary.pause is not None:
+
+def _overall_status(total: BlockerTotal) -> OverallStatus:
+    if total.severity is BlockerSeverity.INFO and total.code not in _QUEUE_CODES:
+        return OverallStatus.FINE
+    if total.code is BlockerCode.PAUSED and total.scope == "all":
         return OverallStatus.PAUSED
-    if summary.unserved and summary.workers:
-        return OverallStatus.UNSERVED
-    worst = summary.worst
-    if worst is not None and worst.does >= HealthLevel.BREAKER:
-        return OverallStatus.FAILING
-    if worst is not None and worst.does and (worst.waits or (worst.does >= HealthLevel.PAUSED and worst.total)):
+    is_set_aside = total.code is BlockerCode.FAILING and total.severity is BlockerSeverity.WARNING
+    if total.scope == "destination" and total.waiting.count and (total.code in _KEPT_BACK_CODES or is_set_aside):
         return OverallStatus.KEPT_BACK
-    if summary.stuck is not None or summary.pauses:
-        return OverallStatus.WAITS
-    return OverallStatus.DYING if summary.dead else OverallStatus.FINE
+    return _STATUSES.get(total.code, OverallStatus.WAITS)

@@ -2,32 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
-from redrive.domain.job_options import options_of
 from redrive.errors import RedriveError
+from redrive.insight.health.causes import CauseFinder
+from redrive.insight.health.wording import worker_command as worker_command
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, warning
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import ledger_now
+from redrive.ledger.stats import backlog
 from redrive.ledger.tables import pools
 from redrive.ledger.tx import Tx
 
 
-def worker_command(names: Iterable[str]) -> str:
-    """Return the command that starts a worker for these pools."""
-    return " ".join(["redrive worker", *(f"--pool {name}" for name in sorted(set(names)))])
-
-
 def describe_unserved_pool(tx: Tx, now: int, view: DeliveryView) -> str | None:
     """Name a delivery's pool if no worker runs its handler in that pool. Otherwise, return None."""
-    options = options_of(pools.stored_options(tx, timeline.resolve_seq(tx, view.id)))
-    pool = pools.Coverage(tx, now).unserved_pool(view.handler, view.envelope_version, options.named_pool)
-    return pool and (
-        f"no running worker executes handler {view.handler} with envelope version {view.envelope_version} "
-        f"in pool {pool}; start one with {worker_command([pool])}"
-    )
+    groups = backlog.load_deliveries(tx, now, [timeline.resolve_seq(tx, view.id)])
+    causes = (cause for _, cause in CauseFinder(tx, now, view.tenant).examine(groups))
+    return next((str(cause.describe()) for cause in causes if cause.scope.kind == "pool"), None)
 
 
 def describe_unserved_pools(tx: Tx, now: int) -> list[str]:

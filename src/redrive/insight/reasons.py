@@ -2,40 +2,50 @@
 
 from __future__ import annotations
 
-import json
-import shlex
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from redrive.domain.delivery import Disposition, Lane, QueueStage
 from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
-from redrive.domain.handlers import WEBHOOK, has_registered_destinations
+from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import from_text
 from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.insight.blockers import describe_blocker, find_blocker
-from redrive.insight.pools import describe_unserved_pool
-from redrive.ledger.limits import gates
+from redrive.insight.health.causes import Cause, CauseFinder, gate_of
+from redrive.insight.health.records import BlockerCode, BlockerSeverity
+from redrive.insight.health.wording import format_relative_time as format_relative_time
+from redrive.insight.health.wording import format_time as format_time
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.queries import timeline
-from redrive.ledger.records import DeliveryView, Record, format_span, format_whole_seconds
+from redrive.ledger.records import DeliveryView, Record, format_span
 from redrive.ledger.statements import sql
+from redrive.ledger.stats import backlog
 from redrive.ledger.stats.load import MAX_WORKERS, webhook_slots
-from redrive.ledger.tables import destinations
-from redrive.ledger.tables.destinations import REMOVED_SUFFIX
 from redrive.ledger.tables.history import BY_OPERATOR
-from redrive.ledger.tables.secret_expiry import expired_at, rotation_hint
-from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
 _MAX_AHEAD: Final = 1_000
 _MAX_TENANTS: Final = 200
 _SOON_US: Final = 1
 """Offset in microseconds that ranks a cause that can end at any moment after those with a known end time."""
+_RANKS: Final = {
+    BlockerCode.DISABLED: 0,
+    BlockerCode.PAUSED: 1,
+    BlockerCode.SECRETS_EXPIRED: 1,
+    BlockerCode.THROTTLED: 3,
+    BlockerCode.BREAKER_OPEN: 4,
+    BlockerCode.RATE: 6,
+    BlockerCode.CONCURRENCY: 7,
+}
+"""The order of causes that end at the same time. The others have rank 2."""
+_SELF_ENDING: Final = (BlockerCode.THROTTLED, BlockerCode.BREAKER_OPEN, BlockerCode.RATE, BlockerCode.CONCURRENCY)
+_DELAYS: Final = (BlockerCode.HANGING, BlockerCode.NOT_STARTING)
+"""The causes that explain why a queue does not move, and so follow the delivery's place in that queue."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,111 +72,39 @@ class _RankedReason:
     """Whether time spent blocked is excluded from ``max_age``."""
 
 
-def format_time(us: int, now: int) -> str:
-    """Format a time as ``2026-08-21 10:02:00Z (3 min ago)``."""
-    return f"{format_utc(us, digits=abs(us - now) < 10_000_000)} ({format_relative_time(us, now)})"
-
-
-def format_relative_time(us: int, now: int) -> str:
-    """Format a time as ``3 min ago``, ``in 0.2 s`` or ``now``."""
-    distance_us = abs(us - now)
-    if distance_us < 50_000:
-        return "now"
-    text = f"{distance_us / 1e6:.1f} s" if distance_us < 10_000_000 else format_whole_seconds(distance_us)
-    return f"in {text}" if us > now else f"{text} ago"
-
-
 def explain_delivery(tx: Tx, now: int, seq: int, names: ScopeFormatter) -> tuple[DeliveryView, list[StateReason]]:
     """Return a delivery and, unless it has finished, at least one reason for its current state."""
     view = timeline.load_delivery(tx, seq)
     if view.disposition == Disposition.WAITING.label:
         return view, _waiting_reasons(tx, now, seq, view, names)
     if view.disposition == Disposition.LEASED.label:
-        return view, [_running_reason(view, now)]
+        return view, [_running_reason(view, now), *_hang_reasons(tx, now, seq, view)]
     return view, []
-
-
-# --- limit scopes ------------------------------------------------------------------------------------
 
 
 def explain_gate(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[StateReason]:
     """Return the reasons that a limit scope is blocked, or an empty list if attempts can start."""
-    return [ranked.reason for ranked in _scope_reasons(tx, now, view, names)]
+    finder = CauseFinder(tx, now)
+    finder.limits[view.gate] = view
+    return [_rank_cause(finder, cause, now, "").reason for cause in finder.of_scope(view, None)]
 
 
-def _scope_reasons(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[_RankedReason]:
-    """List what blocks a limit scope, such as a tenant, and put the scope's name in each reason's ``over`` field."""
-    scope = str(view.gate)
-    return [replace(ranked, reason=replace(ranked.reason, over=scope)) for ranked in _blockers(tx, now, view, names)]
-
-
-def _blockers(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[_RankedReason]:
-    """List the pause, throttling, circuit breaker and limits that now block deliveries in one limit scope."""
-    gate, scope_name, blockers = view.gate, names.gate(view.gate), []
-    if view.paused:
-        blockers.append(_pause_reason(tx, now, view, scope_name))
-    if view.blocked_until_at is not None:
-        limiter = scope_name if gate.kind is GateKind.DESTINATION else f"a receiver for {scope_name}"
-        detail = f" ({view.blocked_why})" if view.blocked_why else ""
-        text = f"{limiter} is rate limiting us until {format_time(view.blocked_until_at, now)}{detail}"
-        reason = StateReason("blocked", text, view.blocked_at, view.blocked_until_at)
-        blockers.append(_RankedReason(view.blocked_until_at, 3, reason))
-    if view.breaker != Breaker.CLOSED.label:
-        blockers.append(_breaker_reason(tx, now, view, scope_name))
-    if view.next_token_at is not None and view.next_token_at > now:
-        limit_text = f"{scope_name}'s rate limit of {view.rate}"
-        if gate.kind is GateKind.ALL:
-            limit_text = f"the global rate limit of {view.rate}"
-        elif view.origin == gates.ADAPTIVE:
-            limit_text = f"{scope_name}'s adaptive rate limit of {view.rate} (learned from 429 responses)"
-        text = f"waiting for {limit_text}, next token {format_relative_time(view.next_token_at, now)}"
-        blockers.append(_RankedReason(view.next_token_at, 6, StateReason("rate", text, None, view.next_token_at)))
-    if view.full:
-        (oldest_at,) = tx.rows(sql("why_places"), (int(gate.kind), gate.name, now))[0]
-        since = "" if oldest_at is None else f", the oldest since {format_time(oldest_at, now)}"
-        text = (
-            f"waiting for the concurrency limit of {scope_name}: "
-            f"{view.in_use} of {view.concurrency} attempts running{since}"
-        )
-        blockers.append(_RankedReason(now + _SOON_US, 7, StateReason("concurrency", text, oldest_at)))
-    return blockers
-
-
-def _pause_reason(tx: Tx, now: int, view: GateView, scope_name: str) -> _RankedReason:
-    """Explain who paused a limit scope, why and until when. The end time and a rank order it among other reasons."""
-    until = view.paused_until_at
-    resume_text = "must be resumed manually" if until is None else f"resumes {format_time(until, now)}"
-    rows = tx.rows(sql("why_pause"), (int(view.gate.kind), view.gate.name))
-    if not rows:
-        return _RankedReason(
-            until or FOREVER, 1, StateReason("paused", f"{scope_name} paused; {resume_text}", None, until)
-        )
-    since, _, actor, pause_reason, stops_age = rows[0]
-    expiry_note = "; deliveries do not expire while paused" if stops_age else ""
-    text = (
-        f"{scope_name} paused by {actor} since {format_time(since, now)} ({pause_reason}); {resume_text}{expiry_note}"
-    )
-    return _RankedReason(until or FOREVER, 1, StateReason("paused", text, since, until), bool(stops_age))
-
-
-def _breaker_reason(tx: Tx, now: int, view: GateView, scope_name: str) -> _RankedReason:
-    since, until = view.breaker_since_at, view.breaker_until_at or now
-    open_reasons = [
-        reason for _, _, event, reason in gates.history(tx, view.gate, 10) if event in ("opened", "reopened")
-    ]
-    detail = f" ({open_reasons[0]})" if open_reasons else ""
-    since_text = "" if since is None else f" since {format_time(since, now)}"
-    if view.breaker == Breaker.OPEN.label:
-        trial_text = f"next trial delivery {format_time(until, now) if until > now else 'now'}"
-        text = f"circuit breaker of {scope_name} open{since_text}{detail}; {trial_text}"
-        return _RankedReason(max(until, now + _SOON_US), 4, StateReason("breaker_open", text, since, until))
-    trial_text = (
-        f"is running, with a result due by {format_time(until, now)}"
-        if until > now
-        else "was lost, so another will be sent"
-    )
-    text = f"circuit breaker of {scope_name} half-open{since_text}{detail}: a trial delivery {trial_text}"
-    return _RankedReason(max(until, now + _SOON_US), 5, StateReason("breaker_half_open", text, since, until))
+def _rank_cause(finder: CauseFinder, cause: Cause, now: int, handler: str) -> _RankedReason:
+    """Express one of the health model's causes as a reason of a delivery of ``handler``."""
+    gate = Gate(GateKind.HANDLER, handler) if cause.scope.kind == "pool" else gate_of(cause.scope)
+    code, words, until, age_stops = cause.code.reason_code, cause.describe(), FOREVER, False
+    if cause.code is BlockerCode.BREAKER_OPEN and finder.limits[gate].breaker != Breaker.OPEN.label:
+        code = "breaker_half_open"
+    if cause.code is BlockerCode.PAUSED:
+        until, age_stops = cause.until_at or FOREVER, gate in finder.pauses and finder.pauses[gate].age == "stop"
+    elif cause.code in _SELF_ENDING:
+        until = max(cause.until_at or 0, now + _SOON_US)
+    since_at = None if code in ("rate", "no_worker") else cause.since_at
+    if cause.code is BlockerCode.CONCURRENCY:
+        since_at = finder.wording.oldest_start(gate)
+    text = words.summary if cause.code in _SELF_ENDING else str(words)
+    reason = StateReason(code, text, since_at, cause.until_at, None if cause.code in _DELAYS else str(gate))
+    return _RankedReason(until, _RANKS.get(cause.code, 2), reason, age_stops)
 
 
 # --- waiting deliveries ------------------------------------------------------------------------------
@@ -189,24 +127,23 @@ def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: Scop
         blockers.append(_RankedReason(FOREVER, -1, StateReason("expired", text, view.deadline_at)))
     if view.hold == "operator":
         blockers.append(_RankedReason(FOREVER, 0, _hold_reason(tx, now, seq, BY_OPERATOR, "the hold is released")))
-    disabled_reason = _disabled_reason(tx, now, view)
-    if disabled_reason is not None:
-        blockers.append(_RankedReason(FOREVER, 0, disabled_reason))
-    secrets_reason = _expired_secrets_reason(tx, now, view)
-    if secrets_reason is not None:
-        blockers.append(_RankedReason(FOREVER, 1, secrets_reason))
-    scopes = gates.gates_for_delivery(tx, now, view.handler, view.destination, view.tenant)
-    for scope in scopes:
-        blockers += _scope_reasons(tx, now, scope, names)
-    no_worker_reason = _no_worker_reason(tx, now, view)
-    if no_worker_reason is not None:
-        blockers.append(_RankedReason(FOREVER, 2, no_worker_reason))
+    finder = CauseFinder(tx, now, view.tenant)
+    causes = {
+        cause: _rank_cause(finder, cause, now, view.handler)
+        for _, cause in finder.examine(backlog.load_deliveries(tx, now, [seq]))
+        if cause.code is not BlockerCode.HELD and not (cause.code in _DELAYS and cause.severity is BlockerSeverity.INFO)
+    }
+    blockers += [ranked for cause, ranked in causes.items() if cause.code not in _DELAYS]
+    if view.hold == "destination_disabled" and all(cause.code is not BlockerCode.DISABLED for cause in causes):
+        text = "held because its destination was disabled; a running worker will release it"
+        blockers.append(_RankedReason(FOREVER, 0, StateReason("disabled", text)))
     if view.available_at > now:
         blockers.append(_RankedReason(view.available_at, 8, _next_attempt_reason(tx, now, seq, view)))
     elif not blockers:
         blockers.append(_RankedReason(now, 9, _queued_reason(tx, now, seq, view, names)))
     blockers.sort(key=lambda ranked: (-ranked.until, ranked.rank))
     reasons = [ranked.reason for ranked in blockers]
+    reasons += [ranked.reason for cause, ranked in causes.items() if cause.code in _DELAYS]
     if now < view.deadline_at <= blockers[0].until and not any(ranked.age_stops for ranked in blockers):
         text = (
             f"the delivery reaches max_age {format_time(view.deadline_at, now)} "
@@ -230,51 +167,6 @@ def _hold_reason(tx: Tx, now: int, seq: int, category: str, release_condition: s
         f"held{actor_text} since {format_time(since, now)}{detail}; it will be sent once {release_condition}",
         since,
     )
-
-
-def _disabled_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason | None:
-    """Explain that a delivery waits because its destination is or was disabled, or return None."""
-    rows = tx.rows(sql("why_destination"), (view.destination,)) if has_registered_destinations(view.handler) else []
-    if not rows or rows[0][2]:
-        if view.hold != "destination_disabled":
-            return None
-        return StateReason("disabled", "held because its destination was disabled; a running worker will release it")
-    tenant, name, _, since, disabled_reason, probe_at, _ = rows[0]
-    if REMOVED_SUFFIX in name:
-        return StateReason("disabled", "its destination was removed; a running worker will cancel it", since)
-    since_text = "" if since is None else f" since {format_time(since, now)}"
-    detail = f" ({disabled_reason})" if disabled_reason else ""
-    trial_text = "" if probe_at is None else f"; next trial delivery {format_time(probe_at, now)}"
-    text = (
-        f"destination {name} is disabled{since_text}{detail}{trial_text}; "
-        f"enable it with redrive destination enable {name}"
-    )
-    text += f" --tenant {shlex.quote(tenant)}"
-    return StateReason("disabled", text, since, probe_at, str(Gate(GateKind.DESTINATION, view.destination)))
-
-
-def _expired_secrets_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason | None:
-    row = destinations.find(tx, view.destination) if has_registered_destinations(view.handler) else None
-    if row is None or row.removed or (since := expired_at(row, now)) is None:
-        return None
-    text = (
-        f"the last signing secret of destination {row.name} expired {format_time(since, now)}, so nothing can be sent"
-    )
-    scope = str(Gate(GateKind.DESTINATION, view.destination))
-    return StateReason("secrets_expired", f"{text}; {rotation_hint(row.tenant, row.name)}", since, over=scope)
-
-
-def _no_worker_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason | None:
-    live_workers = tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
-    if pool_text := describe_unserved_pool(tx, now, view):
-        return StateReason("no_worker", pool_text, over=str(Gate(GateKind.HANDLER, view.handler)))
-    if not live_workers:
-        return StateReason("no_worker", "no worker is running; start one with redrive up", over=str(Gate(GateKind.ALL)))
-    if any([view.handler, view.envelope_version] in json.loads(routes) for routes, _ in live_workers):
-        return None
-    route_text = f"handler {view.handler} with envelope version {view.envelope_version}"
-    scope = str(Gate(GateKind.HANDLER, view.handler))
-    return StateReason("no_worker", f"no running worker executes {route_text}; start one that does", over=scope)
 
 
 def _next_attempt_reason(tx: Tx, now: int, seq: int, view: DeliveryView) -> StateReason:
@@ -368,6 +260,20 @@ def _running_reason(view: DeliveryView, now: int) -> StateReason:
         f"its lease expires {format_time(expires_at, now)}{cancel_note}"
     )
     return StateReason("running", text, since, expires_at)
+
+
+def _hang_reasons(tx: Tx, now: int, seq: int, view: DeliveryView) -> list[StateReason]:
+    finder = CauseFinder(tx, now, view.tenant)
+    causes = [finder.of_hang(hang, blocks_work=False) for hang in finder.hangs.values() if seq in hang.seqs]
+    return [_rank_cause(finder, cause, now, view.handler).reason for cause in causes]
+
+
+def explain_stopped_sequence(tx: Tx, seq: int) -> list[StateReason]:
+    """Return a reason that names the sequence which a dead letter stops, if it stops one."""
+    return [
+        StateReason("sequence", f"it stops sequence {queue.name!r}, with {queue.behind} waiting behind it")
+        for queue in backlog.queues_behind(tx, [seq])
+    ]
 
 
 def describe_planned_replay(tx: Tx, now: int, seq: int) -> str:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from redrive.insight.destination_health import ResponseSummary
 from redrive.insight.failures.records import FailureReport, FailureState
+from redrive.insight.health.records import HealthReport
 from redrive.insight.stuck import StuckDelivery
 from redrive.ledger.records import NONE, Count, PauseView, Record
 
@@ -60,7 +61,7 @@ class OverallStatus(enum.StrEnum):
     KEPT_BACK = "kept_back"
     """A paused, disabled or rate-limiting destination has waiting or dead deliveries."""
     WAITS = "waits"
-    """A delivery is long overdue, or some of the work is paused."""
+    """A delivery is long overdue, or some of the work has another blocker."""
     DYING = "dying"
     """Nothing is blocked, but there are recent dead letters."""
     FINE = "fine"
@@ -156,6 +157,8 @@ class SystemSummary(Record):
     """Number of destinations with a problem that a limit kept out of ``standings``."""
     unlisted_dead: int = 0
     """Number of their dead letters in the time window."""
+    health: HealthReport | None = None
+    """The blockers, from which ``cause`` is derived. ``Overview.system_summary`` always sets this."""
 
     @property
     def worst(self) -> DestinationSummary | None:

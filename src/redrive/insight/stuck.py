@@ -1,10 +1,11 @@
-"""Detection of long-overdue deliveries and handlers without a worker. Either rules out a healthy status."""
+"""The oldest overdue delivery and the handlers without a worker, which the overview's summary includes."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import Final
 
+from redrive.insight.health.causes import OVERDUE_US
 from redrive.insight.reasons import StateReason, explain_delivery
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.records import Record
@@ -13,8 +14,7 @@ from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables import pools
 from redrive.ledger.tx import Tx
 
-STUCK_AFTER_US: Final = 300_000_000
-"""Wait after which a due delivery counts as stuck. Matches the ``RedriveOldestDueTooOld`` alert."""
+STUCK_AFTER_US: Final = OVERDUE_US
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,10 +20,9 @@ from redrive.domain.values import check_label
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity, explanation
 from redrive.insight.explanation import Explanation
-from redrive.insight.health.records import HealthReport
+from redrive.insight.health.records import BlockerCode, HealthReport, WorkBlocker
 from redrive.insight.health.survey import MAX_BLOCKERS, survey_health
 from redrive.insight.overview import Overview
-from redrive.insight.pools import describe_unserved_pools
 from redrive.insight.reasons import (
     StateReason,
     describe_planned_replay,
@@ -43,12 +42,12 @@ from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats import fairness, load
 from redrive.ledger.stats.fairness import FleetStatistics
 from redrive.ledger.stats.load import MAX_SCANNED, WINDOW_US, Live, Load, LoadMeter, WaitCondition
-from redrive.ledger.stats.stuck_tenants import StuckTenant, find_slot_holder
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 MAX_WINDOW_US: Final = 6 * 3_600_000_000
 """Retention period of statistics."""
+_MAX_BLOCKERS: Final = 20
 _EXPLAIN_ORDER: Final = (
     WaitCondition.DUE,
     WaitCondition.SOLO,
@@ -68,6 +67,8 @@ _BLOCKED_CODES: Final = ("blocked", "breaker_open", "breaker_half_open")
 """Reasons that :meth:`Insight.describe_blocks` reports."""
 _STATE_CODES: Final = ("in_line", "solo", "rate", "concurrency", "not_due", "held", "lock", "sequence")
 """Reasons whose text can follow the word "is"."""
+_STALL_CODES: Final = (BlockerCode.HANGING, BlockerCode.NOT_STARTING)
+"""Causes that keep a queue from draining as its load predicts."""
 _LABELS: Final = {
     WaitCondition.DUE: "due",
     WaitCondition.SOLO: "waiting for an isolated process",
@@ -118,6 +119,8 @@ class StatusExplanation(Record):
     """Whether the backlog drains as ``load`` predicts: only queueing and target-wide limits delay it."""
     remedies: tuple[str, ...] = ()
     """Suggested actions if the target is overloaded."""
+    blockers: tuple[WorkBlocker, ...] = ()
+    """The most severe blockers of the target's work. Empty if the target is one delivery."""
 
 
 class Insight:
@@ -375,14 +378,16 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
         example_id, reasons = _backlog_reasons(meter, gate, scopes, backlog, blockers)
     else:
         example_id, reasons = None, [*_idle_reasons(tx, now, gate, meter.names), *blockers]
+    owner = meter.names.owner(gate)
+    within = Gate(GateKind.ALL) if gate.kind is GateKind.TENANT else gate
+    health = survey_health(tx, now, tenant=owner, within=within, limit=_MAX_BLOCKERS)
     if gate.kind is GateKind.ALL:
-        reasons += [StateReason("no_worker", text) for text in describe_unserved_pools(tx, now)]
+        reasons += [_blocker_reason(blocker) for blocker in health.problems if blocker.scope == "pool"]
     main_reason, *other_reasons = reasons
     is_measured = has_due and gate.kind is not GateKind.CREDENTIAL
     scope_load = meter.load(gate, load.total_due(backlog)) if is_measured else None
     overloads = [] if scope_load is None else _overload_reasons(meter, gate, scope_load)
-    slot_holder = find_slot_holder(tx, now) if has_due else None
-    hanging = [] if slot_holder is None else [_hanging_reason(slot_holder, gate)]
+    stalls = [_blocker_reason(blocker) for blocker in health.problems if blocker.code in _STALL_CODES]
     return StatusExplanation(
         kind=gate.kind.label,
         target=gate.name,
@@ -392,12 +397,13 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
         code=main_reason.code,
         since_at=main_reason.since_at,
         until_at=main_reason.until_at,
-        also=(*hanging, *other_reasons, *overloads),
+        also=(*stalls, *other_reasons, *overloads),
         delivery=example_id,
         live=tuple(StateCount(kind.name.lower(), group.count, group.at) for kind, group in sorted(backlog.items())),
         load=scope_load,
-        goes_on=has_due and not (overloads or hanging) and _drains_evenly(meter, gate, scopes, main_reason),
+        goes_on=has_due and not (overloads or stalls) and _drains_evenly(meter, gate, scopes, main_reason),
         remedies=capacity.remedies(scope_load) if scope_load is not None and scope_load.over else (),
+        blockers=health.blockers,
     )
 
 
@@ -426,6 +432,7 @@ def _backlog_reasons(
     """Choose an example from the backlog of ``gate``. Return its ID and its reasons for waiting, the main one first."""
     state = min(backlog, key=_EXPLAIN_ORDER.index)
     example, causes = explain_delivery(meter.tx, meter.now, backlog[state].seq, meter.names)
+    causes = [cause for cause in causes if cause.code not in _STALL_CODES]  # the survey reports these
     if state not in (WaitCondition.DUE, WaitCondition.SOLO):
         causes = [cause for cause in causes if cause.code not in ("rate", "concurrency")]
     # List reasons that block the whole target first. Attribute the others to the individual delivery.
@@ -440,12 +447,8 @@ def _backlog_reasons(
     return example.id, [replace(main_reason, text=text), *other_reasons]
 
 
-def _hanging_reason(holder: StuckTenant, gate: Gate) -> StateReason:
-    """Report hanging attempts. Their tenant is named only in its own explanation, and in that of the whole system."""
-    is_named = gate in (Gate(GateKind.ALL), Gate(GateKind.TENANT, holder.tenant))
-    owner = f" of tenant {holder.tenant}" if is_named else ""
-    text = f"attempts{owner} that do not finish occupy most worker slots: restart the workers that run them"
-    return StateReason("hanging", text, holder.since_at)
+def _blocker_reason(blocker: WorkBlocker) -> StateReason:
+    return StateReason(blocker.code.reason_code, f"{blocker.summary}; {blocker.next_step}", blocker.since_at)
 
 
 def _dead_letter_reason(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> StateReason | None:

@@ -16,7 +16,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
-from redrive.domain.actor import Role, tenants_of
+from redrive.domain.actor import Role, is_unrestricted_actor, tenants_of
 from redrive.domain.gates import Rate
 from redrive.domain.release import ReplayState
 from redrive.domain.values import check_label, check_reason
@@ -342,7 +342,11 @@ class Releases:
 
         def query(tx: Tx) -> list[Obstacle]:
             view = lookup.resolve_replay(tx, actor, redrive_id)
-            return describe(tx, now, view) if view.state is ReplayState.RELEASING else []
+            return (
+                describe(tx, now, view, is_confined=not is_unrestricted_actor(actor))
+                if view.state is ReplayState.RELEASING
+                else []
+            )
 
         return self._ledger.read_sync(query)
 

@@ -9,6 +9,7 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.explain import failure_backlog, failure_caveats, failure_state
+from redrive.cli.health_output import blocker_rows, read_health
 from redrive.cli.output import OutputMode, format_ago, format_time
 from redrive.cli.session import CliSession
 from redrive.insight.failures.records import FailureGroup, FailureReport, FailureState
@@ -40,10 +41,16 @@ def failures(session: CliSession, failure: FailureId = None, tenant: Tenant = No
             output.document(_group_json(group))
         return 0
     report = service.list(tenant=tenant, limit=limit)
+    health = read_health(session, tenant)
+    blockers = [blocker for blocker in health.problems if not blocker.code.is_failure] if health else []
     if output.is_table:
-        _print_table(session, report)
+        if health and blockers:
+            output.print_fields(list(blocker_rows(health, blockers)))
+        if report.groups or not blockers:
+            _print_table(session, report)
     else:
         summary = {name: value for name, value in report.as_dict().items() if name != "groups"}
+        summary["blockers"] = [blocker.as_dict() for blocker in blockers]
         output.records(map(_group_json, report.groups), summary)
     if output.mode is not OutputMode.JSON:
         for caveat in failure_caveats(report):
@@ -65,7 +72,7 @@ def _print_table(session: CliSession, report: FailureReport) -> None:
         (
             group.id,
             failure_state(group),
-            f"{group.subject} {group.cause}",
+            f"{group.subject} {group.cause}" + (f", and blocks {group.blocked:,} more" if group.blocked else ""),
             *(f"{count:,}{'+' * group.more}" for count in (group.waiting, group.dead, group.tenant_count)),
             format_ago(group.first_seen_at, report.now_at),
             format_ago(group.last_seen_at, report.now_at),

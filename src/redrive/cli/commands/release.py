@@ -89,10 +89,10 @@ def watch_and_report(
     def on_progress(view: RedriveView) -> None:
         nonlocal warned_obstacles, check_at
         if session.out.is_table and time.monotonic() >= check_at:
-            current_obstacles = {obstacle.text for obstacle in releases.obstacles(view.id)}
-            for text in sorted(current_obstacles - warned_obstacles):
-                session.out.warn(text)
-            warned_obstacles, check_at = current_obstacles, time.monotonic() + _CHECK_S
+            texts = {obstacle.id or obstacle.text: obstacle.text for obstacle in releases.obstacles(view.id)}
+            for key in sorted(texts.keys() - warned_obstacles):
+                session.out.warn(texts[key])
+            warned_obstacles, check_at = set(texts), time.monotonic() + _CHECK_S
         progress(view.released + view.skipped, view.selected)
 
     with _interruptible() as stop:

@@ -10,17 +10,17 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.explain import (
+    describe_status_problem,
     explain_failures,
     explain_status,
     failure_backlog,
     failure_caveats,
     failure_state,
-    pause_text,
 )
+from redrive.cli.health_output import blocker_rows, read_health, status_headline
 from redrive.cli.output import format_ago, format_count, format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.errors import NotFound
-from redrive.insight import capacity
 from redrive.insight.failures.records import FailureReport, FailureState
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
@@ -38,7 +38,6 @@ Fail = Annotated[
         help="Exit with 5 if deliveries are stopped, failing, stuck, held or overloaded, or dead letters are open",
     ),
 ]
-_HEALTHY_PREFIXES = ("working", "on time", "idle", "empty")
 _LISTED_FAILURES = 20
 _STATE_ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 
@@ -51,7 +50,8 @@ def register(app: typer.Typer) -> None:
 def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | None:
     """Show overall health, delivery counts, queues and workers.
 
-    The first line names the most serious problem and suggests a next step. Current failures are listed below it.
+    The first line names the most serious problem and suggests a next step. Blockers and current failures are listed
+    below it.
 
     For autoscaling, use --due -o json, which prints one line. Workers are needed while due + expired_leases is above 0,
     and again at next_due_at. The number of slots that they can use is startable + leased. Deliveries blocked by a
@@ -66,14 +66,13 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     view = session.operations.status()
     retention = session.operations.retention()
     blocks = session.backend().insight.describe_blocks(view.closed, view.now_at)
-    names = session.operations.destination_names()
-    explanation = explain_status(view, names, blocks)
-    failures = _read_failures(session, view)
-    if failures.active and explanation.startswith(_HEALTHY_PREFIXES):
-        explanation = explain_failures(failures, view)
-    elif any(group.state is FailureState.RECOVERED and group.waiting for group in failures.groups):
+    failures, health = _read_failures(session, view), read_health(session)
+    if health is None:
+        explanation, is_healthy = _judge_earlier_server(session, view, blocks, failures)
+    else:
+        explanation, is_healthy = status_headline(view, health), health.healthy
+    if any(group.state is FailureState.RECOVERED and group.waiting for group in failures.groups):
         explanation = explanation.replace("| nothing to do", "| recover the backlog: redrive failures")
-    is_healthy = explanation.startswith(_HEALTHY_PREFIXES) and not view.dead_letters_open.count
     queues = session.app().queue_status() if session.api_client is None else []
     troubled_queue = next((queue for queue in queues if queue.problem), None)
     if troubled_queue is not None and is_healthy:
@@ -84,11 +83,16 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
         retention_json = {"rules": None if rules is None else rules.as_dict(), **retention.as_dict()}
         queues_json = {"queues": [queue.as_dict() for queue in queues]} if queues else {}
         additions = {"retention": retention_json, **queues_json, "failures": failures.as_dict()}
-        session.out.document({**view.as_dict(), **additions, "explanation": explanation})
+        session.out.document(
+            {**view.as_dict(), **additions, "health": health and health.as_dict(), "explanation": explanation}
+        )
         return exit_status
     output = session.out
     output.line(explanation, style="bold")
-    facts = [*_status_rows(session, view, blocks), *_failure_rows(failures), *_retention_rows(session, view, retention)]
+    facts = _status_rows(session, view, blocks)
+    if health is not None:
+        facts += blocker_rows(health, [blocker for blocker in health.blockers if not blocker.code.is_failure])
+    facts += [*_failure_rows(failures), *_retention_rows(session, view, retention)]
     output.print_fields([*facts, *(("queue", queue.summary) for queue in queues)])
     if view.workers:
         rows = [
@@ -110,6 +114,17 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     if view.wal_defect and output.verbosity > 0:
         output.note(f"note: {view.wal_defect}")
     return exit_status
+
+
+def _judge_earlier_server(
+    session: CliSession, view: StatusView, blocks: Sequence[str], failures: FailureReport
+) -> tuple[str, bool]:
+    """Return the first line and the verdict for an API server that reports no blockers."""
+    names = session.operations.destination_names()
+    has_problem = describe_status_problem(view, names, blocks) is not None
+    if failures.active and not has_problem:
+        return explain_failures(failures, view), False
+    return explain_status(view, names, blocks), not (has_problem or view.dead_letters_open.count)
 
 
 def _read_failures(session: CliSession, view: StatusView) -> FailureReport:
@@ -186,9 +201,6 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
         from redrive.cli.commands.redrive_output import format_replay
 
         facts += [("replay", format_replay(replay, view.now_at)) for replay in replays]
-    if view.pauses:
-        labels = session.operations.naming.labels()
-        facts += [("paused", pause_text(pause, labels, view.now_at)) for pause in view.pauses]
     for destination in view.disabled:
         since = ""
         if destination.disabled_at is not None:
@@ -198,7 +210,6 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
     facts += [("blocked", text) for text in blocks]
     if view.closed_total > len(blocks):
         facts.append(("blocked", f"and {view.closed_total - len(blocks):,} more: redrive limit list"))
-    facts += [("overloaded", capacity.describe_overload(load).removeprefix("overloaded: ")) for load in view.overloads]
     if view.expired_leases:
         facts.append(("lost", f"{plural(view.expired_leases, 'attempt')} with an expired lease, not yet recovered"))
     if view.duplicates.count or view.conflicts.count:

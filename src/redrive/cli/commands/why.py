@@ -9,11 +9,13 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.gates import gate_text
+from redrive.cli.health_output import describe_blocker
 from redrive.cli.output import format_ago, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.values import duration_us
 from redrive.insight import capacity
+from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.ledger.records import format_span
 from redrive.ledger.stats.fairness import FleetStatistics, LimitStatistics
 
@@ -92,9 +94,10 @@ def why(
         session.out.document(_to_document(explanation))
         return 0
     output = session.out
-    output.line(explanation.text, style="bold")
-    for reason in explanation.also:
-        output.line(f"also: {reason.text}")
+    first, *others = _reason_lines(explanation)
+    output.line(first, style="bold")
+    for line in others:
+        output.line(f"also: {line}")
     if explanation.load is not None and explanation.goes_on:
         load = explanation.load
         output.note(
@@ -105,6 +108,32 @@ def why(
     if explanation.delivery is not None:
         output.note(f"full history: redrive show {explanation.delivery}")
     return 0
+
+
+def _reason_lines(explanation: StatusExplanation) -> list[str]:
+    """Return the incidents that the main reason does not name, the reasons, and then the remaining blockers."""
+    blockers = [
+        blocker
+        for blocker in explanation.blockers
+        if blocker.summary not in explanation.text and blocker.code is not BlockerCode.DEAD_LETTERS
+    ]
+    leading = [
+        blocker for blocker in blockers if blocker.severity is BlockerSeverity.INCIDENT and not blocker.code.is_failure
+    ]
+    lines = [*(describe_blocker(blocker, explanation.now_at) for blocker in leading), explanation.text]
+    lines += [
+        reason.text
+        for reason in explanation.also
+        if reason.text not in explanation.text and not any(blocker.summary in reason.text for blocker in leading)
+    ]
+    explained_codes = {explanation.code, *(reason.code for reason in explanation.also)}
+    remaining = [
+        blocker
+        for blocker in blockers
+        if not any(blocker.summary in line for line in lines)
+        and (explanation.kind == "all" or blocker.code.reason_code not in explained_codes)
+    ]
+    return lines + [describe_blocker(blocker, explanation.now_at) for blocker in remaining]
 
 
 def _to_document(explanation: StatusExplanation) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from typing import Final
 
 from starlette.responses import Response
 
+from redrive.console.blocker_table import build_rows
 from redrive.console.failure_table import build_row
 from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
@@ -31,6 +32,7 @@ SEARCH: Final = Search(
     text_help="part of a name, a tenant or a cause",
     infers_keys=True,
 )
+_MAX_BLOCKERS: Final = 50
 _EXACT_FILTERS: Final = ("handler", "destination", "error", "kind", "state")
 
 
@@ -45,11 +47,16 @@ def list_failures(visit: UserContext) -> Response:
     owner, _ = visit.destinations.get(query.get("destination", ""), (None, None))
     report = visit.app.failures.list(tenant=visit.tenant or owner, limit=MAX_GROUPS, actor=visit.actor)
     page = paginate(visit, "/failures", query, [group for group in report.groups if _matches(group, query)])
+    blockers = []
+    if visit.actor.event_types is None and query.keys() <= {"tenant"}:
+        health = visit.app.insight.health(tenant=visit.tenant, limit=_MAX_BLOCKERS, actor=visit.actor)
+        blockers = [blocker for blocker in health.blockers if not blocker.code.is_failure]
     return visit.page(
         "failures.html",
         "home",
         "Current failures",
         report=report,
+        blockers=build_rows(visit, blockers, report.now_at),
         page=page,
         rows=[build_row(visit, group) for group in page.rows],
         query=query,

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
+from redrive.console.blocker_table import build_rows
 from redrive.console.failure_table import build_table, receiver_hint, subject_name
 from redrive.console.filters import NO_DESTINATION_LABEL, WINDOWS
 from redrive.console.formatting import (
@@ -19,27 +20,23 @@ from redrive.console.formatting import (
     describe_failure,
     format_duration,
     format_minute,
-    format_next_attempt,
     format_relative_time,
     plural,
     shell_quote,
-    shorten_timestamps,
 )
 from redrive.console.pages.redrives import count_unapproved
 from redrive.console.request_context import UserContext
 from redrive.console.time_charts import overall_throughput
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category
 from redrive.domain.values import duration_us
 from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
+from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, WorkBlocker
 from redrive.insight.overview import Overview
 from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
-from redrive.insight.stuck import STUCK_AFTER_US, StuckDelivery
-from redrive.ledger.limits.pauses import gate_of
 from redrive.ledger.records import PauseView
 
 _MAX_DESTINATIONS: Final = 5
-_STALLED: Final = (OverallStatus.EMPTY, OverallStatus.NO_WORKER, OverallStatus.PAUSED, OverallStatus.UNSERVED)
+_MAX_BLOCKERS: Final = 4
 _CATEGORY_GROUPS: Final = {
     "Never sent": ("dns", "connect", "tls", "proxy", "timeout_unsent", "forbidden_address"),
     "Error response": ("credential_refused", "http_4xx", "gone", "http_429", "http_5xx", "http_3xx"),
@@ -47,13 +44,6 @@ _CATEGORY_GROUPS: Final = {
 }
 """Failure categories grouped by the risk of replaying them. The rest go under ``_OTHER_GROUP``."""
 _OTHER_GROUP: Final = "Handler and other errors"
-_BLOCKED_TEXT: Final[Mapping[HealthLevel, str]] = {
-    HealthLevel.BLOCKED: "has been rate limiting us",
-    HealthLevel.PAUSED: "has been paused",
-    HealthLevel.DISABLED: "has been disabled",
-}
-_BLOCKING_CODES: Final = frozenset({"paused", "disabled", "blocked", "breaker_open", "breaker_half_open"})
-"""Reasons that block deliveries regardless of load."""
 _AMBIGUOUS_CATEGORIES: Final = frozenset(_CATEGORY_GROUPS["No clear response"])
 
 
@@ -71,17 +61,13 @@ def show(visit: UserContext) -> Response:
     since = visit.param("since") or "1h"
     window_us = duration_us(since, "since")
     summary = Overview(visit.app.ledger).system_summary(None, tenant=visit.tenant, limit=_MAX_DESTINATIONS)
-    report, worst, blocking_pause = summary.failures, summary.worst, _blocking_pause(summary)
+    report, health = summary.failures, summary.health
     assert report is not None
-    # The condition that the headline and the next step are about, unless they are about the failure groups.
-    condition = None if _leads_with_failures(summary) else summary.cause
-    explained_pauses = set[str]()
-    if condition is OverallStatus.PAUSED and summary.pause is not None:
-        explained_pauses.add(str(summary.pause.number))
-    if condition is OverallStatus.KEPT_BACK and worst is not None:
-        explained_pauses |= visit.pause_ids(worst.destination)
-    if condition is OverallStatus.WAITS and blocking_pause is not None:
-        explained_pauses.add(str(blocking_pause.number))
+    assert health is not None
+    leading = _leading_blocker(summary)
+    others = [blocker for blocker in health.blockers if blocker is not leading and _is_listed(blocker)][:_MAX_BLOCKERS]
+    total = sum(total.blockers for total in health.totals if _is_listed(total))
+    pause = _pause_of(summary, leading)
     throughput = overall_throughput(visit, window_us)
     has_attempts = throughput is not None and bool(throughput.succeeded or throughput.failed)
     # Listing a restricted user's replays can read those of every tenant, which is too slow for this page.
@@ -90,58 +76,43 @@ def show(visit: UserContext) -> Response:
         "home.html",
         "home",
         "Overview",
-        told=explained_pauses,  # the headline covers these pauses, so they get no banner
-        state=f"{condition} {summary.stuck is not None} {has_attempts}",
+        told={str(pause.number)} if pause else set(),  # the headline covers this pause, so it gets no banner
+        state=f"{summary.cause is OverallStatus.EMPTY} {leading and leading.id} {has_attempts}",
         found=summary,
-        condition=condition,
+        leading=None if leading is None else build_rows(visit, [leading], summary.now_at)[0],
+        blockers=build_rows(visit, others, summary.now_at),
+        omitted_blockers=max(0, total - len(others) - (leading is not None)),
         headline=headline(visit, summary),
         failures=build_table(visit, report, report.groups, report.total),
-        worst=worst,
         unapproved_count=count_unapproved(recent_replays, visit.now),
-        blocked=[health for health in summary.standings if HealthLevel.WORKS < health.does < HealthLevel.FAILS],
-        sign=status_badge,
         throughput=throughput,
         since=since,
         windows=WINDOWS,
-        paused=blocking_pause,
-        over="" if blocking_pause is None else pause_options(visit, blocking_pause),  # for `redrive resume`
+        paused=pause,
         tenants=sorted(visit.actor.tenants or ()),
         tenant=visit.tenant,
     )
 
 
-def _leads_with_failures(summary: SystemSummary) -> bool:
-    """Return whether the failure groups matter more than the overall status. A stalled fleet matters most."""
-    report = summary.failures
-    if report is None or summary.cause in _STALLED:
-        return False
-    if any(
-        group.state is FailureState.STUCK or (group.state.is_active and not group.paused) for group in report.groups
-    ):
-        return True
-    worst = summary.worst
-    if summary.cause is OverallStatus.FAILING and worst is not None and worst.does is HealthLevel.BREAKER:
-        return False
-    is_blocked = summary.cause in (OverallStatus.KEPT_BACK, OverallStatus.WAITS)
-    return not is_blocked and bool(report.total or not report.complete)
+def _leading_blocker(summary: SystemSummary) -> WorkBlocker | None:
+    """Return the most severe problem, unless the table of failure groups presents it."""
+    problems = summary.health.problems if summary.health and summary.cause is not OverallStatus.EMPTY else []
+    return problems[0] if problems and not problems[0].code.is_failure else None
 
 
-def _blocking_pause(summary: SystemSummary) -> PauseView | None:
-    """Return the pause that explains why due deliveries are not running, or None if no pause does.
-
-    If no delivery is stuck, return the first active pause.
-    """
-    if summary.stuck is None:
-        return next(iter(summary.pauses), None)
-    block_reason = summary.stuck.reason
-    return next(
-        (
-            pause
-            for pause in summary.pauses
-            if block_reason.code == "paused" and block_reason.over == str(gate_of(pause))
-        ),
-        None,
+def _is_listed(blocker: WorkBlocker | BlockerTotal) -> bool:
+    """Leave out the failures, which have their own table, and the endpoints that customers have disabled."""
+    return not blocker.code.is_failure and (blocker.code, blocker.severity) != (
+        BlockerCode.DISABLED,
+        BlockerSeverity.INFO,
     )
+
+
+def _pause_of(summary: SystemSummary, blocker: WorkBlocker | None) -> PauseView | None:
+    if blocker is None or blocker.code is not BlockerCode.PAUSED:
+        return None
+    pauses = filter(None, (summary.pause, *summary.pauses))
+    return next((pause for pause in pauses if (pause.kind, pause.name) == (blocker.scope, blocker.name)), None)
 
 
 def pause_options(visit: UserContext, pause: PauseView) -> str:
@@ -215,45 +186,24 @@ def suggest_pause_reason(standing: DestinationSummary) -> str:
 
 def headline(visit: UserContext, found: SystemSummary) -> Headline:
     """Summarize the overall status."""
-    if found.failures is not None and _leads_with_failures(found):
-        return _failures_headline(visit, found.failures)
-    worst, now, due = found.worst, found.now_at, found.due
+    now, due = found.now_at, found.due
     due_text = plural(due.count, "delivery") if not due.more else f"{due} deliveries"
     oldest_text = "" if found.oldest_due_us is None else f", the oldest for {format_duration(found.oldest_due_us)}"
     if found.cause is OverallStatus.EMPTY:
         ready_text = f"The ledger is ready, with {plural(found.workers, 'worker')} running."
         return Headline("todo", "", "No deliveries yet", ready_text)
-    if found.cause is OverallStatus.NO_WORKER and not due.count:
-        hint = "The replay will continue when you start a worker."
-        return Headline("dead", "bad", "No worker is running, and a replay is waiting", hint)
-    if found.cause is OverallStatus.NO_WORKER:
-        return Headline(
-            "dead",
-            "bad",
-            f"No worker is running, and {due_text} {_verb_for_count(due.count)} due",
-            f"{due_text} waiting{oldest_text}.",
+    if (blocker := _leading_blocker(found)) is not None:
+        (row,) = build_rows(visit, [blocker], now)
+        count = blocker.waiting
+        affected = (
+            f" {count} {_verb_for_count(count.count, 'delivery is', 'deliveries are')} affected." if count.count else ""
         )
-    if found.cause is OverallStatus.PAUSED and found.pause is not None:
-        pause = found.pause
-        until = "resumed" if pause.until_at is None else f"{format_minute(pause.until_at, now)}"
-        lead = f"Paused by {pause.actor} until {until}: {pause.reason}. {due_text} waiting{oldest_text}."
-        return Headline(
-            "pause", "warn", f"Everything has been paused since {format_minute(pause.paused_at, now)}", lead
-        )
-    if found.cause is OverallStatus.UNSERVED:
-        names = ", ".join(found.unserved[:5])
-        return Headline(
-            "warn",
-            "warn",
-            f"No running worker executes {names}",
-            "Deliveries will wait until a worker with their handler starts.",
-        )
-    if found.cause is OverallStatus.FAILING and worst is not None:
-        return _failing_headline(visit, worst, now)
-    if found.cause is OverallStatus.KEPT_BACK and worst is not None:
-        return _blocked_headline(visit, worst, found)
+        return Headline(row.badge.icon, row.badge.tone, row.title, f"{row.summary}.{affected}")
+    if found.failures is not None and (found.failures.total or not found.failures.complete):
+        return _failures_headline(visit, found.failures)
     if found.cause is OverallStatus.WAITS:
-        return _waiting_headline(visit, found, due_text)
+        title = f"{due_text} {_verb_for_count(due.count)} due{oldest_text}"
+        return Headline("wait", "warn", title, "The backlog is long, but it is moving.")
     if found.cause is OverallStatus.DYING:
         title = f"Running, with {plural(found.dead, 'open dead letter')}"
         return Headline(
@@ -282,91 +232,6 @@ def format_backlog(one: DestinationSummary) -> str:
     if one.more:
         return f"{plural(one.waits, 'delivery')} or more are waiting"
     return f"{plural(one.waits, 'delivery')} {_verb_for_count(one.waits)} waiting"
-
-
-def _waiting_headline(visit: UserContext, summary: SystemSummary, due_text: str) -> Headline:
-    """Build the overview page's headline about overdue deliveries or, if there are none, about active pauses."""
-    now = summary.now_at
-    if summary.stuck is not None:
-        title = (
-            f"{due_text} {_verb_for_count(summary.due.count)} due, "
-            f"the oldest for {format_duration(now - summary.stuck.since_at)}"
-        )
-        return Headline(
-            "wait",
-            "warn",
-            title,
-            f"{capitalize_first(shorten_timestamps(_explain_stuck(visit, summary.stuck), now))}.",
-        )
-    pause, other_count = summary.pauses[0], len(summary.pauses) - 1
-    title = f"{_pause_scope_name(visit, pause)} has been paused since {format_minute(pause.paused_at, now)}"
-    title += f" ({plural(other_count, 'other pause')} active)" if other_count else ""
-    until = "resumed" if pause.until_at is None else format_minute(pause.until_at, now)
-    return Headline(
-        "pause", "warn", title, f"Paused by {pause.actor} until {until}: {pause.reason}. No delivery has waited long."
-    )
-
-
-def _pause_scope_name(visit: UserContext, pause: PauseView) -> str:
-    """Return the display name of a pause's scope."""
-    return (
-        visit.destination_label(pause.name)
-        if pause.kind == GateKind.DESTINATION.label
-        else f"{capitalize_first(pause.kind)} {pause.name}"
-    )
-
-
-def _explain_stuck(visit: UserContext, stuck: StuckDelivery) -> str:
-    """Explain a stuck delivery, hiding details of shared resources from tenant-restricted users."""
-    reason, tenants = stuck.reason, visit.actor.tenants
-    if tenants is None or reason.code == "no_worker":
-        return reason.text
-    own_scopes = {str(Gate(GateKind.ALL)), *(str(Gate(GateKind.TENANT, tenant)) for tenant in tenants)}
-    own_scopes |= {str(Gate(GateKind.DESTINATION, destination_id)) for destination_id in visit.destinations}
-    return (
-        reason.text
-        if reason.code in _BLOCKING_CODES and reason.over in own_scopes
-        else "the oldest delivery is still queued"
-    )
-
-
-def _others_unaffected(visit: UserContext, summary: SystemSummary) -> bool:
-    """Return whether the least healthy destination is the only one blocked.
-
-    ``standings`` lists destinations worst first, and ``does`` is zero for a healthy one.
-    """
-    if summary.failures is not None and (summary.failures.total > 1 or not summary.failures.complete):
-        return False
-    if len(summary.pauses) > 1 or any(health.does and health.waits for health in summary.standings[1:]):
-        return False
-    if visit.tenant is not None and summary.stuck is not None:
-        return summary.stuck.reason.code in _BLOCKING_CODES
-    return (summary.oldest_due_us or 0) < STUCK_AFTER_US
-
-
-def _blocked_headline(visit: UserContext, worst: DestinationSummary, summary: SystemSummary) -> Headline:
-    """Build the overview page's headline about a destination that is paused, disabled or rate limiting us."""
-    now = summary.now_at
-    since = "" if worst.since_at is None else f" since {format_minute(worst.since_at, now)}"
-    status_text = f"{visit.destination_label(worst.destination)} {_BLOCKED_TEXT[worst.does]}{since}"
-    dead_text = plural(worst.total, "dead letter")
-    title = f"{format_backlog(worst)}: {status_text}" if worst.waits else f"{status_text} and has {dead_text}"
-    until = "" if worst.until_at is None else f", until {format_minute(worst.until_at, now)}"
-    prefix = "Paused by " if worst.does is HealthLevel.PAUSED else ""
-    reason_text = f"{prefix}{worst.why}{until}. " if worst.why else ""
-    others_note = "Other destinations are not affected." if _others_unaffected(visit, summary) else ""
-    return Headline(HEALTH_BADGES[worst.does].icon, "warn", title, f"{reason_text}{others_note}".strip())
-
-
-def _failing_headline(visit: UserContext, worst: DestinationSummary, now: int) -> Headline:
-    """Build the headline about an open circuit breaker, or a failing destination that no failure group describes."""
-    name = visit.destination_label(worst.destination)
-    since = "" if worst.since_at is None else f" since {format_minute(worst.since_at, now)}"
-    if worst.does is not HealthLevel.BREAKER:
-        return Headline("dead", "bad", f"Deliveries to {name} have been failing{since}", "")
-    lead = "" if worst.until_at is None else f"{format_next_attempt(worst.until_at, now)}. "
-    lead += "Other deliveries wait without using attempts."
-    return Headline("dead", "bad", f"The circuit breaker for {name} has been open{since}", lead)
 
 
 def _failures_headline(visit: UserContext, report: FailureReport) -> Headline:

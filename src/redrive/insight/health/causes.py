@@ -72,7 +72,7 @@ class CauseFinder:
     def __init__(self, tx: Tx, now: int, tenant: str | None = None, *, is_confined: bool = False) -> None:
         self._tx, self._now, self._tenant, self._is_confined = tx, now, tenant, is_confined
         self.names = ScopeFormatter(tx, qualifies=not is_confined)
-        self._wording = ScopeWording(tx, now, self.names)
+        self.wording = ScopeWording(tx, now, self.names)
         self.activity = FleetActivity(tx, now)
         self.limits: dict[Gate, GateView] = {}
         """The restricted scopes among those that were loaded."""
@@ -92,7 +92,8 @@ class CauseFinder:
     def hangs(self) -> dict[str, Hang]:
         """The hangs that the reader may see, by handler."""
         if self._is_confined and self.activity.hangs:
-            return {hang.handler: hang for hang in find_hangs(self._tx, self._now, self._tenant)}
+            own = [] if self._tenant is None else find_hangs(self._tx, self._now, self._tenant)
+            return {hang.handler: hang for hang in own}
         return self.activity.hangs
 
     @cached_property
@@ -120,6 +121,10 @@ class CauseFinder:
         """Return whether a destination is an endpoint that its customer has disabled."""
         return destination in self.destinations and self.destinations[destination].is_disabled_by_customer
 
+    def without_workers(self, since_at: int) -> Cause:
+        """Return the cause for work that is due while no worker is running."""
+        return Cause(BlockerCode.NO_WORKER, INCIDENT, Scope("all"), since_at, wording.no_worker)
+
     def of_sequence(self, queue: KeyQueue, head: BacklogGroup) -> Cause:
         """Return the cause for a sequence that the dead letter ``head`` stops."""
         severity = INFO if head.destination_name and self.is_customers_choice(head.destination) else INCIDENT
@@ -128,7 +133,8 @@ class CauseFinder:
 
     def of_hang(self, hang: Hang, *, blocks_work: bool) -> Cause:
         """Return the cause for a hang. One long call looks like a hang, so a harmless one is only information."""
-        describe = partial(wording.hanging, hang, self._tenant if self._is_confined else None)
+        visible = hang if self._tenant is None else hang._replace(tenants=frozenset())
+        describe = partial(wording.hanging, visible, self._tenant if self._is_confined else None)
         severity = INCIDENT if hang.is_certain or blocks_work else INFO
         return Cause(BlockerCode.HANGING, severity, Scope("handler", hang.handler), hang.since_at, describe)
 
@@ -140,23 +146,22 @@ class CauseFinder:
         ) -> Cause:
             is_public = view.gate.kind is GateKind.ALL and code is BlockerCode.PAUSED
             is_hidden = self._is_confined and owner is None and not is_public
-            describe = wording.shared_cause if is_hidden else partial(text, view)
-            scope = Scope("all") if is_hidden and view.gate.kind is GateKind.CREDENTIAL else Scope(*view_scope)
+            describe = partial(wording.shared_scope, view.gate, code) if is_hidden else partial(text, view)
             return Cause(code, None if code in _LIMITS else WARNING, scope, since or self._now, describe, until)
 
-        view_scope = (view.kind, view.name, owner)
+        scope = Scope(view.kind, view.name, owner)
         if view.paused:
             since = self.pauses[view.gate].paused_at if view.gate in self.pauses else None
-            yield cause(BlockerCode.PAUSED, self._wording.paused, since, view.paused_until_at)
+            yield cause(BlockerCode.PAUSED, self.wording.paused, since, view.paused_until_at)
         if view.blocked_until_at is not None:
-            yield cause(BlockerCode.THROTTLED, self._wording.throttled, view.blocked_at, view.blocked_until_at)
+            yield cause(BlockerCode.THROTTLED, self.wording.throttled, view.blocked_at, view.blocked_until_at)
         if view.breaker != Breaker.CLOSED.label:
             until = view.breaker_until_at or self._now
-            yield cause(BlockerCode.BREAKER_OPEN, self._wording.breaker, view.breaker_since_at, until)
+            yield cause(BlockerCode.BREAKER_OPEN, self.wording.breaker, view.breaker_since_at, until)
         if view.next_token_at is not None and view.next_token_at > self._now:
-            yield cause(BlockerCode.RATE, self._wording.rate, None, view.next_token_at)
+            yield cause(BlockerCode.RATE, self.wording.rate, None, view.next_token_at)
         if view.full:
-            yield cause(BlockerCode.CONCURRENCY, self._wording.concurrency, None, None)
+            yield cause(BlockerCode.CONCURRENCY, self.wording.concurrency, None, None)
 
     def _of_limits(self, group: BacklogGroup) -> Iterator[Cause]:
         for gate in filter(self.limits.__contains__, group.scopes if self.limits else ()):
@@ -197,7 +202,7 @@ class CauseFinder:
             describe = partial(wording.unserved, group, scope.name if scope.kind == "pool" else None)
             yield Cause(BlockerCode.UNSERVED, severity, scope, group.at, describe)
         if not self.activity.workers:
-            yield Cause(BlockerCode.NO_WORKER, severity, Scope("all"), group.at, wording.no_worker)
+            yield self.without_workers(group.at)._replace(severity=severity)
 
     def _find_unserved(self, handler: str, envelope_version: int, pool: str | None) -> Scope | None:
         if handler == ALERT:
@@ -239,7 +244,7 @@ class CauseFinder:
     def _behind_hang(self, group: BacklogGroup, handler: str) -> Cause:
         if handler in self.hangs:
             return self.of_hang(self.hangs[handler], blocks_work=True)
-        return Cause(BlockerCode.HANGING, INCIDENT, Scope("all"), group.at, wording.shared_cause)
+        return Cause(BlockerCode.HANGING, INCIDENT, Scope("all"), group.at, wording.foreign_hang)
 
     def _limit_severity(self, cause: Cause, group: BacklogGroup) -> BlockerSeverity:
         if cause.code is BlockerCode.RATE:

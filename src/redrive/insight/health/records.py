@@ -44,6 +44,16 @@ class BlockerCode(enum.StrEnum):
     DEAD_LETTERS = "dead_letters"
     """Dead letters are open."""
 
+    @property
+    def is_failure(self) -> bool:
+        """Whether the failure groups describe this cause in more detail."""
+        return self in (BlockerCode.FAILING, BlockerCode.DEAD_LETTERS)
+
+    @property
+    def reason_code(self) -> str:
+        """The code of this cause in the reasons of ``why`` and the obstacles of a replay."""
+        return {"unserved": "no_worker", "throttled": "blocked", "sequence_stopped": "sequence"}.get(self, self.value)
+
 
 class BlockerSeverity(enum.StrEnum):
     """How much attention a blocker needs, from the most to the least."""
@@ -83,6 +93,11 @@ class WorkBlocker(Record):
     delivery: str | None = None
     """The ID of the delivery that blocks the others, or of one that is blocked."""
 
+    @property
+    def next_step(self) -> str:
+        """The remedy, followed by its command."""
+        return f"{self.remedy}: {self.command}" if self.command else self.remedy
+
 
 @dataclass(frozen=True, slots=True)
 class BlockerTotal(Record):
@@ -110,3 +125,8 @@ class HealthReport(Record):
     """The sums of all blockers, including those that ``blockers`` omits."""
     blockers: tuple[WorkBlocker, ...]
     """The most severe first. Within a severity, the causes take turns, each with its largest blockers first."""
+
+    @property
+    def problems(self) -> list[WorkBlocker]:
+        """The listed incidents and warnings."""
+        return [blocker for blocker in self.blockers if blocker.severity is not BlockerSeverity.INFO]

@@ -230,12 +230,13 @@ class _Survey:
         """Add the started replays and overdue schedules that wait for a worker."""
         if self._finder.activity.workers:
             return
-        cause = Cause(BlockerCode.NO_WORKER, INCIDENT, Scope("all"), self._now, wording.no_worker)
         for replay in replays.list_running(self._tx, self._tenant):
-            self.blockers.add(cause._replace(since_at=replay.decided_at or self._now), Count(replay.progress.remaining))
+            self.blockers.add(
+                self._finder.without_workers(replay.decided_at or self._now), Count(replay.progress.remaining)
+            )
         due = duties.next_due(self._tx, self._now - OVERDUE_US, duties.Served()) if self._tenant is None else None
         if due is not None and due.at < self._now - OVERDUE_US:
-            self.blockers.add(cause._replace(since_at=due.at), NONE)
+            self.blockers.add(self._finder.without_workers(due.at), NONE)
 
     def add_overloads(self) -> None:
         due = [group for group in self.groups if group.is_due]

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.text import plural
 from redrive.insight import capacity
+from redrive.insight.health.records import BlockerCode
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
@@ -20,6 +21,15 @@ from redrive.ledger.stats.hangs import Hang, end_command
 from redrive.ledger.stats.load import Load, WaitCondition
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
+
+_ASK_OPERATOR: Final = "an operator can see the details in the status of all tenants"
+_SHARED_STATES: Final = {
+    BlockerCode.PAUSED: "is paused",
+    BlockerCode.THROTTLED: "is rate limiting us",
+    BlockerCode.BREAKER_OPEN: "has an open circuit breaker",
+    BlockerCode.RATE: "is at its rate limit",
+    BlockerCode.CONCURRENCY: "is at its concurrency limit",
+}
 
 
 class Wording(NamedTuple):
@@ -110,9 +120,14 @@ def overload(load: Load) -> Wording:
     return Wording(summary, capacity.format_remedies(load))
 
 
-def shared_cause() -> Wording:
-    """Replace the wording of a cause whose details would reveal other tenants' work."""
-    return Wording("deliveries wait for a resource that tenants share", "contact an operator of all tenants")
+def foreign_hang() -> Wording:
+    """Describe a hang to a tenant that only waits for it."""
+    return Wording("attempts that do not finish occupy the workers", _ASK_OPERATOR)
+
+
+def shared_scope(gate: Gate, code: BlockerCode) -> Wording:
+    """Describe a restriction on a scope that tenants share, without the details that would reveal their work."""
+    return Wording(f"{gate} {_SHARED_STATES[code]}", _ASK_OPERATOR)
 
 
 # --- deliveries and destinations ---------------------------------------------------------------------
@@ -217,8 +232,13 @@ class ScopeWording:
         summary = f"waiting for {limit}, next token {format_relative_time(view.next_token_at or self._now, self._now)}"
         return Wording(summary, "raise or remove the limit", f"redrive limit set {self._options(view)} --rate none")
 
+    def oldest_start(self, gate: Gate) -> int | None:
+        """Return the start of the oldest attempt that counts towards a scope's concurrency limit."""
+        started_at: int | None = self._tx.rows(sql("why_places"), (int(gate.kind), gate.name, self._now))[0][0]
+        return started_at
+
     def concurrency(self, view: GateView) -> Wording:
-        (oldest_at,) = self._tx.rows(sql("why_places"), (int(view.gate.kind), view.name, self._now))[0]
+        oldest_at = self.oldest_start(view.gate)
         oldest = "" if oldest_at is None else f", the oldest{_since(oldest_at, self._now)}"
         usage = f"{view.in_use} of {view.concurrency} attempts running{oldest}"
         return Wording(

@@ -68,6 +68,11 @@ FROM {schema}.redrive_item i CROSS JOIN {schema}.delivery_state s
 WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND s.disposition + 0 = 0
 GROUP BY s.route, s.flow, s.hold, s.stage = 2, s.available_at > $2::bigint
 
+-- name: backlog_replay_holders
+-- The deliveries that have the turn for which a replay's queued deliveries wait. $1 redrive
+SELECT DISTINCT t.seq FROM {schema}.redrive_item i CROSS JOIN {schema}.order_queue q CROSS JOIN {schema}.order_turn t
+WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND q.seq = i.seq AND t.key_id = q.key_id AND t.seq <> q.seq
+
 -- name: backlog_examples (postgres)
 -- Deliveries as backlog.BacklogGroup. The condition is numbered as in why_live, and is null for a dead letter.
 -- $1 JSON array of seqs $2 now

@@ -235,6 +235,11 @@ def queues_behind(tx: Tx, seqs: Collection[int]) -> list[KeyQueue]:
     ]
 
 
+def queues_ahead_of_replay(tx: Tx, replay: int) -> list[KeyQueue]:
+    """Return the locks and sequences in which a replay's queued deliveries wait."""
+    return queues_behind(tx, [seq for (seq,) in tx.rows(sql("backlog_replay_holders"), (replay,))])
+
+
 def stopped_sequences(tx: Tx, tenant: str | None) -> list[KeyQueue]:
     """Return the sequences in which deliveries wait behind a dead letter.
 

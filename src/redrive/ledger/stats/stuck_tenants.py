@@ -16,6 +16,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet, load
 from redrive.ledger.stats.failures import share_range
 from redrive.ledger.stats.fleet import ListedWorker
+from redrive.ledger.stats.hangs import find_hangs
 from redrive.ledger.tx import Tx
 
 STUCK_US: Final = 30 * SECOND
@@ -96,6 +97,7 @@ def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTe
     """Return the suspects that fill the workers, or have overdue deliveries which nothing else explains."""
     workers = [worker for worker in fleet.list_workers(tx, now) if not worker.stale]
     routes, cap = json.dumps(load.waiting_routes(tx)), max(_MIN_COUNTED, _MAX_SCANNED // len(suspects))
+    hanging_tenants = {tenant for hang in find_hangs(tx, now) for tenant in hang.tenants}
     stuck = []
     for suspect in suspects:
         rows = tx.rows(sql("failures_due"), (routes, compute_share_id(suspect.tenant), now, cap + 1))
@@ -104,6 +106,8 @@ def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTe
         due = sum(flow.due for flow in flows)
         fills_workers = _fills_workers(suspect, workers)
         if not (overdue or fills_workers) or (reason := _confirm_reason(tx, now, suspect, due)) is None:
+            continue
+        if reason is StuckReason.HANGING and suspect.tenant not in hanging_tenants:
             continue
         if fills_workers or any(_could_start(tx, now, suspect, flow, workers, reason) for flow in overdue[:_MAX_FLOWS]):
             since_at = max(overdue[0].due_at if overdue else 0, suspect.started_at)

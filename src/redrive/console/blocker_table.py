@@ -1,0 +1,78 @@
+"""The console's titles and links for blockers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from redrive.console.formatting import Badge, capitalize_first, format_minute, shorten_timestamps
+from redrive.console.request_context import UserContext
+from redrive.insight.health.records import BlockerCode, BlockerSeverity, WorkBlocker
+
+_TITLES: Final = {
+    BlockerCode.NO_WORKER: "No worker is running, and work has been due",
+    BlockerCode.HANGING: "{} has been hanging",
+    BlockerCode.UNSERVED: "{} has had no worker",
+    BlockerCode.SEQUENCE_STOPPED: "{} has been stopped",
+    BlockerCode.SECRETS_EXPIRED: "{} has had no valid signing secret",
+    BlockerCode.NOT_STARTING: "{} has had deliveries waiting to start",
+    BlockerCode.PAUSED: "{} has been paused",
+    BlockerCode.OVERLOAD: "{} has been overloaded",
+    BlockerCode.CONCURRENCY: "{} has been at its concurrency limit",
+    BlockerCode.RATE: "{} has been at its rate limit",
+    BlockerCode.DISABLED: "{} has been disabled",
+    BlockerCode.HELD: "{} has had deliveries on hold",
+    BlockerCode.BREAKER_OPEN: "The circuit breaker for {} has been open",
+    BlockerCode.THROTTLED: "{} has been rate limiting us",
+    BlockerCode.FAILING: "{} has been failing",
+    BlockerCode.DEAD_LETTERS: "Dead letters have been open",
+}
+_BADGES: Final = {
+    BlockerSeverity.INCIDENT: Badge("dead", "bad", "incident"),
+    BlockerSeverity.WARNING: Badge("warn", "warn", "warning"),
+    BlockerSeverity.INFO: Badge("wait", "", "info"),
+}
+
+
+class BlockerRow(NamedTuple):
+    """A blocker as the console shows it."""
+
+    blocker: WorkBlocker
+    badge: Badge
+    title: str
+    summary: str
+    link: tuple[str, str] | None
+    """The label and URL of the page on which to act."""
+
+
+def build_rows(visit: UserContext, blockers: Iterable[WorkBlocker], now: int) -> list[BlockerRow]:
+    """Prepare blockers for display."""
+    return [
+        BlockerRow(
+            blocker=blocker,
+            badge=_BADGES[blocker.severity],
+            title=f"{_TITLES[blocker.code].format(_subject(visit, blocker))} since {format_minute(blocker.since_at, now)}",
+            summary=capitalize_first(shorten_timestamps(blocker.summary, now)),
+            link=_link(visit, blocker),
+        )
+        for blocker in blockers
+    ]
+
+
+def _subject(visit: UserContext, blocker: WorkBlocker) -> str:
+    if blocker.scope == "destination":
+        return visit.destination_label(blocker.name)
+    if blocker.scope == "all":
+        return "Everything" if blocker.code is BlockerCode.PAUSED else "Shared work"
+    return f"{capitalize_first(blocker.scope)} {blocker.name}"
+
+
+def _link(visit: UserContext, blocker: WorkBlocker) -> tuple[str, str] | None:
+    if blocker.code is BlockerCode.HANGING and blocker.scope == "handler" and visit.actor.is_unrestricted:
+        return "View the live stack", visit.url(f"/handlers/{blocker.name}")
+    if blocker.scope == "destination":
+        return f"View {visit.destination_label(blocker.name)}", visit.url(f"/destinations/{blocker.name}")
+    if blocker.delivery is None:
+        return None
+    label = "View the dead letter" if blocker.code is BlockerCode.SEQUENCE_STOPPED else "View a delivery"
+    return label, visit.url(f"/deliveries/{blocker.delivery}")
