@@ -145,13 +145,13 @@ def test_status_reports_a_destination_blocked_by_429(ledger: str) -> None:
         app.ledger.transact_sync(lambda tx, now: gates.block(tx, now, gate, until, "http_429"))
     first, *facts = ok("status").out.splitlines()
     assert mentions(first, "partly stopped:", "destination orders", "rate limiting", "until", at_start=True), first
-    assert first.endswith("(http_429) | redrive why --destination orders"), first
+    assert mentions(first, "http_429", "redrive why --destination orders"), first
     assert any(re.match("blocked +destination orders .*until ", line) for line in facts), facts
     status = ok("status", "-o", "json").json
     assert [(scope["name"], scope["blocked_why"]) for scope in status["closed"]] == [(destination, "http_429")]
     assert status["closed_total"] == 1
     assert without_relative_times(status["explanation"]) == without_relative_times(first)
-    assert ok(*first.partition("| redrive ")[2].split()).code == 0, "what it says to do can be done"
+    assert ok(*first.rpartition(": redrive ")[2].split()).code == 0, "what it says to do can be done"
     output = ok("destination", "show", "orders", "--tenant", "acme").out
     assert re.search(r"^blocked +destination orders .*until ", output, re.M), output
     assert "first in the queue" in ok("delivery", "timeline", waiting_id).out.replace("\n", " ")
@@ -160,11 +160,9 @@ def test_status_reports_a_destination_blocked_by_429(ledger: str) -> None:
 def test_status_reports_a_pause_even_without_a_worker(ledger: str) -> None:
     enqueue("a", "--tenant", "acme")
     ok("pause", "--tenant", "acme", "--reason", "deploy")
-    first = ok("status").out.splitlines()[0]
-    assert "due" in first
-    assert mentions(first, "no worker", "tenant acme", "paused", "ops@host")
-    undo = "redrive resume --tenant acme --reason over"
-    assert mentions(first, "deploy", "redrive up", f"{undo}")
+    first, _, rows = ok("status").out.partition("\n")
+    assert mentions(first, "no worker", "redrive up")
+    assert mentions(rows, "tenant acme", "paused", "ops@host", "deploy", "redrive resume --tenant acme --reason over")
 
 
 @pytest.mark.full_except("sqlite")
@@ -219,7 +217,7 @@ def test_status_and_why_commands_report_an_overload_and_suggest_fixes(ledger: st
     commands = re.findall(r"\(redrive (.+?)\)", first)
     assert commands == ["limit set --handler work --max-waiting 12", "limit set --handler work --concurrency 3"]
     assert "max_age" in first
-    assert any(line.startswith("overloaded") and "for handler work" in line for line in facts), facts
+    assert any(line.startswith("warning") and "for handler work" in line for line in facts), facts
     status: dict[str, Any] = ok("status", "-o", "json").json
     assert [(item["kind"], item["drain_us"]) for item in status["overloads"]] == [("handler", None)]
     explanation = ok("why", "--handler", "work", "-o", "json").json

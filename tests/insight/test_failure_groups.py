@@ -13,6 +13,7 @@ import pytest
 from tests.support.console_rig import ConsoleRig, console_rig
 from tests.support.exposition import read
 from tests.support.failing_jobs import ACME, BUG, HANDLERS, RETRIES, enqueue, wait, work
+from tests.support.hangs import report_hang
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, ledger_location
 
 from redrive.domain.actor import Actor, Role
@@ -210,17 +211,20 @@ def test_tenant_is_stuck_if_its_due_jobs_cannot_start(
 @pytest.mark.parametrize("jobs", [10, 12])
 def test_tenant_whose_hanging_jobs_fill_every_slot_is_stuck(rig: ConsoleRig, jobs: int) -> None:
     enqueue(rig, jobs)
-    rig.desk.reserve(10, lease_us=10 * MINUTE)
+    leases = rig.desk.reserve(10, lease_us=10 * MINUTE)
     wait(rig, MINUTE)
+    assert groups(rig) == (), "long jobs are not a hang"
+    report_hang(rig.app, leases)
     assert [(group.name, group.stuck_reason) for group in groups(rig)] == [("acme", "hanging")]
 
 
 def test_why_predicts_no_drain_while_hanging_jobs_fill_every_slot(rig: ConsoleRig) -> None:
     enqueue(rig, 10)
-    rig.desk.reserve(10, lease_us=10 * MINUTE)
+    leases = rig.desk.reserve(10, lease_us=10 * MINUTE)
     enqueue(rig, 2, tenant="zoe")
     assert rig.app.insight.why().goes_on
     wait(rig, MINUTE)
+    report_hang(rig.app, leases)
     overall, other_tenant = rig.app.insight.why(), rig.app.insight.why(tenant="zoe")
     assert [(why.goes_on, why.also[0].code) for why in (overall, other_tenant)] == [(False, "hanging")] * 2
     assert "acme" in overall.also[0].text
@@ -231,8 +235,9 @@ def test_tenant_with_a_few_long_jobs_is_stuck_only_while_a_worker_has_free_slots
     enqueue(rig, 5, tenant="zoe")
     rig.desk.reserve(5, lease_us=10 * MINUTE)
     enqueue(rig, 7)
-    rig.desk.reserve(5, lease_us=10 * MINUTE)
+    leases = rig.desk.reserve(5, lease_us=10 * MINUTE)
     wait(rig, MINUTE)
+    report_hang(rig.app, leases)
     assert groups(rig) == ()
     rig.desk.register("idle")
     assert [group.stuck_reason for group in groups(rig)] == ["hanging"]

@@ -93,6 +93,7 @@ class Tenants:
             "list": [{}],
             "event_types": [{}],
             "get": endpoint(),
+            "blockers": endpoint(),
             "deliveries": [*endpoint(), {"endpoint": self.own.endpoint, "after": target.delivery}],
             "delivery": delivery,
             "attempts": delivery,
@@ -177,8 +178,8 @@ def test_calls_reach_only_the_tenants_own_endpoints(tenants, interface, role):
 @pytest.mark.parametrize("interface", ["library", "token"])
 def test_staff_need_the_declared_role(tenants, interface):
     expected = {
-        Role.VIEWER: {"event_types", "deliveries", "delivery", "attempts"},
-        Role.APPROVER: {"event_types", "deliveries", "delivery", "attempts", "payload"}
+        Role.VIEWER: {"event_types", "deliveries", "blockers", "delivery", "attempts"},
+        Role.APPROVER: {"event_types", "deliveries", "blockers", "delivery", "attempts", "payload"}
         | {"send_example", "resend", "recover"},
     }
     for role, names in expected.items():

@@ -22,6 +22,7 @@ ENDPOINT_ROUTES: Final[Mapping[str, RouteDeclaration]] = {
     "send_example": post(f"{_ENDPOINT}/send-example", "send_endpoint_example"),
     "recover": post(f"{_ENDPOINT}/recover", "recover_endpoint"),
     "deliveries": get(f"{_ENDPOINT}/deliveries", "list_endpoint_deliveries"),
+    "blockers": get(f"{_ENDPOINT}/blockers", "list_endpoint_blockers"),
     "delivery": get(_DELIVERY, "show_endpoint_delivery"),
     "attempts": get(f"{_DELIVERY}/attempts", "list_endpoint_attempts"),
     "payload": get(f"{_DELIVERY}/payload", "show_endpoint_payload", wrapper="EndpointPayload.payload"),

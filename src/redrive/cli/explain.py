@@ -63,7 +63,7 @@ def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
     until = "resumed" if pause.until_at is None else f"{format_utc(pause.until_at)} ({format_ago(pause.until_at, now)})"
     since = f"{format_utc(pause.paused_at)} ({format_ago(pause.paused_at, now)})"
     age = "; expiry is suspended" if pause.age == "stop" else ""
-    return f"{subject} is paused by {pause.actor} since {since} until {until}: {pause.reason}{age}"
+    return f'{subject} is paused by {pause.actor} since {since} until {until}: "{pause.reason}"{age}'
 
 
 def explain_status(view: StatusView, names: Mapping[str, str] | None = None, closed: Sequence[str] = ()) -> str:
@@ -132,9 +132,8 @@ def failure_caveats(report: FailureReport) -> list[str]:
 def entry_line(entry: TimelineEntry, now: int) -> tuple[str, str, Text]:
     """Format a timeline entry as (timestamp, relative time, description)."""
     kind = entry.kind if entry.kind != "attempt" else str(entry.facts.get("outcome", ""))
-    policy = f", policy {entry.facts['policy_version']}" if "policy_version" in entry.facts else ""
     return (
         format_utc(entry.at, digits=3),
         format_ago(entry.at, now),
-        Text(escape_controls(entry.text) + policy, style=_STYLES.get(kind, "")),
+        Text(escape_controls(entry.text), style=_STYLES.get(kind, "")),
     )

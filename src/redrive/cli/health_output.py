@@ -11,6 +11,8 @@ from redrive.errors import Forbidden, NotFound
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
 from redrive.ledger.records import StatusView, format_span
 
+_MAX_NOTES: Final = 3
+"""Number of blockers that are listed although they need no action."""
 _CONDITIONS: Final = {
     BlockerCode.FAILING: "failing",
     BlockerCode.OVERLOAD: "overloaded",
@@ -72,12 +74,14 @@ def headline(view: StatusView, cause: str, next_step: str | None = None) -> str:
 def describe_blocker(blocker: WorkBlocker, now: int) -> str:
     """Format a blocker with the work behind it, its age and its remedy."""
     age = format_ago(blocker.since_at, now)
-    return f"{blocker.summary}{_affected(blocker)}{'' if age in blocker.summary else f', began {age}'}; {blocker.next_step}"
+    start = "" if age in blocker.summary else f", began {age}"
+    return f"{blocker.summary}{_affected(blocker)}{start}; {blocker.next_step}"
 
 
 def blocker_rows(report: HealthReport, blockers: Sequence[WorkBlocker]) -> Iterable[tuple[str, str]]:
     """Yield a (severity, text) row for some of a report's blockers, and count the problems that the report omits."""
-    for blocker in blockers:
+    notes = [blocker for blocker in blockers if blocker.severity is BlockerSeverity.INFO]
+    for blocker in [blocker for blocker in blockers if blocker not in notes[_MAX_NOTES:]]:
         yield blocker.severity.value, describe_blocker(blocker, report.now_at)
     total = sum(total.blockers for total in report.totals if total.severity is not BlockerSeverity.INFO)
     if blockers and total > len(report.problems):

@@ -99,6 +99,7 @@ class RemoteEndpoints:
     event_types = _remote(Endpoints.event_types)
     deliveries = _remote(Endpoints.deliveries)
     delivery = _remote(Endpoints.delivery)
+    blockers = _remote(Endpoints.blockers)
     attempts = _remote(Endpoints.attempts)
     payload = _remote(Endpoints.payload)
     send_example = _remote(Endpoints.send_example)

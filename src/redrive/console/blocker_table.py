@@ -42,7 +42,7 @@ class BlockerRow(NamedTuple):
     title: str
     summary: str
     link: tuple[str, str] | None
-    """The label and URL of the page on which to act."""
+    """The label and path of the page on which to act."""
 
 
 def build_rows(visit: UserContext, blockers: Iterable[WorkBlocker], now: int) -> list[BlockerRow]:
@@ -51,12 +51,16 @@ def build_rows(visit: UserContext, blockers: Iterable[WorkBlocker], now: int) ->
         BlockerRow(
             blocker=blocker,
             badge=_BADGES[blocker.severity],
-            title=f"{_TITLES[blocker.code].format(_subject(visit, blocker))} since {format_minute(blocker.since_at, now)}",
+            title=_title(visit, blocker, now),
             summary=capitalize_first(shorten_timestamps(blocker.summary, now)),
             link=_link(visit, blocker),
         )
         for blocker in blockers
     ]
+
+
+def _title(visit: UserContext, blocker: WorkBlocker, now: int) -> str:
+    return f"{_TITLES[blocker.code].format(_subject(visit, blocker))} since {format_minute(blocker.since_at, now)}"
 
 
 def _subject(visit: UserContext, blocker: WorkBlocker) -> str:
@@ -69,10 +73,10 @@ def _subject(visit: UserContext, blocker: WorkBlocker) -> str:
 
 def _link(visit: UserContext, blocker: WorkBlocker) -> tuple[str, str] | None:
     if blocker.code is BlockerCode.HANGING and blocker.scope == "handler" and visit.actor.is_unrestricted:
-        return "View the live stack", visit.url(f"/handlers/{blocker.name}")
+        return "View the live stack", f"/handlers/{blocker.name}"
     if blocker.scope == "destination":
-        return f"View {visit.destination_label(blocker.name)}", visit.url(f"/destinations/{blocker.name}")
+        return f"View {visit.destination_label(blocker.name)}", f"/destinations/{blocker.name}"
     if blocker.delivery is None:
         return None
     label = "View the dead letter" if blocker.code is BlockerCode.SEQUENCE_STOPPED else "View a delivery"
-    return label, visit.url(f"/deliveries/{blocker.delivery}")
+    return label, f"/deliveries/{blocker.delivery}"

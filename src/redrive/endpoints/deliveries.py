@@ -21,6 +21,7 @@ from redrive.domain.values import check_event_type, duration_us, long_duration_u
 from redrive.endpoints import redelivery
 from redrive.endpoints.base import TenantService
 from redrive.endpoints.event_lookup import find_candidates
+from redrive.endpoints.blockers import EndpointBlocker, find_blockers
 from redrive.endpoints.records import (
     EXAMPLE_KEY,
     STATUSES,
@@ -36,7 +37,7 @@ from redrive.errors import InvalidInput, NotFound, RateLimited
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import hold_word
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 from redrive.webhooks.endpoint_template import CatalogEntry
@@ -98,6 +99,16 @@ class EndpointDeliveries(TenantService):
                 among = find_candidates(tx, self.tenant, endpoint_id, identity.key_text(event_id).strip())
             page = search.search_deliveries(tx, filters, before, limit, among=among)
             return EndpointDeliveryPage(delivery_records(tx, page.items), page.next)
+
+        return self._read(actor, query)
+
+    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True)
+    def blockers(self, endpoint: str | Endpoint, *, actor: str = "library") -> Sequence[EndpointBlocker]:
+        """List the reasons that an endpoint's events are not being delivered, most severe first."""
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> list[EndpointBlocker]:
+            return find_blockers(tx, ledger_now(tx, estimate), self.tenant, find_endpoint(tx, self.tenant, endpoint).id)
 
         return self._read(actor, query)
 

@@ -274,7 +274,7 @@ def _explain_waiting(details: ExplanationInput) -> Explanation:
     command = None
     if view.hold == "operator":
         steps.append("release the hold to send it")
-        command = f"redrive delivery release {view.id}"
+        command = f"redrive delivery release {view.id} --reason checked"
     return Explanation(
         main_reason.code, main_reason.since_at, summary, state, "; ".join(steps), _describe_effect(details), command
     )
@@ -349,7 +349,8 @@ def _dead_letter_next_step(details: ExplanationInput, *, discarded: bool) -> tup
         return f"not attempted again ({last_entry.facts['reason']}); check the replay", f"redrive why {view.id}"
     settled_flag = " --allow-in-doubt" if details.latest(IMPORTED) else ""
     first_step = "check the outcome" if settled_flag else "fix the cause"
-    return f"no automatic retries remain; {first_step}, then replay it", f"redrive replay {view.id}{settled_flag}"
+    option = settled_flag or (" --include-retryable" if view.ambiguity == Ambiguity.EXCEPTION else "")
+    return f"no automatic retries remain; {first_step}, then replay it", f"redrive replay {view.id}{option}"
 
 
 def _explain_delivered(details: ExplanationInput) -> Explanation:

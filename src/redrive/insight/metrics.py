@@ -34,6 +34,7 @@ from redrive.insight.health.survey import survey_health
 from redrive.insight.storage import read_storage
 from redrive.ledger.base import Ledger
 from redrive.ledger.stats import gauges
+from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.gauges import Gauges
 from redrive.ledger.stats.storage import LedgerStorage
 from redrive.ledger.tables import counters
@@ -87,7 +88,7 @@ def render_metrics(
         _add_counters(page, snapshot, counters.totals(tx))
         return page
 
-    page = ledger.read_sync(query)
+    page = ledger.read_sync(lambda tx: query(with_cached_reads(tx)))
     _add_storage_metrics(page, read_storage(ledger, retention))
     _add_sweep_metrics(page, backlogs())
     _add_queue_metrics(page, queues())

@@ -32,6 +32,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.records import NONE, Count, PauseView
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import fleet, load, replays
+from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import latest_success_at
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tx import Tx
@@ -102,7 +103,9 @@ class Overview:
         def query(tx: Tx) -> SystemSummary:
             now = ledger_now(tx, estimate)
             since = _ALL_TIME if window_us is None else now - window_us
-            return _Snapshot(tx, now, tenant, since, skips_idle=limit is not None).system_summary(limit)
+            return _Snapshot(with_cached_reads(tx), now, tenant, since, skips_idle=limit is not None).system_summary(
+                limit
+            )
 
         return self._ledger.read_sync(query)
 

@@ -40,6 +40,7 @@ from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats import fairness, load
+from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.fairness import FleetStatistics
 from redrive.ledger.stats.load import MAX_SCANNED, WINDOW_US, Live, Load, LoadMeter, WaitCondition
 from redrive.ledger.tables import destinations
@@ -369,6 +370,7 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
 
     One unfinished delivery serves as the example. Blocks and overloads of the whole scope are added.
     """
+    tx = with_cached_reads(tx)
     meter = LoadMeter(tx, now)
     backlog = _unfinished_groups(tx, now, gate)
     has_due = WaitCondition.DUE in backlog or WaitCondition.SOLO in backlog

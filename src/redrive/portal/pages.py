@@ -39,6 +39,7 @@ def show_endpoint(context: CustomerContext, secret: str | None = None) -> Respon
     return context.render(
         "endpoint.html",
         endpoint=endpoint,
+        blockers=endpoints.blockers(endpoint, actor=actor),
         secret=secret,
         library_secret=_library_secret(endpoint.signatures, secret),
         deliveries=endpoints.deliveries(
@@ -70,6 +71,7 @@ def show_delivery(context: CustomerContext) -> Response:
     return context.render(
         "delivery.html",
         delivery=delivery,
+        blockers=endpoints.blockers(delivery.endpoint_id, actor=actor) if delivery.status == "pending" else (),
         endpoint=endpoints.get(delivery.endpoint_id, actor=actor),
         attempts=endpoints.attempts(delivery.id, actor=actor),
         payload=endpoints.payload(delivery.id, actor=actor),

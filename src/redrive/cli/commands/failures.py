@@ -12,6 +12,7 @@ from redrive.cli.explain import failure_backlog, failure_caveats, failure_state
 from redrive.cli.health_output import blocker_rows, read_health
 from redrive.cli.output import OutputMode, format_ago, format_time
 from redrive.cli.session import CliSession
+from redrive.domain.error_text import missing_message_hint
 from redrive.insight.failures.records import FailureGroup, FailureReport, FailureState
 
 FailureId = Annotated[str | None, typer.Argument(help="Show this failure group (flr_...) in detail", metavar="[ID]")]
@@ -97,7 +98,7 @@ def _details(group: FailureGroup, now: int) -> list[tuple[str, str]]:
         "failure": f"{group.subject} {group.cause}",
         "id": group.id,
         "state": failure_state(group) + ("; other deliveries succeeded meanwhile" if group.partial else ""),
-        "message": group.message,
+        "message": group.message or missing_message_hint(group.handler or "", group.error, group.message),
         "backlog": failure_backlog(group),
         "tenants": f"{tenants} and {unlisted:,} more" if unlisted else tenants,
         "first seen": format_time(group.first_seen_at, now),

@@ -24,6 +24,7 @@ from redrive.errors import NotFound
 from redrive.insight.failures.records import FailureReport, FailureState
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
+from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.records import StatusView, format_span
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.tables.retention import RetentionView
@@ -202,6 +203,8 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
 
         facts += [("replay", format_replay(replay, view.now_at)) for replay in replays]
     for destination in view.disabled:
+        if destination.why == DISABLED_MANUALLY:  # a customer's own choice
+            continue
         since = ""
         if destination.disabled_at is not None:
             since = f" since {format_utc(destination.disabled_at)} ({format_ago(destination.disabled_at, view.now_at)})"

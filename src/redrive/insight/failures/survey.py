@@ -99,6 +99,7 @@ def survey_failures(
     )
     _add_evidence(read, groups[: limits.groups], tenant)
     assign_states(groups, now)
+    _dismiss_customers_choices(read, now, groups, tenant)
     suspects = [] if visible else read(lambda tx: stuck_tenants.find_suspects(tx, now, tenant, limits.suspects + 1))
     stuck: list[StuckTenant] = []
     for suspect_batch in _batches(suspects[: limits.suspects], _GROUP_BATCH):
@@ -111,6 +112,16 @@ def survey_failures(
         now, now, complete, len(ranked), tuple(FailureTotal(*key, size) for key, size in totals.items()), records
     )
     return FailureSurvey(report, _by_destination(groups), *read(partial(_total_dead_letters, counts=counts)))
+
+
+def _dismiss_customers_choices(read: Reader, now: int, groups: Sequence[Group], tenant: str | None) -> None:
+    """Make a group inactive if its customer has disabled the endpoint, or its events only expired while disabled."""
+    failing = [group for group in groups if group.key.kind is FailureKind.DESTINATION and group.state.is_active]
+    unusable = read(lambda tx: unusable_destinations(tx, now, tenant)) if failing else {}
+    for group in failing:
+        row = unusable.get(group.key.subject)
+        if group.key.category == Category.DESTINATION_DISABLED or (row is not None and row.is_disabled_by_customer):
+            group.state = FailureState.INACTIVE
 
 
 def _batches(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:

@@ -9,7 +9,7 @@ from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.outcome import Category
+from redrive.insight.destination_state import read_blocks
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.records import FailureGroup, FailureKind, FailureState
 from redrive.insight.failures.snapshot import CurrentFailures
@@ -30,6 +30,7 @@ from redrive.ledger.records import NONE, Count
 from redrive.ledger.statements import prefer_index_scans
 from redrive.ledger.stats import backlog, duties, load, replays
 from redrive.ledger.stats.backlog import BacklogGroup
+from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tx import Tx
@@ -37,7 +38,7 @@ from redrive.ledger.tx import Tx
 MAX_BLOCKERS: Final = 1_000
 _MAX_FAILURE_GROUPS: Final = 200
 _MAX_LOOKUPS: Final = 500
-"""Number of unusable destinations whose deliveries are looked up separately in a large backlog."""
+"""Number of unusable destinations, and of blocked ones, that are looked up beside the sample of a large backlog."""
 _EVERYTHING: Final = Gate(GateKind.ALL)
 
 
@@ -64,11 +65,12 @@ def survey_health(
         ignored_handlers: Handlers whose work is left out.
         failures: The current failures of ``tenant``, if the caller also uses them.
     """
+    tx = with_cached_reads(tx)
     failures = failures or CurrentFailures(tx, now, tenant)
     prefer_index_scans(tx)
     survey = _Survey(tx, now, tenant, within, ignored_handlers)
     survey.add_backlog()
-    survey.add_pauses()
+    survey.add_closed_scopes()
     survey.add_hangs()
     survey.add_stopped_sequences()
     is_complete = survey.add_failures(failures)
@@ -117,19 +119,21 @@ class _Survey:
         for group, cause in self._finder.examine(self.groups):
             self.blockers.add(cause, Count(group.size, group.more), group.delivery if cause.severity else None)
 
-    def add_pauses(self) -> None:
-        """Add the pauses behind which no work was found."""
-        paused = [gate for gate in self._finder.pauses if _EVERYTHING in (self._within, gate) or gate == self._within]
-        registered = destination_names(self._tx, [gate.name for gate in paused if gate.kind is GateKind.DESTINATION])
+    def add_closed_scopes(self) -> None:
+        """Add the pauses, circuit breakers and receivers' rate limiting behind which no due work was found."""
+        blocked = read_blocks(self._tx, self._now, self._tenant) if any(group.is_due for group in self.groups) else {}
+        closed = [*self._finder.pauses, *(Gate(GateKind.DESTINATION, name) for name in sorted(blocked)[:_MAX_LOOKUPS])]
+        closed = [gate for gate in closed if _EVERYTHING in (self._within, gate) or gate == self._within]
+        closed = [gate for gate in closed if gate in self._finder.pauses or gate.name not in self._finder.destinations]
+        registered = destination_names(self._tx, [gate.name for gate in closed if gate.kind is GateKind.DESTINATION])
         owners = {Gate(GateKind.DESTINATION, key): tenant for key, (tenant, _) in registered.items()}
-        owners |= {gate: gate.name for gate in paused if gate.kind is GateKind.TENANT}
-        visible = [gate for gate in paused if gate == _EVERYTHING or self._tenant in (None, owners.get(gate))]
+        owners |= {gate: gate.name for gate in closed if gate.kind is GateKind.TENANT}
+        visible = [gate for gate in closed if gate == _EVERYTHING or self._tenant in (None, owners.get(gate))]
         self._finder.load_limits(visible)
         unknown = Count(0, more=any(group.more for group in self.groups))
         for gate in filter(self._finder.limits.__contains__, visible):
             for cause in self._finder.of_scope(self._finder.limits[gate], owners.get(gate)):
-                if cause.code is BlockerCode.PAUSED and not self.blockers.has(cause):
-                    self.blockers.add(cause, unknown)
+                self.blockers.add(cause, NONE if self.blockers.has(cause) else unknown)
 
     def add_hangs(self) -> None:
         """Add the hung attempts themselves, and the deliveries that wait for their locks and sequences."""
@@ -183,7 +187,6 @@ class _Survey:
             destination: failed
             for destination, failed in failures.destinations()[0].items()
             if failed.state is FailureState.FAILING
-            and failed.category != Category.DESTINATION_DISABLED
             and destination not in self._finder.destinations  # that has a cause of its own
         }
         listed = {group.destination: group for group in reversed(groups)}

@@ -15,6 +15,7 @@ from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats import fleet
+from redrive.ledger.stats.backlog import unusable_destinations
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.load import MAX_WORKERS
 from redrive.ledger.tables import schedules, stuck
@@ -99,7 +100,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
         dead_letters=dead_letters,
         oldest_dead_us=0 if oldest_dead_at is None else max(0, now - oldest_dead_at),
         workers=worker_slots,
-        stopped=_stopped_destinations(tx, paused_ids[:MAX_STOPPED_DESTINATIONS]),
+        stopped=_stopped_destinations(tx, now, paused_ids[:MAX_STOPPED_DESTINATIONS]),
         pauses=pauses_by_kind,
         releases=tuple(
             ActiveReplay(ReplayState(state), ReplayProgress(*counts), 1e9 / pace_ns)
@@ -113,14 +114,18 @@ def read(tx: Tx, estimate: int) -> Gauges:
     )
 
 
-def _stopped_destinations(tx: Tx, paused_ids: list[str]) -> tuple[StoppedDestination, ...]:
+def _stopped_destinations(tx: Tx, now: int, paused_ids: list[str]) -> tuple[StoppedDestination, ...]:
     stopped = []
     for destination_id in paused_ids:
         rows = tx.rows(sql("why_destination"), (destination_id,))
         tenant, display_name = rows[0][:2] if rows else ("", destination_id)
         stopped.append(StoppedDestination(tenant, display_name, "paused"))
-    disabled = tx.rows(sql("destinations_disabled"), (MAX_STOPPED_DESTINATIONS,))
-    return (*stopped, *(StoppedDestination(tenant, name, "disabled") for _, tenant, name, _, _ in disabled))
+    disabled = sorted(
+        StoppedDestination(row.tenant, row.name, "disabled")
+        for row in unusable_destinations(tx, now, None).values()
+        if not (row.enabled or row.is_removed or row.is_disabled_by_customer)
+    )
+    return (*stopped, *disabled[:MAX_STOPPED_DESTINATIONS])
 
 
 def _jain_index(tx: Tx, now: int) -> float | None:

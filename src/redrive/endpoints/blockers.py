@@ -1,0 +1,55 @@
+"""The health model's blockers of one endpoint, in words for its customer."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from redrive.domain.gates import Gate, GateKind
+from redrive.insight.health.records import BlockerCode
+from redrive.insight.health.survey import survey_health
+from redrive.ledger.records import Count, Record
+from redrive.ledger.tx import Tx
+
+_MAX_BLOCKERS: Final = 10
+_MESSAGES: Final = {
+    BlockerCode.SEQUENCE_STOPPED: "An event has failed, and later events must follow it. Resend the failed event.",
+    BlockerCode.SECRETS_EXPIRED: "The signing secret has expired. Rotate the secret.",
+    BlockerCode.DISABLED: "The endpoint is disabled. Events are sent when it is enabled.",
+    BlockerCode.BREAKER_OPEN: "Many requests have failed, so only occasional ones are sent until one succeeds.",
+    BlockerCode.THROTTLED: "Your server is limiting the request rate. Sending continues at the time that it requested.",
+    BlockerCode.FAILING: "Requests keep failing. Fix your server or its URL, then recover the missed events.",
+}
+"""The causes that the customer can act on. The others are the application's own business."""
+_DELAYED: Final = "There is a delay on our side. You do not need to do anything."
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EndpointBlocker(Record):
+    """A reason that an endpoint's events are not being delivered."""
+
+    code: str
+    """``sequence_stopped``, ``secrets_expired``, ``disabled``, ``breaker_open``, ``throttled``, ``failing`` or
+    ``delayed``."""
+    message: str
+    """The cause and its remedy, as sentences for the customer."""
+    waiting: Count
+    """Number of the endpoint's events that are affected."""
+    delivery_id: str | None
+    """The failed delivery that stops a sequence."""
+
+
+def find_blockers(tx: Tx, now: int, tenant: str, endpoint_id: str) -> list[EndpointBlocker]:
+    """Return an endpoint's blockers, most severe first. Causes within the application appear once, as ``delayed``."""
+    report = survey_health(tx, now, tenant=tenant, within=Gate(GateKind.DESTINATION, endpoint_id), limit=_MAX_BLOCKERS)
+    blockers: list[EndpointBlocker] = []
+    for blocker in report.blockers:
+        if blocker.code in _MESSAGES and blocker.tenant == tenant:
+            code, message = blocker.code.value, _MESSAGES[blocker.code]
+        elif blocker.waiting.count and all(listed.code != "delayed" for listed in blockers):
+            code, message = "delayed", _DELAYED
+        else:
+            continue
+        head = blocker.delivery if blocker.code is BlockerCode.SEQUENCE_STOPPED else None
+        blockers.append(EndpointBlocker(code=code, message=message, waiting=blocker.waiting, delivery_id=head))
+    return blockers

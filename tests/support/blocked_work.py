@@ -1,0 +1,104 @@
+"""A ledger with a manual clock and a customer's endpoint, in which tests stage work that does not move."""
+
+import contextlib
+
+from tests.support.cli_rig import run
+from tests.support.console_rig import console_rig
+from tests.support.endpoints_rig import KEY
+from tests.support.failing_jobs import enqueue, wait
+from tests.support.hangs import report_hang
+from tests.support.reads_support import REFUSED
+
+from redrive import Redrive, Selection
+from redrive.domain.breaker import BreakerRules
+from redrive.domain.units import HOUR, MINUTE, SECOND
+from redrive.ledger.lifecycle import turns
+from redrive.ledger.lifecycle.worker_report import store_report
+from redrive.webhooks.guard import AddressPolicy
+
+
+class World:
+    """Tenant acme's endpoint, and a registered worker with ten slots whose attempts the test decides."""
+
+    def __init__(self, rig, app, url):
+        self.rig, self.desk, self.app = rig, rig.desk, app
+        self.endpoint = app.endpoints("acme").create(url).id
+        self.deliveries = []
+
+    def wait(self, us):
+        wait(self.rig, us)
+
+    def publish(self, count, **options):
+        for _ in range(count):
+            event = self.app.publish("order.paid", {}, event_id=len(self.deliveries), tenant="acme", **options)
+            self.deliveries += event.deliveries
+
+    def advance_turns(self):
+        self.app.ledger.transact_sync(turns.advance)
+
+    def attempt(self, outcome, count):
+        for _ in range(count):
+            self.advance_turns()
+            (lease,) = self.desk.reserve(1)
+            self.wait(1_000)
+            self.desk.end(lease, outcome)
+        self.advance_turns()
+
+    def start_replay(self, **options):
+        """Start a replay whose three webhooks are queued, and return its ID."""
+        self.publish(3, **options)
+        self.desk.change("UPDATE @order_member SET blocks_when_dead = 0")  # so that all three can fail
+        self.attempt(REFUSED, 3)
+        self.desk.change("UPDATE @order_member SET blocks_when_dead = 1")
+        plan = self.app.plans.create(Selection(deliveries=tuple(self.deliveries)), reason="fixed", rate="4/s", canary=0)
+        self.app.releases.start(plan.id)
+        self.step_replays()
+        return plan.id
+
+    def step_replays(self):
+        for _ in range(3):
+            self.wait(SECOND)
+            for replay in self.app.releases.list_running():
+                self.app.releases.step(replay.id)
+        self.advance_turns()
+
+    def hang(self, count, activity, **fields):
+        """Start jobs, and report them with this activity a minute later."""
+        enqueue(self.rig, count, **fields)
+        leases = self.desk.reserve(count, lease_us=HOUR, routes=[("job", 1)])
+        self.wait(MINUTE)
+        report_hang(self.app, leases, activity)
+        return leases
+
+    def expire_secret(self, destination):
+        statement = "UPDATE @destination SET settings = replace(settings, ?, ?) WHERE destination_id = ?"
+        self.desk.change(statement, '"until":null', f'"until":{self.desk.now}', destination)
+
+    def report(self, report):
+        self.app.ledger.transact_sync(lambda tx, now: store_report(tx, now, self.desk.worker, report, BreakerRules()))
+
+    def execute(self, arguments):
+        """Run a printed command. The only additions make it end, and answer its question."""
+        if "replay" in arguments:
+            self.step_replays()
+            result = run(*arguments, "--yes", "--wait", "10ms")
+            assert result.code == 8, result  # started, and left to the workers
+            self.step_replays()
+            return
+        is_worker = "up" in arguments or ("worker" in arguments and "interrupt" not in arguments)
+        result = run(*arguments, *["--burst"] * is_worker)
+        assert result.code == 0, result
+
+
+@contextlib.contextmanager
+def blocked_world(location, folder, monkeypatch):
+    """Yield a :class:`World` whose endpoint is a local receiver. Commands run in ``folder``, on the same clock."""
+    from tests.support.cli_rig import receiver
+
+    monkeypatch.chdir(folder)
+    monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
+    with console_rig(location) as rig, receiver() as hooks:
+        policy = AddressPolicy.build(["127.0.0.0/8"], [hooks.port], allow_http=True)
+        options = {"secret_keys": ["env:REDRIVE_SECRET_KEY"], "address_policy": policy, "clock": rig.desk.clock}
+        with Redrive(rig.desk.url, environment="test", **options) as app:
+            yield World(rig, app, hooks.url("/hooks"))
