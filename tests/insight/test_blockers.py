@@ -151,7 +151,7 @@ def test_every_cause_has_a_case():
 @pytest.mark.full_except(*(f"sqlite-{code}" for code in BlockerCode), "postgres-sequence_stopped", "postgres-hanging")
 @pytest.mark.parametrize("code", BlockerCode, ids=str)
 def test_cause_appears_on_every_surface_and_its_command_works(world: World, code):
-    expected, app, connection = CASES[code], world.app, ("--ledger", world.desk.url, "--environment", "test")
+    expected, app, connection = CASES[code], world.app, world.options
     replay = world.start_replay(**({"sequence": "a", "on_dead": "block"} if code == "sequence_stopped" else {}))
     assert app.insight.health().blockers == ()
     expected.stage(world)

@@ -1,24 +1,31 @@
 """A ledger with a manual clock and a customer's endpoint, in which tests stage work that does not move."""
 
 import contextlib
+import sys
+from types import ModuleType
 
-from tests.support.cli_rig import run
+from tests.support.cli_rig import receiver, run
 from tests.support.console_rig import console_rig
 from tests.support.endpoints_rig import KEY
 from tests.support.failing_jobs import enqueue, wait
 from tests.support.hangs import report_hang
 from tests.support.reads_support import REFUSED
 
-from redrive import Redrive, Selection
+from redrive import Redrive
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.lifecycle.worker_report import store_report
+from redrive.recovery.plans import Pacing
+from redrive.recovery.preview import Selection
 from redrive.webhooks.guard import AddressPolicy
 
 
 class World:
     """Tenant acme's endpoint, and a registered worker with ten slots whose attempts the test decides."""
+
+    options = ("--app", "blocked_shop:app")
+    """The options with which a command finds the application."""
 
     def __init__(self, rig, app, url):
         self.rig, self.desk, self.app = rig, rig.desk, app
@@ -50,7 +57,9 @@ class World:
         self.desk.change("UPDATE @order_member SET blocks_when_dead = 0")  # so that all three can fail
         self.attempt(REFUSED, 3)
         self.desk.change("UPDATE @order_member SET blocks_when_dead = 1")
-        plan = self.app.plans.create(Selection(deliveries=tuple(self.deliveries)), reason="fixed", rate="4/s", canary=0)
+        plan = self.app.plans.create(
+            Selection(deliveries=tuple(self.deliveries)), reason="fixed", pacing=Pacing(rate="4/s", canary=0)
+        )
         self.app.releases.start(plan.id)
         self.step_replays()
         return plan.id
@@ -86,19 +95,20 @@ class World:
             self.step_replays()
             return
         is_worker = "up" in arguments or ("worker" in arguments and "interrupt" not in arguments)
-        result = run(*arguments, *["--burst"] * is_worker)
+        result = run(*arguments, *["--until-idle"] * is_worker)
         assert result.code == 0, result
 
 
 @contextlib.contextmanager
 def blocked_world(location, folder, monkeypatch):
     """Yield a :class:`World` whose endpoint is a local receiver. Commands run in ``folder``, on the same clock."""
-    from tests.support.cli_rig import receiver
-
     monkeypatch.chdir(folder)
     monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
     with console_rig(location) as rig, receiver() as hooks:
         policy = AddressPolicy.build(["127.0.0.0/8"], [hooks.port], allow_http=True)
         options = {"secret_keys": ["env:REDRIVE_SECRET_KEY"], "address_policy": policy, "clock": rig.desk.clock}
         with Redrive(rig.desk.url, environment="test", **options) as app:
+            app.handler("job")(lambda ctx, payload: None)
+            monkeypatch.setitem(sys.modules, "blocked_shop", ModuleType("blocked_shop"))
+            sys.modules["blocked_shop"].app = app
             yield World(rig, app, hooks.url("/hooks"))
