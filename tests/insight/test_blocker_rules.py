@@ -135,10 +135,13 @@ def test_large_backlog_does_not_hide_an_incident(world, monkeypatch):
         world.rig.publish(2, tenant=f"t{number}")
     world.publish(1)
     world.expire_secret(world.endpoint)
-    enqueue(world.rig, 1, handler="mail")
+    enqueue(world.rig, 3, handler="mail", delay_us=DAY)
+    enqueue(world.rig, 1, handler="mail", delay_us=MINUTE)
+    world.wait(MINUTE)
     report = world.app.insight.health()
     assert not report.complete
-    assert {"sequence_stopped", "secrets_expired", "unserved"} <= {blocker.code for blocker in report.blockers}
+    incidents = {blocker.code for blocker in report.blockers if blocker.severity == "incident"}
+    assert {"sequence_stopped", "secrets_expired", "unserved"} <= incidents
 
 
 def test_status_still_fails_against_a_server_without_blockers(world, monkeypatch):

@@ -13,8 +13,8 @@ from tests.support.hangs import LOCATION
 from tests.support.portal_rig import Visitor
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, ledger_location
 
-from redrive import Client
 from redrive.api import Api
+from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
@@ -165,7 +165,7 @@ def test_cause_appears_on_every_surface_and_its_command_works(world: World, code
 
     with (
         closing(AsgiServer(Api(app), "127.0.0.1", 0, only=True)) as server,
-        Client(server.address, world.rig.token("api")) as client,
+        Client(server.address, token=world.rig.token("api")) as client,
     ):
         assert client.insight.health() == report
         assert blocker in client.insight.why().blockers

@@ -13,6 +13,7 @@ from tests.support.reads_support import REFUSED
 
 from redrive import Redrive
 from redrive.domain.breaker import BreakerRules
+from redrive.domain.gates import Rate
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.lifecycle.worker_report import store_report
@@ -58,7 +59,9 @@ class World:
         self.attempt(REFUSED, 3)
         self.desk.change("UPDATE @order_member SET blocks_when_dead = 1")
         plan = self.app.plans.create(
-            Selection(deliveries=tuple(self.deliveries)), reason="fixed", pacing=Pacing(rate="4/s", canary=0)
+            Selection(deliveries=tuple(self.deliveries)),
+            reason="fixed",
+            pacing=Pacing(rate=Rate.parse("4/s"), canary=0),
         )
         self.app.releases.start(plan.id)
         self.step_replays()

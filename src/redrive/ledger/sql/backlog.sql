@@ -46,6 +46,23 @@ FROM r CROSS JOIN json_each(CASE WHEN r.lane < 3 THEN (
 CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value
 GROUP BY r.position, s.share, s.flow, s.hold, s.stage = 2, s.available_at > ?2
 
+-- name: backlog_oldest_due (postgres)
+-- Empty tallies for the oldest due delivery of each route and priority. $1 JSON array of routes $2 now
+SELECT s.seq, 0, s.available_at
+FROM json_array_elements_text($1::text::json) AS r (route) CROSS JOIN generate_series(0, 3) p (priority)
+CROSS JOIN LATERAL (
+  SELECT seq, available_at FROM {schema}.delivery_state
+  WHERE disposition = 0 AND hold = 0 AND route = r.route::bigint AND priority = p.priority::smallint
+    AND available_at <= $2::bigint
+  ORDER BY available_at LIMIT 1) s
+
+-- name: backlog_oldest_due (sqlite)
+SELECT s.seq, 0, s.available_at FROM json_each(?1) r CROSS JOIN (VALUES (0), (1), (2), (3)) p
+CROSS JOIN delivery_state s NOT INDEXED ON s.seq = (
+  SELECT seq FROM delivery_state INDEXED BY delivery_state_ready
+  WHERE disposition = 0 AND hold = 0 AND route = r.value AND priority = p.column1 AND available_at <= ?2
+  ORDER BY available_at LIMIT 1)
+
 -- name: backlog_running (postgres)
 -- Tallies of the running attempts, with their latest start. Leases last at most an hour. $1 now $2 rows to scan
 SELECT min(seq), count(*), max(started_at) FROM (

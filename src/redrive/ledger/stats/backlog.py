@@ -132,7 +132,8 @@ class _Tally(NamedTuple):
 def waiting_groups(tx: Tx, now: int, tenant: str | None) -> list[BacklogGroup]:
     """Return the waiting deliveries of one tenant or of all. In a large backlog, return some of every route.
 
-    A scan that ends inside a flow is continued after it, so that one large queue does not hide the others.
+    A scan that ends inside a flow is continued after it, so that one large queue does not hide the others. Scheduled
+    deliveries do not hide due ones either, because a sample of all tenants has each route's oldest due delivery.
     """
     routes, (first, last) = load.waiting_routes(tx), share_range(tenant)
     ranges = [_Range(route, lane, first, 0, last, _MAX_ID) for route in routes for lane in _LANES]
@@ -143,6 +144,9 @@ def waiting_groups(tx: Tx, now: int, tenant: str | None) -> list[BacklogGroup]:
         if ranges and len(tallies) < _MAX_GROUPS:
             scanned, ranges = _scan(tx, now, ranges, cap)
             tallies += scanned
+    if tenant is None and any(tally.more for tally in tallies):
+        oldest = tx.rows(sql("backlog_oldest_due"), (json.dumps(routes), now))
+        tallies = [*(_Tally(seq, size, at, more=True) for seq, size, at in oldest), *tallies]
     return _load_groups(tx, now, tallies)
 
 
