@@ -37,10 +37,6 @@ PROSE = (
     *("backup copies", "pause stops them"),
 )
 """Phrases that name a command, or resemble one, without suggesting that the reader paste it."""
-INCOMPLETE = (
-    "redrive delivery release 1111",
-    "empty: no deliveries yet | add one with redrive publish or redrive enqueue",
-)
 """Literals whose commands lack a required argument."""
 NOT_HINTS = ("To send a first webhook", "Authenticate every request", "redrive sweep 1111")
 """Parts of the CLI's and the API's introductions, and the name of a lock."""
@@ -114,7 +110,7 @@ def test_commands_suggested_in_messages_are_valid_cli_syntax() -> None:
     assert usage_error("release halt --all")
     errors, count = {}, 0
     for name, text in source_strings():
-        if text in INCOMPLETE or any(part in text for part in NOT_HINTS):
+        if any(part in text for part in NOT_HINTS):
             continue
         starts = find_commands(text)
         for match in MENTION.finditer(text):

@@ -76,7 +76,7 @@ def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
     destination = press(ops, home, "Pause accounting")
     assert "Paused since 08:01 UTC, until resumed" in visible(destination)
     assert "is paused by" not in visible(destination), "the page itself says so"
-    assert mentions(page_text(ops, "/"), "accounting", "paused", "08:01 UTC", "25 dead letters")
+    assert mentions(page_text(ops, "/"), "accounting", "paused", "08:01 UTC", "dead letters 25")
     held = ops.get(link(destination, "Plan a replay")).text
     assert mentions(visible(held), "Next step: fix", "test accounting")
     assert mentions(visible(held), "25 dead letters can", "accounting", "resume")

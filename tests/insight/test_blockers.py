@@ -39,6 +39,7 @@ class Case(NamedTuple):
     portal: str | None = "delayed"
     clears: bool = True
     """Whether the printed command ends the blocker. Otherwise, it only shows more, or a worker must follow."""
+    setup: dict | None = None
 
 
 def case(code, *arguments, **options):
@@ -63,14 +64,14 @@ def serve_only_another_pool(world):
     world.desk.change("UPDATE @worker SET pools = ?", '["reports"]')
 
 
-@case("sequence_stopped", "incident", 2, "sequence", "sequence_stopped")
+@case("sequence_stopped", "incident", 2, "sequence", "sequence_stopped", setup={"sequence": "a", "on_dead": "block"})
 def reject_the_first_event(world):
     world.attempt(REFUSED, 1)
 
 
-@case("secrets_expired", "incident", 3, "secrets_expired", "secrets_expired")
+@case("secrets_expired", "incident", 3, "secrets_expired", None, setup={"is_managed": False})
 def expire_the_secret(world):
-    world.expire_secret(world.endpoint)
+    world.expire_secret(world.destination)
 
 
 @case("not_starting", "incident", 3, "not_starting")
@@ -152,7 +153,7 @@ def test_every_cause_has_a_case():
 @pytest.mark.parametrize("code", BlockerCode, ids=str)
 def test_cause_appears_on_every_surface_and_its_command_works(world: World, code):
     expected, app, connection = CASES[code], world.app, world.options
-    replay = world.start_replay(**({"sequence": "a", "on_dead": "block"} if code == "sequence_stopped" else {}))
+    replay = world.start_replay(**expected.setup or {})
     assert app.insight.health().blockers == ()
     expected.stage(world)
 
@@ -179,8 +180,9 @@ def test_cause_appears_on_every_surface_and_its_command_works(world: World, code
     assert bool(ok("failures", "-o", "json", *connection).json["items"]) or not code.is_failure
 
     browser = world.rig.browser()
-    for path in ("/", "/failures"):
-        assert ('href="/recover?' if code.is_failure else f'data-blocker="{code}"') in browser.get(path).text
+    marker = 'href="/recover?' if code.is_failure else f'data-blocker="{code}"'
+    assert marker in browser.get("/").text
+    assert ("/tenants/unblock" if code in ("rate", "concurrency") else marker) in browser.get("/failures").text
 
     (metric,) = [metric for metric in parse_metrics(app.metrics()) if metric["name"] == "redrive_blocked_deliveries"]
     samples = {sample["labels"]["code"]: sample["value"] for sample in metric["samples"]}

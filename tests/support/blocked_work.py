@@ -20,6 +20,7 @@ from redrive.ledger.lifecycle.worker_report import store_report
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.settings import SigningSecret
 
 
 class World:
@@ -30,7 +31,7 @@ class World:
 
     def __init__(self, rig, app, url):
         self.rig, self.desk, self.app = rig, rig.desk, app
-        self.endpoint = app.endpoints("acme").create(url).id
+        self.endpoint = self.destination = app.endpoints("acme").create(url).id
         self.deliveries = []
 
     def wait(self, us):
@@ -52,8 +53,12 @@ class World:
             self.desk.end(lease, outcome)
         self.advance_turns()
 
-    def start_replay(self, **options):
+    def start_replay(self, is_managed=True, **options):
         """Start a replay whose three webhooks are queued, and return its ID."""
+        if not is_managed:
+            self.app.endpoints("acme").update(self.endpoint, event_types=["other"])
+            secrets = (SigningSecret("env:CRM_SECRET"),)
+            self.destination = self.rig.destination("crm", secrets=secrets)
         self.publish(3, **options)
         self.desk.change("UPDATE @order_member SET blocks_when_dead = 0")  # so that all three can fail
         self.attempt(REFUSED, 3)
@@ -93,6 +98,8 @@ class World:
         """Run a printed command. The only additions make it end, and answer its question."""
         if "replay" in arguments:
             self.step_replays()
+            self.rig.ids["fixed"] = self.destination
+            self.rig.tested("fixed", "ada")  # without a terminal, a second replay needs evidence of a fix
             result = run(*arguments, "--yes", "--wait", "10ms")
             assert result.code == 8, result  # started, and left to the workers
             self.step_replays()
@@ -107,6 +114,7 @@ def blocked_world(location, folder, monkeypatch):
     """Yield a :class:`World` whose endpoint is a local receiver. Commands run in ``folder``, on the same clock."""
     monkeypatch.chdir(folder)
     monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
+    monkeypatch.setenv("CRM_SECRET", "whsec_" + "Y3Jt" * 10)
     with console_rig(location) as rig, receiver() as hooks:
         policy = AddressPolicy.build(["127.0.0.0/8"], [hooks.port], allow_http=True)
         options = {"secret_keys": ["env:REDRIVE_SECRET_KEY"], "address_policy": policy, "clock": rig.desk.clock}

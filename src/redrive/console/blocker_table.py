@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from redrive.console.formatting import Badge, capitalize_first, format_minute, shorten_timestamps
 from redrive.console.request_context import UserContext
+from redrive.insight.failures.records import FailureReport
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, WorkBlocker
 
 _TITLES: Final = {
@@ -43,6 +44,16 @@ class BlockerRow(NamedTuple):
     summary: str
     link: tuple[str, str] | None
     """The label and path of the page on which to act."""
+
+
+def without_failure_rows(blockers: Iterable[WorkBlocker], report: FailureReport) -> list[WorkBlocker]:
+    """Leave out the blockers that the table of failure groups shows: failures, dead letters and stuck tenants."""
+    stuck = {("tenant", group.name, str(group.stuck_reason)) for group in report.groups if group.stuck_reason}
+    return [
+        blocker
+        for blocker in blockers
+        if not blocker.code.is_failure and (blocker.scope, blocker.name, blocker.code) not in stuck
+    ]
 
 
 def build_rows(visit: UserContext, blockers: Iterable[WorkBlocker], now: int) -> list[BlockerRow]:

@@ -14,7 +14,6 @@ from redrive.ledger.tx import Tx
 _MAX_BLOCKERS: Final = 10
 _MESSAGES: Final = {
     BlockerCode.SEQUENCE_STOPPED: "An event has failed, and later events must follow it. Resend the failed event.",
-    BlockerCode.SECRETS_EXPIRED: "The signing secret has expired. Rotate the secret.",
     BlockerCode.DISABLED: "The endpoint is disabled. Events are sent when it is enabled.",
     BlockerCode.BREAKER_OPEN: "Many requests have failed, so only occasional ones are sent until one succeeds.",
     BlockerCode.THROTTLED: "Your server is limiting the request rate. Sending continues at the time that it requested.",
@@ -29,8 +28,7 @@ class EndpointBlocker(Record):
     """A reason that an endpoint's events are not being delivered."""
 
     code: str
-    """``sequence_stopped``, ``secrets_expired``, ``disabled``, ``breaker_open``, ``throttled``, ``failing`` or
-    ``delayed``."""
+    """``sequence_stopped``, ``disabled``, ``breaker_open``, ``throttled``, ``failing`` or ``delayed``."""
     message: str
     """The cause and its remedy, as sentences for the customer."""
     waiting: Count

@@ -7,7 +7,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from redrive.console.blocker_table import build_rows
+from redrive.console.blocker_table import build_rows, without_failure_rows
 from redrive.console.failure_table import build_row
 from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
@@ -50,7 +50,7 @@ def list_failures(visit: UserContext) -> Response:
     blockers = []
     if visit.actor.event_types is None and query.keys() <= {"tenant"}:
         health = visit.app.insight.health(tenant=visit.tenant, limit=_MAX_BLOCKERS, actor=visit.actor)
-        blockers = [blocker for blocker in health.blockers if not blocker.code.is_failure]
+        blockers = without_failure_rows(health.blockers, report)
     return visit.page(
         "failures.html",
         "home",

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.console.blocker_table import build_rows
+from redrive.console.blocker_table import build_rows, without_failure_rows
 from redrive.console.failure_table import build_table, receiver_hint, subject_name
 from redrive.console.filters import NO_DESTINATION_LABEL, WINDOWS
 from redrive.console.formatting import (
@@ -65,8 +65,9 @@ def show(visit: UserContext) -> Response:
     assert report is not None
     assert health is not None
     leading = _leading_blocker(summary)
-    others = [blocker for blocker in health.blockers if blocker is not leading and _is_listed(blocker)][:_MAX_BLOCKERS]
-    total = sum(total.blockers for total in health.totals if _is_listed(total))
+    listed = list(filter(_is_listed, health.blockers))
+    others = [blocker for blocker in without_failure_rows(listed, report) if blocker is not leading]
+    unlisted = sum(total.blockers for total in health.totals if _is_listed(total)) - len(listed)
     pause = _pause_of(summary, leading)
     throughput = overall_throughput(visit, window_us)
     has_attempts = throughput is not None and bool(throughput.succeeded or throughput.failed)
@@ -80,8 +81,8 @@ def show(visit: UserContext) -> Response:
         state=f"{summary.cause is OverallStatus.EMPTY} {leading and leading.id} {has_attempts}",
         found=summary,
         leading=None if leading is None else build_rows(visit, [leading], summary.now_at)[0],
-        blockers=build_rows(visit, others, summary.now_at),
-        omitted_blockers=max(0, total - len(others) - (leading is not None)),
+        blockers=build_rows(visit, others[:_MAX_BLOCKERS], summary.now_at),
+        omitted_blockers=unlisted + len(others[_MAX_BLOCKERS:]),
         headline=headline(visit, summary),
         failures=build_table(visit, report, report.groups, report.total),
         unapproved_count=count_unapproved(recent_replays, visit.now),

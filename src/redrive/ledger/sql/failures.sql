@@ -109,7 +109,7 @@ WITH failed AS MATERIALIZED (
          s.disposition <= 1 AND (a.flags & 128 <> 0 OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
          s.disposition <= 1 AND (s.attempt - s.disposition >= $4::integer OR s.own_faults >= $4::integer
-                                 OR s.generation > 0) AS is_repeated,
+                                 OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
          CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0 ELSE (SELECT count(*) FROM (
            SELECT 1 FROM {schema}.order_queue b WHERE b.seq <> s.seq AND b.key_id = (
              SELECT q.key_id FROM {schema}.order_queue q WHERE q.seq = s.seq AND q.key_id & 1 = 1)
@@ -146,7 +146,7 @@ WITH failed AS MATERIALIZED (
          s.disposition <= 1 AND (a.flags & 128 <> 0 OR (s.attempt <= s.disposition AND s.generation = 0
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
          s.disposition <= 1 AND (s.attempt - s.disposition >= ?4 OR s.own_faults >= ?4
-                                 OR s.generation > 0) AS is_repeated,
+                                 OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
          CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0 ELSE (SELECT count(*) FROM (
            SELECT 1 FROM order_queue b WHERE b.seq <> s.seq AND b.key_id = (
              SELECT q.key_id FROM order_queue q WHERE q.seq = s.seq AND q.key_id & 1 = 1)

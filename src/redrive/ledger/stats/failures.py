@@ -51,7 +51,7 @@ class FailureCount(NamedTuple):
     first_at: int
     last_at: int
     repeated: int
-    """Number of those in ``waiting`` that have failed repeatedly, or were replayed."""
+    """Number of those in ``waiting`` that have failed repeatedly, or again after a replay."""
     repeated_since_at: int | None
     """First failure of the oldest one in ``repeated``."""
     oldest_dead_at: int | None
