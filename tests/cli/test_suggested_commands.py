@@ -37,7 +37,6 @@ PROSE = (
     *("backup copies", "pause stops them"),
 )
 """Phrases that name a command, or resemble one, without suggesting that the reader paste it."""
-"""Literals whose commands lack a required argument."""
 NOT_HINTS = ("To send a first webhook", "Authenticate every request", "redrive sweep 1111")
 """Parts of the CLI's and the API's introductions, and the name of a lock."""
 PLACEHOLDER = "1111"

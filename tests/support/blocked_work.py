@@ -116,7 +116,7 @@ def blocked_world(location, folder, monkeypatch):
     monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
     monkeypatch.setenv("CRM_SECRET", "whsec_" + "Y3Jt" * 10)
     with console_rig(location) as rig, receiver() as hooks:
-        policy = AddressPolicy.build(["127.0.0.0/8"], [hooks.port], allow_http=True)
+        policy = AddressPolicy.build(["127.0.0.0/8"], [443, hooks.port], allow_http=True)
         options = {"secret_keys": ["env:REDRIVE_SECRET_KEY"], "address_policy": policy, "clock": rig.desk.clock}
         with Redrive(rig.desk.url, environment="test", **options) as app:
             app.handler("job")(lambda ctx, payload: None)
