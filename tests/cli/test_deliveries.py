@@ -450,17 +450,17 @@ def test_status_headline_reports_the_main_problem(folder: Path, local_receiver: 
     later = enqueue(1, "later", "--delay", "1h")
     assert re.match(r"on time: 1 \D+, 0 running \| no worker", headline())
     enqueue("permanent", "due")
-    assert headline().startswith("stopped: 1 due")
-    assert mentions(headline(), "no worker", "redrive up")
+    assert mentions(headline(), "stopped: no worker", "1 delivery", at_start=True)
+    assert headline().endswith("redrive up")
     ok("delivery", "cancel", later, "--reason", "x", "-y")
     work(folder)
     assert re.fullmatch(r"idle: \D+1 open dead letter \| .*redrive dead count", headline())
     ok("destination", "add", "orders", local_receiver.url("/ok"), "--allow-http")
     ok("publish", "a.b", "{}", "--event-id", "1")
     ok("destination", "disable", "orders", "--reason", "x", "-y")
-    assert mentions(headline(), "partly held: 1", "disabled", "1 open dead letter", at_start=True)
+    assert mentions(headline(), "partly held:", "disabled", "1 delivery", "1 open dead letter", at_start=True)
     ok("delivery", "hold", enqueue("permanent", "suspect"), "--reason", "x")
-    assert mentions(headline(), "partly held: 1", "disabled", "1", "operator", "1 open dead letter", at_start=True)
+    assert mentions(ok("status").out, "held by an operator", "1 delivery")
     status = ok("status", "-o", "json").json
     assert status["dispositions"]["dead"] == {"count": 1, "more": False}
 

@@ -59,7 +59,7 @@ def test_commands_work_end_to_end_on_postgres(ledger: str, tmp_path: Path) -> No
         ok("worker", *JOBS, "--burst")
         assert dispositions() == {"waiting": 2, "delivered": 1, "no_op": 1, "dead": 2}
         status = ok("status")
-        assert mentions(status.out, "partly held: 1", "disabled", "2 open dead letters", at_start=True)
+        assert mentions(status.out, "partly held:", "disabled", "1 delivery", "2 open dead letters", at_start=True)
         assert "6 in total" in status.out
         assert "1 conflict\n" in status.out
 

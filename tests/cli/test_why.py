@@ -161,8 +161,9 @@ def test_status_reports_a_pause_even_without_a_worker(ledger: str) -> None:
     enqueue("a", "--tenant", "acme")
     ok("pause", "--tenant", "acme", "--reason", "deploy")
     first, _, rows = ok("status").out.partition("\n")
-    assert mentions(first, "no worker", "redrive up")
-    assert mentions(rows, "tenant acme", "paused", "ops@host", "deploy", "redrive resume --tenant acme --reason over")
+    assert mentions(first, "no worker", "redrive worker", "redrive up")
+    assert mentions(rows, "tenant acme", "paused", "ops@host", "deploy")
+    assert "redrive resume --tenant acme --reason over" in rows
 
 
 @pytest.mark.full_except("sqlite")

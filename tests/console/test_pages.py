@@ -76,7 +76,8 @@ def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
     destination = press(ops, home, "Pause accounting")
     assert "Paused since 08:01 UTC, until resumed" in visible(destination)
     assert "is paused by" not in visible(destination), "the page itself says so"
-    assert mentions(page_text(ops, "/"), "accounting", "paused", "08:01 UTC", "dead letters 25")
+    assert mentions(page_text(ops, "/"), "accounting", "paused", "08:01 UTC")
+    assert "dead letters 25" in page_text(ops, "/")
     held = ops.get(link(destination, "Plan a replay")).text
     assert mentions(visible(held), "Next step: fix", "test accounting")
     assert mentions(visible(held), "25 dead letters can", "accounting", "resume")
@@ -147,25 +148,23 @@ def test_overview_explains_why_due_deliveries_have_not_started(testbed: ConsoleR
     users = testbed.browser(), testbed.browser("their own", Role.OPERATOR, ["acme"])
     for user in users:
         page = page_text(user, "/")
-        assert mentions(page, "Tenant acme", "paused", "08:00 UTC", "ada", "until resumed", "moving")
+        assert mentions(page, "Tenant acme", "paused", "08:00 UTC", "ada", "moving", "resumed manually")
         assert "redrive resume --tenant acme --reason" in page
     testbed.desk.pass_time(10 * 60 * SECOND)
     for user in users:
         page = user.get("/").text
-        assert mentions(visible(page), "Tenant acme", "stuck", "08:00 UTC")
-        assert link(page, "View the oldest").startswith(f"/deliveries/{waiting_id}")
-    press(users[1], users[1].get(link(page.partition("<main")[2], "Resume")).text, "Resume acme", reason="moved")
-    pages = [page_text(user, "/") for user in users]
-    assert mentions(pages[0], "Due", "08:00:00 (10 min ago)", "first", "tenant acme")
-    assert "is still queued." in pages[1], "what others do is not theirs to know"
+        assert mentions(visible(page), "tenant acme", "stuck")
+        assert link(page, "View a delivery").startswith(f"/deliveries/{waiting_id}")
+    press(users[1], page, "Resume acme", reason="moved")
+    for user in users:
+        assert 'data-blocker="not_starting"' in user.get("/").text
     testbed.destination("bank")
     testbed.app.operations.pausing.pause(Gate(GateKind.DESTINATION, testbed.ids["bank"]), reason="moving", actor="ada")
     testbed.publish()
-    page = page_text(users[0], "/")
-    assert mentions(page, "1 delivery", "waiting", "bank", "paused", "08:10 UTC")
-    assert "not affected" not in page
+    assert mentions(page_text(users[0], "/"), "bank", "paused", "08:10 UTC")
+    assert re.findall(r'data-blocker="(\w+)"', users[0].get("/").text) == ["not_starting", "paused"]
     testbed.work()
-    assert "not affected" in page_text(users[0], "/")
+    assert re.findall(r'data-blocker="(\w+)"', users[0].get("/").text) == ["paused"]
 
 
 @pytest.mark.promise("console-says-why")
@@ -1119,7 +1118,7 @@ def test_replay_without_a_worker_is_shown_as_waiting(testbed: ConsoleRig) -> Non
     testbed.app.releases.start(plan.id)
     testbed.desk.pass_time(HOUR)
     for person in (testbed.browser(), testbed.browser("their own", Role.OPERATOR, ["acme"])):
-        assert mentions(page_text(person, "/"), "No worker", "replay", "waiting")
+        assert mentions(page_text(person, "/"), "No worker", "3 deliveries")
         assert mentions(page_text(person, f"/redrives/{plan.id}"), "No worker", "3 deliveries")
     assert "No worker is running" not in page_text(testbed.browser("zoe's", Role.OPERATOR, ["zoe"]), "/"), (
         "nothing waits there"

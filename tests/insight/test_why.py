@@ -123,7 +123,7 @@ def test_indefinite_pause_outranks_every_timed_cause(harness: LedgerHarness) -> 
     pause(harness, ALL, None)
     insert_gate(harness, DEST, blocked_at=harness.now, blocked_until=harness.now + MINUTE, blocked_why="http_429")
     explanation = why(harness, delivery)
-    assert "everything paused by ops@host" in explanation.text
+    assert "everything is paused by ops@host" in explanation.text
     assert "resumed manually" in explanation.text
     assert codes(explanation) == ["paused", "not_due", "blocked", "age"]
 
@@ -405,7 +405,7 @@ def test_tenant_explanation_shows_counts_and_why_its_oldest_delivery_waits(harne
     paused_explanation = why(harness, destination="job")
     assert (paused_explanation.code, paused_explanation.text.partition(" since")[0]) == (
         "paused",
-        "destination job paused by ops@host",
+        "destination job is paused by ops@host",
     )
     queries: list[dict[str, Any]] = [{"tenant": "acme"}, {"handler": "job"}, {}]
     for filters in queries:
@@ -424,7 +424,7 @@ def test_global_pause_is_listed_before_causes_that_affect_one_delivery(harness: 
     pause(harness, ALL, harness.now + MINUTE)
     for filters in ({"destination": "job"}, {}):
         explanation = why(harness, **filters)
-        assert explanation.text.startswith("everything paused by ops@host since "), explanation.text
+        assert explanation.text.startswith("everything is paused by ops@host since "), explanation.text
         assert explanation.also[0].text.startswith(f"{held} is held by an operator")
     assert codes(why(harness, held))[0] == "held", "of itself it is the cause that lasts longest"
 

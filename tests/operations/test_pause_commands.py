@@ -98,7 +98,7 @@ def test_active_pause_is_shown_in_status_and_list_commands(folder: Path) -> None
     assert pause["paused_at"] == created["paused_at"]
     text = ok("status").out
     assert mentions(text, "tenant default", "paused", "ada")
-    assert mentions(text, "until resumed", "why not", "suspended")
+    assert mentions(text, "why not", "resumed manually", "not expire")
 
     items = {item["id"]: item["paused"] for item in ok("delivery", "list", "-o", "json").json["items"]}
     assert items == {delivery: True, unpaused: False}
@@ -267,7 +267,7 @@ def test_held_delivery_is_not_run_until_it_is_released(folder: Path) -> None:
     assert (item["id"], item["hold"]) == (suspect, "operator")
     assert "held by ada since" in ok("delivery", "show", suspect).out
     assert "suspect" in ok("delivery", "show", suspect, "-o", "json").json["explanation"]
-    assert "1 is held by an operator" in ok("status").out
+    assert mentions(ok("status").out, "held by an operator", "1 delivery")
     assert run("delivery", "hold", suspect, "--reason", "again").code == 6
     assert run("delivery", "release", valid, "--reason", "x").code == 6
     undo = held.err.partition("undo with: redrive ")[2].split()

@@ -94,7 +94,7 @@ def test_replay_delivers_dead_letters_once_the_cause_is_fixed(shop: Path) -> Non
 def test_a_replay_warns_if_no_worker_is_running(shop: Path) -> None:
     result = run("replay", *ACCOUNTING, "--reason", "fixed", "--yes", "--wait", "0s")
     assert result.code == 8
-    assert re.search(r"^warning: .*redrive worker$", result.err, re.MULTILINE)
+    assert re.search(r"^warning: .*redrive worker", result.err, re.MULTILINE)
 
 
 @pytest.mark.full

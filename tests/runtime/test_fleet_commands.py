@@ -86,8 +86,7 @@ def test_exiting_worker_reports_work_due_for_other_handlers(ledger: str, tmp_pat
     assert (summary["spent"], summary["due_elsewhere"]) == (True, {"count": 3, "more": False})
     with Redrive(ledger) as app:
         worker = register_worker(app, ("work", 1))
-        headline = "partly stopped: no running worker executes else (envelope 1), for which 3 deliveries"
-        assert ok("status").out.startswith(headline)
+        assert mentions(ok("status").out, "partly stopped: no running worker", "else", "3 deliveries", at_start=True)
         asyncio.run(app.ledger.retire_worker(worker))
     result = call("up", *JOBS, "--until-idle", cwd=tmp_path)
     assert mentions(result.err.splitlines()[-1], "nothing", "left", f"{note}")

@@ -73,9 +73,7 @@ def headline(view: StatusView, cause: str, next_step: str | None = None) -> str:
 
 def describe_blocker(blocker: WorkBlocker, now: int) -> str:
     """Format a blocker with the work behind it, its age and its remedy."""
-    age = format_ago(blocker.since_at, now)
-    start = "" if age in blocker.summary else f", began {age}"
-    return f"{blocker.summary}{_affected(blocker)}{start}; {blocker.next_step}"
+    return f"{blocker.summary}{_affected(blocker)}; began {format_ago(blocker.since_at, now)}; {blocker.next_step}"
 
 
 def blocker_rows(report: HealthReport, blockers: Sequence[WorkBlocker]) -> Iterable[tuple[str, str]]:

@@ -20,8 +20,8 @@ from redrive.domain.options import integer_in, one_of
 from redrive.domain.values import check_event_type, duration_us, long_duration_us, utc_us
 from redrive.endpoints import redelivery
 from redrive.endpoints.base import TenantService
-from redrive.endpoints.event_lookup import find_candidates
 from redrive.endpoints.blockers import EndpointBlocker, find_blockers
+from redrive.endpoints.event_lookup import find_candidates
 from redrive.endpoints.records import (
     EXAMPLE_KEY,
     STATUSES,

@@ -37,7 +37,7 @@ INCIDENT, WARNING, INFO = BlockerSeverity
 _LIMITS: Final = (BlockerCode.RATE, BlockerCode.CONCURRENCY)
 
 
-class Scope(NamedTuple):
+class CauseScope(NamedTuple):
     """The work that a cause affects, and the tenant that owns all of it, if one does."""
 
     kind: str
@@ -51,7 +51,7 @@ class Cause(NamedTuple):
     code: BlockerCode
     severity: BlockerSeverity | None
     """None for an ordinary wait, such as for the next token of a rate limit."""
-    scope: Scope
+    scope: CauseScope
     since_at: int
     describe: Callable[[], Wording]
     until_at: int | None = None
@@ -110,7 +110,7 @@ class CauseFinder:
         for group in groups:
             causes = [*self._of_destination(group), *self._of_limits(group)]
             if group.condition == WaitCondition.HELD:
-                scope = Scope("tenant", group.tenant, group.tenant)
+                scope = CauseScope("tenant", group.tenant, group.tenant)
                 causes.append(Cause(BlockerCode.HELD, WARNING, scope, group.at, partial(wording.held, group)))
             causes += self._of_workers(group, is_stopped=any(map(self._stops_work, causes)))
             if group.is_due and all(cause.code in _LIMITS for cause in causes):
@@ -123,12 +123,15 @@ class CauseFinder:
 
     def without_workers(self, since_at: int) -> Cause:
         """Return the cause for work that is due while no worker is running."""
-        return Cause(BlockerCode.NO_WORKER, INCIDENT, Scope("all"), since_at, wording.no_worker)
+        return Cause(BlockerCode.NO_WORKER, INCIDENT, CauseScope("all"), since_at, wording.no_worker)
 
     def of_sequence(self, queue: KeyQueue, head: BacklogGroup) -> Cause:
         """Return the cause for a sequence that the dead letter ``head`` stops."""
         severity = INFO if head.destination_name and self.is_customers_choice(head.destination) else INCIDENT
-        scope, describe = Scope("sequence", queue.name, head.tenant), partial(wording.sequence_stopped, queue, head)
+        scope, describe = (
+            CauseScope("sequence", queue.name, head.tenant),
+            partial(wording.sequence_stopped, queue, head),
+        )
         return Cause(BlockerCode.SEQUENCE_STOPPED, severity, scope, head.at, describe, detail=str(queue.key_id))
 
     def of_hang(self, hang: Hang, *, blocks_work: bool) -> Cause:
@@ -136,7 +139,7 @@ class CauseFinder:
         visible = hang if self._tenant is None else hang._replace(tenants=frozenset())
         describe = partial(wording.hanging, visible, self._tenant if self._is_confined else None)
         severity = INCIDENT if hang.is_certain or blocks_work else INFO
-        return Cause(BlockerCode.HANGING, severity, Scope("handler", hang.handler), hang.since_at, describe)
+        return Cause(BlockerCode.HANGING, severity, CauseScope("handler", hang.handler), hang.since_at, describe)
 
     def of_scope(self, view: GateView, owner: str | None) -> Iterator[Cause]:
         """Yield the restrictions that now keep attempts from starting in a limit scope, which ``owner`` may own."""
@@ -149,7 +152,7 @@ class CauseFinder:
             describe = partial(wording.shared_scope, view.gate, code) if is_hidden else partial(text, view)
             return Cause(code, None if code in _LIMITS else WARNING, scope, since or self._now, describe, until)
 
-        scope = Scope(view.kind, view.name, owner)
+        scope = CauseScope(view.kind, view.name, owner)
         if view.paused:
             since = self.pauses[view.gate].paused_at if view.gate in self.pauses else None
             yield cause(BlockerCode.PAUSED, self.wording.paused, since, view.paused_until_at)
@@ -173,7 +176,7 @@ class CauseFinder:
         destination = self.destinations.get(group.destination) if group.destination_name else None
         if destination is None:
             return
-        scope = Scope("destination", group.destination, group.tenant)
+        scope = CauseScope("destination", group.destination, group.tenant)
         if not destination.enabled:
             severity = WARNING
             if destination.is_disabled_by_customer or destination.is_removed:
@@ -183,7 +186,7 @@ class CauseFinder:
             since, describe = destination.disabled_at or group.at, partial(wording.disabled, destination, self._now)
             yield Cause(BlockerCode.DISABLED, severity, scope, since, describe, destination.probe_at)
         if (expired_at := destination.secrets_expired_at) is not None and not destination.is_removed:
-            describe = partial(wording.secrets_expired, destination, expired_at, self._now)
+            describe = partial(wording.secrets_expired, destination, expired_at)
             yield Cause(
                 BlockerCode.SECRETS_EXPIRED, INCIDENT if destination.enabled else None, scope, expired_at, describe
             )
@@ -204,13 +207,13 @@ class CauseFinder:
         if not self.activity.workers:
             yield self.without_workers(group.at)._replace(severity=severity)
 
-    def _find_unserved(self, handler: str, envelope_version: int, pool: str | None) -> Scope | None:
+    def _find_unserved(self, handler: str, envelope_version: int, pool: str | None) -> CauseScope | None:
         if handler == ALERT:
             return None
         if unserved_pool := self._coverage.unserved_pool(handler, envelope_version, pool):
-            return Scope("pool", unserved_pool)
+            return CauseScope("pool", unserved_pool)
         is_served = (handler, envelope_version) in self._coverage.routes_in(pool)
-        return None if is_served or not self.activity.workers else Scope("handler", handler)
+        return None if is_served or not self.activity.workers else CauseScope("handler", handler)
 
     def _of_delay(self, group: BacklogGroup, limits: list[Cause]) -> list[Cause]:
         """Explain due deliveries that nothing stops, except perhaps the rate and concurrency ``limits``."""
@@ -230,7 +233,7 @@ class CauseFinder:
             idle_us, is_busy = waited_us, group.condition == WaitCondition.SOLO
         describe = partial(wording.not_starting, group, is_busy=is_busy)
         severity = _wait_severity(idle_us) if is_busy else INCIDENT
-        return [Cause(BlockerCode.NOT_STARTING, severity, Scope("handler", group.handler), group.at, describe)]
+        return [Cause(BlockerCode.NOT_STARTING, severity, CauseScope("handler", group.handler), group.at, describe)]
 
     def _hangs_ahead(self, group: BacklogGroup, limits: Sequence[Cause]) -> set[str]:
         """Return the handlers whose hung attempts occupy the slots or the concurrency limit that a group needs."""
@@ -244,7 +247,7 @@ class CauseFinder:
     def _behind_hang(self, group: BacklogGroup, handler: str) -> Cause:
         if handler in self.hangs:
             return self.of_hang(self.hangs[handler], blocks_work=True)
-        return Cause(BlockerCode.HANGING, INCIDENT, Scope("all"), group.at, wording.foreign_hang)
+        return Cause(BlockerCode.HANGING, INCIDENT, CauseScope("all"), group.at, wording.foreign_hang)
 
     def _limit_severity(self, cause: Cause, group: BacklogGroup) -> BlockerSeverity:
         if cause.code is BlockerCode.RATE:
@@ -253,7 +256,7 @@ class CauseFinder:
         return _wait_severity(self._now - max(group.at, started_at))
 
 
-def gate_of(scope: Scope) -> Gate:
+def gate_of(scope: CauseScope) -> Gate:
     """Return the limit scope with the same kind and name."""
     return Gate(GateKind[scope.kind.upper()], scope.name)
 

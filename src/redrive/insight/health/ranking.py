@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from redrive.domain.identity import derive_id
-from redrive.insight.health.causes import Cause, Scope
+from redrive.insight.health.causes import Cause, CauseScope
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport, WorkBlocker
 from redrive.ledger.records import Count
 
@@ -32,7 +32,7 @@ class BlockerList:
 
     def __init__(self, now: int) -> None:
         self._now = now
-        self._entries: dict[tuple[BlockerCode, Scope, str], _Entry] = {}
+        self._entries: dict[tuple[BlockerCode, CauseScope, str], _Entry] = {}
 
     def add(self, cause: Cause, waiting: Count, delivery: str | None = None) -> None:
         """Add work to a cause. Its most severe and then oldest occurrence supplies the wording and the example."""

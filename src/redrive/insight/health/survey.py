@@ -21,7 +21,7 @@ from redrive.insight.health.causes import (
     WARNING,
     Cause,
     CauseFinder,
-    Scope,
+    CauseScope,
     gate_of,
 )
 from redrive.insight.health.ranking import BlockerList
@@ -117,6 +117,8 @@ class _Survey:
 
     def add_backlog(self) -> None:
         for group, cause in self._finder.examine(self.groups):
+            if cause.code is BlockerCode.NO_WORKER and not (group.is_due or group.condition == WaitCondition.BLOCKED):
+                continue
             self.blockers.add(cause, Count(group.size, group.more), group.delivery if cause.severity else None)
 
     def add_closed_scopes(self) -> None:
@@ -162,7 +164,7 @@ class _Survey:
                 describe = partial(wording.failing, group.subject, group.cause, group.recover_command)
                 severity, scope = (
                     WARNING if group.paused else INCIDENT,
-                    Scope(group.kind.value, group.name, group.tenant),
+                    CauseScope(group.kind.value, group.name, group.tenant),
                 )
                 cause = Cause(BlockerCode.FAILING, severity, scope, group.first_seen_at, describe, detail=group.id)
                 self.blockers.add(cause, Count(group.waiting + group.dead + group.blocked, group.more), group.example)
@@ -197,7 +199,7 @@ class _Survey:
             failed, group, scope = (
                 failing[destination],
                 listed.get(destination),
-                Scope("destination", destination, tenant),
+                CauseScope("destination", destination, tenant),
             )
             scopes = {_EVERYTHING, Gate(GateKind.HANDLER, WEBHOOK), Gate(GateKind.TENANT, tenant), gate_of(scope)}
             if (
@@ -225,7 +227,7 @@ class _Survey:
     def add_dead_letters(self) -> None:
         count, died_at = backlog.count_dead_letters(self._tx, self._tenant)
         if died_at is not None:
-            scope = Scope("all") if self._tenant is None else Scope("tenant", self._tenant, self._tenant)
+            scope = CauseScope("all") if self._tenant is None else CauseScope("tenant", self._tenant, self._tenant)
             describe = partial(wording.dead_letters, count, self._tenant)
             self.blockers.add(Cause(BlockerCode.DEAD_LETTERS, WARNING, scope, died_at, describe), count)
 
@@ -248,10 +250,10 @@ class _Survey:
         count = Count(sum(group.size for group in due), any(group.more for group in due))
         unpaused = [group for group in due if self._finder.pauses.keys().isdisjoint(group.scopes)]
         for overload in load.overloads(self._tx, self._now, count):
-            gate = gate_of(Scope(overload.kind, overload.name))
+            gate = gate_of(CauseScope(overload.kind, overload.name))
             since_at = min((group.at for group in unpaused if gate in group.scopes), default=self._now)
             severity = INCIDENT if self._now - since_at >= LONG_WAIT_US else WARNING
-            scope = Scope(overload.kind, overload.name, self._finder.names.owner(gate))
+            scope = CauseScope(overload.kind, overload.name, self._finder.names.owner(gate))
             cause = Cause(BlockerCode.OVERLOAD, severity, scope, since_at, partial(wording.overload, overload))
             self.blockers.add(cause, overload.waiting)
 

@@ -1,5 +1,5 @@
 -- The unfinished work and its surroundings, for the health model. claim.sql defines routes, shares, flows, lanes and stages.
--- Statements that return "tallies" have the columns of backlog._Tally.
+-- Statements that return "tallies" have the columns of backlog._GroupSize.
 
 -- name: backlog_scan (postgres)
 -- Tallies of the first waiting deliveries in index ranges, each followed by its range's position, its share and its flow.

@@ -122,7 +122,7 @@ class _Range(NamedTuple):
     last_flow: int
 
 
-class _Tally(NamedTuple):
+class _GroupSize(NamedTuple):
     seq: int
     size: int
     at: int
@@ -139,14 +139,14 @@ def waiting_groups(tx: Tx, now: int, tenant: str | None) -> list[BacklogGroup]:
     ranges = [_Range(route, lane, first, 0, last, _MAX_ID) for route in routes for lane in _LANES]
     is_large = tenant is None and routes and tx.rows(sql("count_live"), (MAX_SCANNED + 1,))[0][0] > MAX_SCANNED
     cap = max(_MIN_PER_RANGE, MAX_SCANNED // len(routes)) if is_large else MAX_SCANNED
-    tallies: list[_Tally] = []
+    tallies: list[_GroupSize] = []
     for _ in range(_MAX_SCANS):
         if ranges and len(tallies) < _MAX_GROUPS:
             scanned, ranges = _scan(tx, now, ranges, cap)
             tallies += scanned
     if tenant is None and any(tally.more for tally in tallies):
         oldest = tx.rows(sql("backlog_oldest_due"), (json.dumps(routes), now))
-        tallies = [*(_Tally(seq, size, at, more=True) for seq, size, at in oldest), *tallies]
+        tallies = [*(_GroupSize(seq, size, at, more=True) for seq, size, at in oldest), *tallies]
     return _load_groups(tx, now, tallies)
 
 
@@ -166,17 +166,17 @@ def webhook_groups(
     return _load_groups(tx, now, tallies)
 
 
-def _scan(tx: Tx, now: int, ranges: Sequence[_Range], cap: int) -> tuple[list[_Tally], list[_Range]]:
+def _scan(tx: Tx, now: int, ranges: Sequence[_Range], cap: int) -> tuple[list[_GroupSize], list[_Range]]:
     """Read up to ``cap`` deliveries of each range. Also return the flows of each range that were not reached."""
-    by_range: dict[int, list[_Tally]] = defaultdict(list)
+    by_range: dict[int, list[_GroupSize]] = defaultdict(list)
     last_flows: dict[int, tuple[int, int]] = {}
     for seq, size, at, position, share, flow in tx.rows(sql("backlog_scan"), (json.dumps(ranges), now, cap)):
-        by_range[position].append(_Tally(seq, size, at))
+        by_range[position].append(_GroupSize(seq, size, at))
         last_flows[position] = max((share, flow), last_flows.get(position, (0, 0)))
     tallies, remaining = [], []
     for position, range_tallies in by_range.items():
         is_truncated = sum(tally.size for tally in range_tallies) >= cap
-        tallies += [_Tally(tally.seq, tally.size, tally.at, is_truncated) for tally in range_tallies]
+        tallies += [_GroupSize(tally.seq, tally.size, tally.at, is_truncated) for tally in range_tallies]
         if is_truncated:
             share, flow = last_flows[position]
             remaining.append(ranges[position]._replace(first_share=share, first_flow=flow + 1))
@@ -185,16 +185,18 @@ def _scan(tx: Tx, now: int, ranges: Sequence[_Range], cap: int) -> tuple[list[_T
 
 def running_groups(tx: Tx, now: int) -> list[BacklogGroup]:
     """Return the running attempts of all tenants, including those whose lease has expired."""
-    return _load_groups(tx, now, [_Tally(*row) for row in tx.rows(sql("backlog_running"), (now, _MAX_COUNTED))])
+    return _load_groups(tx, now, [_GroupSize(*row) for row in tx.rows(sql("backlog_running"), (now, _MAX_COUNTED))])
 
 
 def replay_groups(tx: Tx, now: int, replay: int) -> list[BacklogGroup]:
     """Return the deliveries that a replay has queued."""
-    return _load_groups(tx, now, [_Tally(*row) for row in tx.rows(sql("backlog_of_replay"), (replay, now))])
+    return _load_groups(tx, now, [_GroupSize(*row) for row in tx.rows(sql("backlog_of_replay"), (replay, now))])
 
 
 def awaiting_turn(tx: Tx, now: int) -> list[BacklogGroup]:
     """Return, as due, some deliveries that are blocked only until a worker reviews their lock or sequence."""
+    if not tx.rows(sql("order_any"))[0][0]:
+        return []
     seqs = {seq for (seq,) in tx.rows(sql("backlog_awaiting_turn"), (_MAX_WAKEUPS,)) if seq is not None}
     return [
         group._replace(condition=WaitCondition.DUE, size=0)  # the blocked groups count them
@@ -209,7 +211,7 @@ def load_deliveries(tx: Tx, now: int, seqs: Collection[int]) -> list[BacklogGrou
     return [BacklogGroup(*row) for row in rows]
 
 
-def _load_groups(tx: Tx, now: int, tallies: Sequence[_Tally]) -> list[BacklogGroup]:
+def _load_groups(tx: Tx, now: int, tallies: Sequence[_GroupSize]) -> list[BacklogGroup]:
     by_seq, groups = {tally.seq: tally for tally in tallies}, []
     for group in load_deliveries(tx, now, by_seq):
         tally = by_seq[group.seq]
