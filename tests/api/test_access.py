@@ -156,7 +156,10 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
         }
         responses["preview"] = person.ask("POST", "/redrives/preview", json={"tenant": None, "category": "http_5xx"})
         assert {reply.status_code for reply in responses.values()} == {200}
-        return {name: re.sub(r'"(now|as_of)_at":"[^"]+"', "", reply.text) for name, reply in responses.items()}
+        return {
+            name: re.sub(r'"(now|as_of)_at":"[^"]+"|\((now|[\d.]+ s ago)\)', "", reply.text)
+            for name, reply in responses.items()
+        }
 
     admin = access_rig.person("root")
     before, admin_before = read_all(ada), read_all(admin)
@@ -253,7 +256,7 @@ def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
             assert sum('"next":null' not in body for body in bodies) >= 4, "there are cursors to look at"
             bodies.append(ada.ask("POST", "/redrives/preview", json={"category": "http_5xx"}).text)
             # IDs, digests and cursor tags
-            hashes = r"\b([a-z]{3}_[0-9a-z]{26}|(flr_)?[0-9a-f]{12,64})\b|\.[0-9a-f]{16}\b"
+            hashes = r"\b([a-z]{3}_[0-9a-z]{26}|(flr_|blk_)?[0-9a-f]{12,64})\b|\.[0-9a-f]{16}\b"
             outputs.append([re.sub(hashes, "ID", text) for text in bodies])
     assert outputs[0] == outputs[1]
 

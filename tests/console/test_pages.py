@@ -153,8 +153,8 @@ def test_overview_explains_why_due_deliveries_have_not_started(testbed: ConsoleR
     testbed.desk.pass_time(10 * 60 * SECOND)
     for user in users:
         page = user.get("/").text
-        assert mentions(visible(page), "tenant acme", "stuck")
-        assert link(page, "View a delivery").startswith(f"/deliveries/{waiting_id}")
+        assert mentions(visible(page), "tenant acme", "no end time", "stuck")
+        assert f"/deliveries/{waiting_id}" in page
     press(users[1], page, "Resume acme", reason="moved")
     for user in users:
         assert 'data-blocker="not_starting"' in user.get("/").text

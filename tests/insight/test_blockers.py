@@ -54,7 +54,7 @@ def stop_the_workers(world):
     world.desk.change("UPDATE @worker SET stopped_at = ?", world.desk.now)
 
 
-@case("hanging", "incident", 3, "hanging", clears=False)
+@case("hanging", "incident", 3, "hanging")
 def hang_every_slot(world):
     world.hang(10, "stalled")
 

@@ -73,7 +73,8 @@ def headline(view: StatusView, cause: str, next_step: str | None = None) -> str:
 
 def describe_blocker(blocker: WorkBlocker, now: int) -> str:
     """Format a blocker with the work behind it, its age and its remedy."""
-    return f"{blocker.summary}{_affected(blocker)}; began {format_ago(blocker.since_at, now)}; {blocker.next_step}"
+    start = "" if " since " in blocker.summary else f"; began {format_ago(blocker.since_at, now)}"
+    return f"{blocker.summary}{_affected(blocker)}{start}; {blocker.next_step}"
 
 
 def blocker_rows(report: HealthReport, blockers: Sequence[WorkBlocker]) -> Iterable[tuple[str, str]]:

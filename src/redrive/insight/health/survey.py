@@ -189,6 +189,7 @@ class _Survey:
             destination: failed
             for destination, failed in failures.destinations()[0].items()
             if failed.state is FailureState.FAILING
+            and destination.startswith("dst_")
             and destination not in self._finder.destinations  # that has a cause of its own
         }
         listed = {group.destination: group for group in reversed(groups)}

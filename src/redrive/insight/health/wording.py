@@ -67,8 +67,8 @@ def of_tenant(tenant: str) -> str:
     return "" if tenant == "default" else f" of tenant {tenant}"
 
 
-def _since(at: int | None) -> str:
-    return "" if at is None else f" since {format_utc(at)}"
+def _since(at: int | None, now: int) -> str:
+    return "" if at is None else f" since {format_time(at, now)}"
 
 
 def _in_parentheses(text: str | None) -> str:
@@ -79,7 +79,7 @@ def _in_parentheses(text: str | None) -> str:
 
 
 def no_worker() -> Wording:
-    return Wording("no worker is running", "start one with redrive worker, or with the console too", "redrive up")
+    return Wording("no worker is running", "run redrive worker, or with a console", "redrive up")
 
 
 def unserved(group: BacklogGroup, pool: str | None) -> Wording:
@@ -155,7 +155,7 @@ def disabled(destination: UnusableDestination, now: int) -> Wording:
     if destination.is_removed:
         return Wording("the destination was removed", "a running worker will cancel its deliveries")
     subject = f"destination {destination.name}{of_tenant(destination.tenant)}"
-    summary = f"{subject} is disabled{_since(destination.disabled_at)}{_in_parentheses(destination.disabled_why)}"
+    summary = f"{subject} is disabled{_since(destination.disabled_at, now)}{_in_parentheses(destination.disabled_why)}"
     if destination.is_disabled_by_customer:
         return Wording(summary, "its deliveries wait until the customer enables it")
     if destination.probe_at is not None:
@@ -198,7 +198,7 @@ class ScopeWording:
         until, summary = view.paused_until_at, f"{self._names.gate(view.gate)} is paused"
         end = "must be resumed manually" if until is None else f"resumes {format_time(until, self._now)}"
         for since, _, actor, reason, stops_age in self._tx.rows(sql("why_pause"), (int(view.gate.kind), view.name)):
-            summary += f' by {actor}{_since(since)} ("{reason}")'
+            summary += f' by {actor}{_since(since, self._now)} ("{reason}")'
             end += "; deliveries do not expire while paused" if stops_age else ""
         return Wording(f"{summary}; {end}", "end the pause", f"redrive resume {self._options(view)} --reason over")
 
@@ -213,7 +213,7 @@ class ScopeWording:
         now, until = self._now, view.breaker_until_at or self._now
         events = gates.history(self._tx, view.gate, 10)
         reason = next((reason for _, _, event, reason in events if event in ("opened", "reopened")), None)
-        details = f"{_since(view.breaker_since_at)}{_in_parentheses(reason)}"
+        details = f"{_since(view.breaker_since_at, now)}{_in_parentheses(reason)}"
         if view.breaker == Breaker.OPEN.label:
             state = f"open{details}; next trial delivery {format_time(until, now) if until > now else 'now'}"
         elif until > now:
@@ -239,7 +239,7 @@ class ScopeWording:
 
     def concurrency(self, view: GateView) -> Wording:
         oldest_at = self.oldest_start(view.gate)
-        oldest = "" if oldest_at is None else f", the oldest{_since(oldest_at)}"
+        oldest = "" if oldest_at is None else f", the oldest{_since(oldest_at, self._now)}"
         usage = f"{view.in_use} of {view.concurrency} attempts running{oldest}"
         return Wording(
             f"waiting for the concurrency limit of {self._names.gate(view.gate)}: {usage}",

@@ -99,11 +99,14 @@ SELECT s.seq, d.delivery_id, d.handler, d.envelope_version, (SELECT o.pool FROM 
             WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
             WHEN s.available_at > $2::bigint THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END,
        CASE WHEN s.disposition = 4 THEN (SELECT max(l.died_at) FROM {schema}.dead_letter l WHERE l.seq = s.seq)
+            WHEN s.hold = 2 THEN coalesce((SELECT max(t.at) FROM {schema}.transition t
+                                           WHERE t.seq = s.seq AND t.kind = 'held'), d.first_queued_at)
+            WHEN s.hold <> 3 AND s.available_at > $2::bigint THEN d.first_queued_at
             WHEN s.leased_until <= $2::bigint THEN s.leased_until ELSE coalesce(s.started_at, s.available_at) END
 FROM json_array_elements_text($1::text::json) AS j (seq)
 CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint OFFSET 0) s
-CROSS JOIN LATERAL (SELECT d.delivery_id, d.handler, d.envelope_version, d.destination, d.tenant FROM {schema}.delivery d
-                    WHERE d.seq = s.seq OFFSET 0) d
+CROSS JOIN LATERAL (SELECT d.delivery_id, d.handler, d.envelope_version, d.destination, d.tenant, d.first_queued_at
+                    FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) d
 LEFT JOIN LATERAL (SELECT x.name, x.credential FROM {schema}.destination x
                    WHERE d.handler = 'webhook' AND x.destination_id = d.destination OFFSET 0) x ON true
 
@@ -114,6 +117,9 @@ SELECT s.seq, d.delivery_id, d.handler, d.envelope_version, (SELECT o.pool FROM 
             WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
             WHEN s.available_at > ?2 THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END,
        CASE WHEN s.disposition = 4 THEN (SELECT max(l.died_at) FROM dead_letter l WHERE l.seq = s.seq)
+            WHEN s.hold = 2 THEN coalesce((SELECT max(t.at) FROM transition t
+                                           WHERE t.seq = s.seq AND t.kind = 'held'), d.first_queued_at)
+            WHEN s.hold <> 3 AND s.available_at > ?2 THEN d.first_queued_at
             WHEN s.leased_until <= ?2 THEN s.leased_until ELSE coalesce(s.started_at, s.available_at) END
 FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
 LEFT JOIN destination x ON d.handler = 'webhook' AND x.destination_id = d.destination

@@ -56,7 +56,7 @@ class BacklogGroup(NamedTuple):
     condition: int | None
     """A :class:`WaitCondition`, or None for a dead letter."""
     at: int
-    """The earliest due time, the latest start of a running attempt, or when a lease expired or the delivery died."""
+    """The earliest due time or the latest start. Otherwise, when the example was enqueued, held, lost or dead."""
     size: int = 1
     more: bool = False
     """Whether the group may be larger, or groups of the same route were not read."""
@@ -215,7 +215,7 @@ def _load_groups(tx: Tx, now: int, tallies: Sequence[_GroupSize]) -> list[Backlo
     by_seq, groups = {tally.seq: tally for tally in tallies}, []
     for group in load_deliveries(tx, now, by_seq):
         tally = by_seq[group.seq]
-        at = group.at if group.condition == WaitCondition.LOST else tally.at
+        at = tally.at if group.condition in (WaitCondition.DUE, WaitCondition.SOLO, WaitCondition.RUNNING) else group.at
         groups.append(group._replace(size=tally.size, at=at, more=tally.more))
     return groups
 
