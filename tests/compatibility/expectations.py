@@ -26,6 +26,10 @@ ON_PURPOSE = {
     "origin was 'default', and is 'app shop:app'": _OF_APPLICATION,
     "rows.attempt was 2, and is 3": "an imported message's failure is stored as an attempt",
     "rows.foreign_queue was 1, and is 2": "an import also records which queues share the dead-letter queue",
+    **dict.fromkeys(
+        (f"--tenant globex -o json`: {part}[0].state was 'inactive', and is 'failing'" for part in ("items", "totals")),
+        "a dead letter that stops a sequence is not inactive",
+    ),
     "max_attempts was 8, and is 24": _WEEKEND,
     "policy.max_age was 259200000000, and is 604800000000": _WEEKEND,
     "policy_version was '2574771323966617761', and is '2973221980644504153'": _WEEKEND,

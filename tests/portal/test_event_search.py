@@ -21,16 +21,15 @@ def shop(url, monkeypatch):
         yield rig
 
 
-def test_every_displayed_id_finds_its_delivery_and_no_other(shop):
+def test_every_kind_of_id_finds_its_delivery_and_no_other(shop):
     endpoint = shop.acme.create(shop.hooks.url("/a"))
     shop.zenith.create(shop.hooks.url("/z"))
     shop.app.destinations.add("staff", DestinationSettings(shop.hooks.url("/s"), allow_http=True), tenant="acme")
-    shown_as = {"a/b": "a/b", 7: "7", ("paid", 7): "paid/7", UUID(int=1): str(UUID(int=1)), "evt_1": "evt_1"}
-    for key, shown in {**shown_as, UNIQUE: None, b"raw": None, "x" * 300: None}.items():
+    typed_as = {"a/b": "a/b", 7: "7", ("paid", 7): "paid/7", UUID(int=1): str(UUID(int=1)), "evt_1": "evt_1"}
+    for key, typed in {**typed_as, UNIQUE: None, b"raw": None, "x" * 300: None}.items():
         own, foreign = (shop.app.publish("order.paid", {}, event_id=key, tenant=name) for name in ("acme", "zenith"))
         (delivery,) = shop.acme.deliveries(endpoint, limit=1).items
-        assert delivery.event_key == shown
-        for text in filter(None, (shown, delivery.event_id, f" {delivery.id} ")):
+        for text in filter(None, (typed, delivery.event_id, f" {delivery.id} ")):
             assert shop.acme.deliveries(endpoint, event_id=text).items == (delivery,)
     others = {*own.deliveries, *foreign.deliveries, foreign.event_id} - {delivery.id}
     for text in (*others, "", "/", "%", "\0", "\ud800", "9" * 5000, "dlv_x"):
@@ -59,4 +58,4 @@ def test_portal_and_api_find_an_event_and_its_resent_copy(shop):
         Client(server.address, token) as client,
     ):
         older = client.endpoints("acme").deliveries(endpoint.id, event_id='<i>"7', after=copy)
-    assert [(item.id, item.event_key) for item in older.items] == [(original, '<i>"7')]
+    assert [item.id for item in older.items] == [original]

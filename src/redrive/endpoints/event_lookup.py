@@ -7,7 +7,6 @@ from typing import Final
 
 from redrive.domain import identity
 from redrive.errors import InvalidInput
-from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 
@@ -26,14 +25,6 @@ def find_candidates(tx: Tx, tenant: str, endpoint_id: str, text: str) -> list[in
     for (raw_id,) in tx.rows(sql("events_among"), (b"".join(event_ids),)):
         seqs += (seq for (seq,) in tx.rows(sql("endpoint_event_deliveries"), (bytes(raw_id), endpoint_id, _MAX_COPIES)))
     return seqs
-
-
-def searchable_key(view: DeliveryView) -> str | None:
-    """Return the ID that the application published the event with, if a search for its text finds the event."""
-    key = view.event_key
-    if not key or not view.event_id or key.startswith("redrive/"):  # an example, a correction or a generated key
-        return None
-    return key if identity.from_text("evt", view.event_id) in _derive_event_ids(view.tenant, key.strip()) else None
 
 
 def _derive_event_ids(tenant: str, text: str) -> list[bytes]:

@@ -7,7 +7,6 @@ from typing import Final
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.outcome import SUCCESS, Category
-from redrive.endpoints.event_lookup import searchable_key
 from redrive.ledger.records import AttemptView, DeliveryView, Record
 
 EXAMPLE_KEY: Final = ("redrive", "example")
@@ -97,8 +96,6 @@ class EndpointDelivery(Record):
     next_attempt_at: int | None
     """Time of the next attempt. None if the delivery has finished, is being sent, or is on hold."""
     created_at: int
-    event_key: str | None = None
-    """The ID that the event was published with. None if it was generated or cannot be searched for."""
 
     @classmethod
     def of(cls, view: DeliveryView, blocked_until: int = 0) -> EndpointDelivery:
@@ -117,7 +114,6 @@ class EndpointDelivery(Record):
             error=_ERRORS.get(view.last_category or "", _NOT_SENT) if has_failed else None,
             next_attempt_at=max(view.available_at, blocked_until) if is_scheduled else None,
             created_at=view.first_queued_at,
-            event_key=searchable_key(view),
         )
 
 
