@@ -362,10 +362,7 @@ class UserContext(RequestContext):
 
     def describe_destinations(self, view: RedriveView) -> str:
         """Describe a replay's destinations: ``accounting``, ``3 destinations``."""
-        if view.copies_messages:
-            return self.name_or_count(view.shown["destinations"])
-        # view.shown is the plan's stored preview, in which "again" counts a group's deliveries to replay.
-        return self.name_or_count(group["destination"] for group in view.shown.get("groups", ()) if group["again"])
+        return self.name_or_count(plan_destinations(view))
 
     def name_or_count(self, destinations: Iterable[str]) -> str:
         """Return the name of a single destination, or a count of several."""
@@ -376,3 +373,11 @@ class UserContext(RequestContext):
     def pauses(self) -> list[PauseView]:
         """The active pauses visible to the user."""
         return list(self.app.operations.pausing.active_pauses(actor=self.actor).pauses)
+
+
+def plan_destinations(view: RedriveView) -> set[str]:
+    """Return the destinations or queues to which a plan sends."""
+    if view.copies_messages:
+        return set(view.shown["destinations"])
+    # view.shown is the plan's stored preview, in which "again" counts a group's deliveries to replay.
+    return {group["destination"] for group in view.shown.get("groups", ()) if group["again"]}

@@ -11,6 +11,7 @@ from redrive.access.declaration import BY_TENANT, operation
 from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
+from redrive.domain.plan_wording import plan_wording
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names, gates
 from redrive.ledger.queries import search, timeline
@@ -113,7 +114,7 @@ class History:
 
         def query(tx: Tx) -> list[TimelineEntry]:
             replay = lookup.resolve_replay(tx, actor, redrive_id)
-            fallback_name = "an event" if replay.is_resend else "a delivery since deleted by ledger retention"
+            fallback_name = plan_wording(replay.selection).missing_delivery
             result_entries = [
                 TimelineEntry(
                     at,

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -13,35 +12,32 @@ from typing import Final
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, role_of
-from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
+from redrive.domain.plan_wording import resend_wording
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, ExclusionReason
 from redrive.domain.recovery_rules import RecoveryRules, is_same_person
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayState
 from redrive.domain.units import HOUR
 from redrive.domain.values import check_label, check_reason
-from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
+from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.queries import timeline
-from redrive.ledger.records import Record, format_iso
+from redrive.ledger.records import format_iso
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import redrives, resends
+from redrive.ledger.tables import redrives
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
-from redrive.ledger.tx import Row, Tx
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tx import Tx
 from redrive.recovery import copy_plans, resend, rules
 from redrive.recovery.access import can_be_tested, check_fixed, check_person
-from redrive.recovery.copy_plans import CopyPlanPreview, FindQueues
-from redrive.recovery.preview import (
-    PlanPreview,
-    Selection,
-    build_preview,
-    check_names,
-    restrict_selection,
-    selection_digest,
-)
-from redrive.recovery.resend import Resend, ResendPlanPreview
+from redrive.recovery.copy_plans import FindQueues
+from redrive.recovery.kinds.base import PlanDiff as PlanDiff
+from redrive.recovery.kinds.base import ReplayItem as ReplayItem
+from redrive.recovery.kinds.base import invalid_cursor
+from redrive.recovery.kinds.registry import kind_of, kind_of_preview, kind_of_selection
+from redrive.recovery.kinds.replay import find_skip_reason as find_skip_reason
+from redrive.recovery.preview import PlanPreview, Selection, restrict_selection
+from redrive.recovery.resend import Resend
 
 DEFAULT_RATE: Final = Rate(10, 1_000_000)
 """Default replay rate of 10 per second, low enough not to overload a receiver that has just recovered."""
@@ -71,40 +67,6 @@ class Pacing:
             value = getattr(self, name)
             if isinstance(value, bool) or not isinstance(value, int) or not minimum <= value <= maximum:
                 raise InvalidInput(f"{name} must be {minimum} to {maximum:,}", param=name)
-
-
-@dataclass(frozen=True, slots=True)
-class PlanDiff(Record):
-    """Changes to a plan's selection since the plan was created."""
-
-    gone: Mapping[str, int]
-    """Number of planned deliveries that can no longer be replayed, by reason."""
-    left_out: Mapping[str, int]
-    """Number of deliveries that the same selection would exclude now, by reason."""
-    new: int
-    """Number of eligible dead letters that match the selection now but are not in the plan."""
-
-
-@dataclass(frozen=True, slots=True)
-class ReplayItem(Record):
-    """One delivery in a replay."""
-
-    delivery: str | None
-    """Delivery ID, or None if ledger retention has deleted the delivery or a resend has not created it."""
-    state: str
-    """``to_go``, ``under_way``, ``delivered``, ``failed`` or ``skipped``."""
-    why: str | None
-    at: int | None
-    in_doubt: bool
-    """Whether the delivery may already have taken effect when the plan was created."""
-    event: str | None = None
-    """The ``evt_`` ID of a webhook's event."""
-    original: str | None = None
-    """In a resend other than a backfill, or a replay to another queue, the ID of the delivery that is sent again."""
-    tenant: str | None = None
-    """The delivery's tenant, or None if ledger retention has deleted a replayed delivery."""
-    event_id: str | None = None
-    """The event ID that the publisher supplied, or None for a job or if ledger retention has deleted it."""
 
 
 class Plans:
@@ -156,18 +118,8 @@ class Plans:
             NotFound: The selection names an unknown delivery, destination, handler or tenant.
             InvalidInput: The queue named by ``to`` is not configured, cannot be watched or cannot carry the messages.
         """
-        if isinstance(selection, Resend):
-            if self._ledger.read_sync(lambda tx: copy_plans.selects_messages(tx, selection, actor)):
-                return copy_plans.preview_resend(self._ledger, selection, actor, unpaused=unpaused)
-            now = self._ledger.estimate()
-            return self._ledger.read_sync(lambda tx: resend.build_preview(tx, now, selection, actor, unpaused=unpaused))
-        if selection.to is None:
-            preview = build_preview(self._ledger, selection, actor, unpaused=unpaused)
-        else:
-            preview = copy_plans.preview_move(self._ledger, selection, self._queues(), actor, unpaused=unpaused)
-        if not preview.left_out and not preview.selected:
-            self._ledger.read_sync(lambda tx: check_names(tx, selection, actor))
-        return preview
+        kind = kind_of_selection(self._ledger, selection, actor)
+        return kind.preview(self._ledger, selection, self._queues, actor, unpaused=unpaused)
 
     @operation(Role.OPERATOR, "plan a replay", BY_EVENT_TYPE)
     def create(
@@ -212,17 +164,14 @@ class Plans:
             check_fixed(preview.returning, lambda: preview.without_change(restart_counts=False), testable=testable)
         redrive_id = to_text("rdr", secrets.token_bytes(16))
         target = None if preview.to is None else copy_plans.resolve_target(self._queues(), preview.to)
-        stored_selection = selection.as_dict()
-        if isinstance(preview, CopyPlanPreview):  # without the key resend, which older releases would act on
-            stored_selection = {name: value for name, value in stored_selection.items() if name != "resend"}
-            stored_selection["copies"] = True
+        kind = kind_of_preview(selection, preview)
 
         def begin(tx: Tx, now: int) -> int:
             tx.run(sql("redrive_abandon"), (now - _ABANDONED_AFTER_US,))
             needs_approval = rules.effective_rules(tx, self._rules).needs_approval(
                 preview.selected, len(preview.tenants), role_of(actor)
             )
-            selection_json = json.dumps(stored_selection)
+            selection_json = json.dumps(kind.stored_selection(selection))
             plan_columns = (
                 redrive_id,
                 now,
@@ -245,17 +194,10 @@ class Plans:
         number = self._ledger.transact_sync(begin, "operator")
         for first in range(0, preview.selected, _CHUNK_SIZE):
             chunk = slice(first, first + _CHUNK_SIZE)
-            if isinstance(preview, ResendPlanPreview):
-                store_items = partial(resend.store_items, number=number, copies=preview.copies[chunk], after=first)
-            elif isinstance(preview, CopyPlanPreview):
-                store_items = partial(copy_plans.store_items, number=number, copies=preview.copies[chunk], after=first)
-            else:
-                store_items = partial(_store_items, number=number, letters=preview.letters[chunk])
-            self._ledger.transact_sync(store_items, "operator")
+            self._ledger.transact_sync(partial(kind.store, number=number, preview=preview, chunk=chunk), "operator")
 
         def finish(tx: Tx, now: int) -> RedriveView:
-            if isinstance(preview, CopyPlanPreview):
-                copy_plans.finish_plan(tx, now, number, preview, target)
+            kind.finish(tx, now, number, preview, target)
             preview_json = json.dumps({**preview.as_dict(), "died": preview.died})
             tx.run(sql("redrive_planned"), (number, preview.digest, preview.selected, preview_json))
             after = audit_facts(
@@ -327,42 +269,10 @@ class Plans:
             The items and the cursor of the next page, which is None on the last page.
         """
         view = self.show(redrive_id, actor=actor)
-        number = view.number
         anchor_id, _, offset = (after or ".0").partition(".")
-
-        def query(tx: Tx) -> list[Row]:
-            return tx.rows(
-                sql("redrive_items"), (number, _cursor_dead_letter(tx, number, anchor_id), int(offset), limit + 1)
-            )
-
         if not (offset.isascii() and offset.isdecimal() and len(offset) < 19):
-            raise _invalid_cursor()
-        if view.creates_deliveries:
-            return self._ledger.read_sync(lambda tx: _resend_items(tx, view, int(offset), limit))
-        rows = self._ledger.read_sync(query)
-        items = [
-            ReplayItem(
-                _format_id("dlv", delivery),
-                state,
-                reason,
-                at,
-                bool(in_doubt),
-                _format_id("evt", event),
-                None,
-                tenant,
-                event_id,
-            )
-            for delivery, state, reason, at, in_doubt, event, tenant, event_id in rows[:limit]
-        ]
-        if len(rows) <= limit:
-            return items, None
-        # Dead letter numbers are global and would reveal other tenants' volume. The cursor therefore holds the ID of
-        # the last delivery that still exists and the number of deleted items after it.
-        from_end = next((from_end for from_end, item in enumerate(reversed(items)) if item.delivery is not None), None)
-        return (
-            items,
-            f"{anchor_id}.{int(offset) + limit}" if from_end is None else f"{items[-1 - from_end].delivery}.{from_end}",
-        )
+            raise invalid_cursor()
+        return self._ledger.read_sync(lambda tx: kind_of(view).items(tx, view, anchor_id, int(offset), limit))
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/changes", "compare_redrive"))
     def diff(self, redrive_id: str, *, actor: str = "library") -> PlanDiff:
@@ -372,40 +282,8 @@ class Plans:
             redrive_id: Replay ID.
             actor: User whose permissions apply.
         """
-        if (plan := self.show(redrive_id, actor=actor)).is_resend:
-            now_at = self._ledger.estimate()
-            return PlanDiff(*self._ledger.read_sync(lambda tx: resend.diff_plan(tx, now_at, plan, actor)))
-        if plan.copies_messages:
-            return PlanDiff(*copy_plans.diff_plan(self._ledger, plan, self._queues(), actor))
-        planned_letters: set[tuple[int, int]] = set()
-        ineligible_counts: Counter[str] = Counter()
-        delivery_ids: list[str] = []
-
-        def read_plan(tx: Tx) -> RedriveView:
-            for collection in (planned_letters, ineligible_counts, delivery_ids):
-                collection.clear()
-            view = redrives.get_replay(tx, redrive_id)
-            for items in redrives.planned_items(tx, view.number, _CHUNK_SIZE):
-                planned_letters.update((item.letter, item.seq) for item in items)
-                pending = [(item.letter, item.seq) for item in items if item.state == "to_go"]
-                states_by_item = {
-                    (state.letter, state.seq): state
-                    for state in redrives.dead_letter_states(tx, [dead_letter for dead_letter, _ in pending])
-                }
-                states = [states_by_item.get(item) for item in pending]
-                ineligible_counts.update(reason for state in states if (reason := find_skip_reason(state)) is not None)
-                if "deliveries" in view.selection:
-                    eligible = [state for state in states if state is not None and find_skip_reason(state) is None]
-                    delivery_ids.extend(to_text("dlv", bytes(state.delivery_id)) for state in eligible)
-            return view
-
-        view = self._ledger.read_sync(read_plan)
-        selection = Selection.of(view.selection, delivery_ids)
-        if selection is None:
-            return PlanDiff(dict(ineligible_counts), {}, 0)
-        current_preview = build_preview(self._ledger, selection, actor, view.number)
-        new_count = sum((dead_letter, seq) not in planned_letters for dead_letter, seq, _ in current_preview.letters)
-        return PlanDiff(dict(ineligible_counts), current_preview.left_out, new_count)
+        view = self.show(redrive_id, actor=actor)
+        return kind_of(view).diff(self._ledger, view, self._queues, actor)
 
     @operation(Role.APPROVER, "approve a replay", BY_EVENT_TYPE, post("/redrives/{redrive}/approve", "approve_redrive"))
     def approve(self, redrive_id: str, *, reason: str, actor: str, digest: str | None = None) -> RedriveView:
@@ -497,28 +375,12 @@ def check_plan(
                 hint="add filters, or ask a user with access to all tenants",
             )
         raise InvalidInput("seen must be a preview of the same selection", param="seen")
-    if not _is_preview_of(selection, preview):
-        raise InvalidInput("seen must be a preview of the same selection", param="seen")
-    if not preview.selected:
-        exclusions = ", ".join(f"{count:,} {name}" for name, count in preview.left_out.items())
-        exclusions = exclusions.replace(ExclusionReason.UNDER_WAY, "in progress").replace("_", " ")
-        if isinstance(selection, Resend):
-            raise InvalidInput(
-                f"no {'messages' if preview.copies_messages else 'events'} to send"
-                + (f"; excluded: {exclusions}" if exclusions else ""),
-                param="selection",
-            )
-        hint = _RESUME_FIRST_HINT if ExclusionReason.PAUSED in preview.left_out else "see: redrive dead count"
-        raise InvalidInput(
-            "no dead letters to replay" + (f"; excluded: {exclusions}" if exclusions else ""),
-            param="selection",
-            hint=hint if preview.admin_command is None else f"an admin can run: {preview.admin_command}",
-        )
+    kind_of_preview(selection, preview)  # raises if the two do not belong together
     role = role_of(actor)
-    if isinstance(selection, Selection) and selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
-        raise Forbidden(f"only an admin may replay a delivery more than {MAX_GENERATIONS} times", param="generations")
-    if isinstance(selection, Resend) and len(preview.tenants) > 1 and role < Role.APPROVER:
-        raise Forbidden("an operator may only resend to one tenant at a time", param="tenant")
+    if isinstance(selection, Resend):
+        _check_resend(preview, role)
+    else:
+        _check_replay(selection, preview, role)
     role_limit = limits.ceiling(role)
     if role_limit is not None and preview.selected > role_limit.deliveries:
         raise Forbidden(
@@ -539,14 +401,29 @@ def check_plan(
         )
 
 
-def _is_preview_of(selection: Selection | Resend, preview: PlanPreview) -> bool:
-    """Return whether a preview is of the same kind of plan as the selection, and has the same options."""
-    is_copy = isinstance(preview, CopyPlanPreview)
-    if isinstance(selection, Resend):
-        return isinstance(preview, ResendPlanPreview) or (is_copy and preview.to is None)
-    if preview.retryable and not selection.include_retryable:
-        return False
-    return not isinstance(preview, ResendPlanPreview) and preview.to == selection.to and is_copy is bool(selection.to)
+def _check_resend(preview: PlanPreview, role: Role) -> None:
+    if not preview.selected:
+        noun = resend_wording(preview.as_dict()).noun
+        raise InvalidInput(f"no {noun}s to send{_exclusions_text(preview)}", param="selection")
+    if len(preview.tenants) > 1 and role < Role.APPROVER:
+        raise Forbidden("an operator may only resend to one tenant at a time", param="tenant")
+
+
+def _check_replay(selection: Selection, preview: PlanPreview, role: Role) -> None:
+    if not preview.selected:
+        hint = _RESUME_FIRST_HINT if ExclusionReason.PAUSED in preview.left_out else "see: redrive dead count"
+        raise InvalidInput(
+            f"no dead letters to replay{_exclusions_text(preview)}",
+            param="selection",
+            hint=hint if preview.admin_command is None else f"an admin can run: {preview.admin_command}",
+        )
+    if selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
+        raise Forbidden(f"only an admin may replay a delivery more than {MAX_GENERATIONS} times", param="generations")
+
+
+def _exclusions_text(preview: PlanPreview) -> str:
+    counts = ", ".join(f"{count:,} {name}" for name, count in preview.left_out.items())
+    return counts and "; excluded: " + counts.replace(ExclusionReason.UNDER_WAY, "in progress").replace("_", " ")
 
 
 def _restrict_to_actor(tx: Tx, selection: Selection | Resend, actor: str) -> Selection | Resend:
@@ -557,99 +434,15 @@ def _restrict_to_actor(tx: Tx, selection: Selection | Resend, actor: str) -> Sel
     )
 
 
-def _store_items(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, bool]]) -> None:
-    """Add dead letters to the replay plan ``number``, unless another replay has taken any of them.
-
-    Each of ``letters`` is (dead letter number, delivery sequence number, whether it may have taken effect).
-    """
-    if redrives.other_replays(tx, now, number, (seq for _, seq, _ in letters)):  # planned since the preview
-        raise Conflict(
-            "some of the selected deliveries are now in another replay",
-            param="selection",
-            hint="preview the selection again; to find the other replay, run: redrive replay list",
-        )
-    items = json.dumps([(dead_letter, seq, int(in_doubt)) for dead_letter, seq, in_doubt in letters])
-    tx.run(sql("redrive_items_insert"), (number, items))
-
-
-def _format_id(prefix: str, raw: bytes | None) -> str | None:
-    return None if raw is None else to_text(prefix, bytes(raw))
-
-
-def _resend_items(tx: Tx, view: RedriveView, after: int, limit: int) -> tuple[list[ReplayItem], str | None]:
-    """Return the page that follows a resend's first ``after`` items, and the next page's cursor."""
-    rows = tx.rows(sql("resend_items"), (view.number, after, limit))
-    items = []
-    for event, destination, original, delivery, state, reason, at in rows:
-        result = (_format_id("dlv", delivery), state, reason, at)
-        if view.copies_messages:  # the event column holds the tenant
-            items.append(ReplayItem(*result, in_doubt=True, original=original, tenant=event))
-        else:
-            items.append(ReplayItem(*result, False, event, original, *resends.origin(tx, event, destination)))
-    return items, f".{after + limit}" if after + limit < view.selected else None
-
-
-def _cursor_dead_letter(tx: Tx, number: int, delivery: str) -> int:
-    """Convert the delivery ID in a pagination cursor to its dead letter's number, or return 0 for the first page."""
-    if not delivery:
-        return 0
-    try:
-        rows = tx.rows(sql("redrive_item_of"), (number, timeline.resolve_seq(tx, delivery)))
-    except (InvalidInput, NotFound):
-        rows = []
-    if not rows:
-        raise _invalid_cursor()
-    return int(rows[0][0])
-
-
-def _invalid_cursor() -> InvalidInput:
-    return InvalidInput("invalid cursor for this replay", param="after", hint="pass the previous page's next value")
-
-
 def begin_release(tx: Tx, now: int, view: RedriveView, actor: str) -> None:
     """Mark a plan as started, so that any process can advance it."""
-    if not _matches_digest(tx, view):  # after a failover, a preview's numbers can belong to other dead letters
+    if not kind_of(view).matches_digest(tx, view):  # after a failover, a preview's numbers can belong to other items
         raise Conflict(
             "the plan's items do not match its digest", param="id", hint="reject the plan and create a new one"
         )
     tx.run(sql("redrive_start"), (view.number, now, str(actor)))
     after = audit_facts(digest=view.digest, rate=view.pace, to=view.target_queue)
     append_audit(tx, now, actor, "redrive.start", view.id, view.reason, None, after)
-
-
-def _matches_digest(tx: Tx, view: RedriveView) -> bool:
-    """Return whether the plan's items still match its digest.
-
-    Return True if ledger retention has deleted an item, since the digest cannot be recomputed. This is safe because
-    triggers prevent changes to items, and the missing item is skipped.
-    """
-    if view.is_resend:
-        return resend.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest
-    if view.copies_messages:
-        return copy_plans.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest
-    digest_entries: list[tuple[str, int, bool]] = []
-    for items in redrives.planned_items(tx, view.number, 10_000):
-        for item in items:
-            if item.delivery_id is None or item.generation is None:
-                return True
-            digest_entries.append((to_text("dlv", bytes(item.delivery_id)), item.generation, bool(item.in_doubt)))
-    return selection_digest(digest_entries[::-1]) == view.digest
-
-
-def find_skip_reason(standing: DeadLetterStatus | None) -> str | None:
-    """Return the reason to skip a planned dead letter, or None if it can be replayed.
-
-    ``standing`` is None if ledger retention has deleted the dead letter.
-    """
-    if standing is None:
-        return "purged"
-    if standing.succeeded_late or standing.disposition in (Disposition.DELIVERED, Disposition.NO_OP):
-        return "took_effect"
-    if standing.letter_state == DeadLetterState.REDRIVEN:
-        return "brought_back"
-    if standing.disposition != Disposition.DEAD:
-        return Disposition(standing.disposition).label
-    return None if standing.letter_state == DeadLetterState.OPEN else "closed"
 
 
 def audit_facts(**facts: object) -> str:

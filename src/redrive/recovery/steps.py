@@ -6,28 +6,23 @@ twice.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain import gates
 from redrive.domain.gates import Rate
-from redrive.domain.handlers import QUEUE_PREFIX
-from redrive.domain.identity import to_text
-from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayProgress, ReplayState, exceeds_halt_threshold
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
-from redrive.ledger.lifecycle.dead_letters import requeue
+from redrive.ledger.lifecycle.dead_letters import requeue as requeue
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import replays
-from redrive.ledger.tables import destinations, message_copies, redrives
+from redrive.ledger.tables import redrives
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
-from redrive.ledger.tx import Tx, int_array
-from redrive.recovery import copy_release, resend
-from redrive.recovery.obstacles import ReleaseCandidate, Scanner
-from redrive.recovery.plans import audit_facts, find_skip_reason
-from redrive.recovery.sequence_order import in_sequence_order
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tx import Tx
+from redrive.recovery.kinds.registry import kind_of
+from redrive.recovery.obstacles import Scanner
+from redrive.recovery.plans import audit_facts
 
 SYSTEM_ACTOR: Final = "redrive"
 """Actor name recorded for automatic actions, such as halting a failing replay."""
@@ -61,8 +56,7 @@ def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner, ledger: 
     progress, resumed_from, reached, settled_count, completed = redrives.record_finished_items(
         tx, now, view, _BATCH_SIZE
     )
-    if view.copies_messages:
-        copy_release.close_originals(tx, now, view, completed)
+    kind_of(view).settle(tx, now, view, completed)
     since_resume = progress.since(*resumed_from)
     watched_imports = replays.count_watched(tx, view, progress)
     bucket_full_ns, pause_s, has_more = view.full_ns, POLL_INTERVAL_S if progress.remaining else _IDLE_POLL_S, False
@@ -121,11 +115,11 @@ def _release_more(
     if release_count:
         rows, reached, is_last = scanner.next(tx, view, reached, blocked_scopes, release_count)
         has_more = not is_last and allowed > len(rows)
-        if rows and not view.creates_deliveries:
-            rows, displaced = in_sequence_order(tx, view.number, rows)
-            if displaced is not None:
-                reached, has_more = min(reached, displaced - 1), allowed > len(rows)
-        released = _release(tx, now, view, rows, ledger) if rows else 0
+        kind = kind_of(view)
+        rows, displaced = kind.order(tx, view, rows) if rows else (rows, None)
+        if displaced is not None:
+            reached, has_more = min(reached, displaced - 1), allowed > len(rows)
+        released = kind.release(tx, now, ledger, view, rows) if rows else 0
         bucket_full_ns = gates.spend_tokens(bucket_full_ns, interval_ns, now, released)
         skipped = progress.skipped + len(rows) - released
         progress = progress._replace(released=progress.released + released, skipped=skipped)
@@ -154,56 +148,6 @@ def _complete_or_halt(
             f"more than {view.halt_percent}%"
         )
         halt(tx, now, view, SYSTEM_ACTOR, reason)
-
-
-def _release(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate], ledger: Ledger | None) -> int:
-    """Queue a delivery for each item that is still eligible, and return the count."""
-    if view.copies_messages:
-        assert ledger is not None
-        return copy_release.release(tx, now, ledger, view, rows)
-    return (resend.release if view.is_resend else _reopen)(tx, now, view, rows)
-
-
-def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate]) -> int:
-    """Requeue each dead letter that can still be replayed, with a new retry budget, and return the count."""
-    states_by_item = {
-        (letter_state.letter, letter_state.seq): letter_state
-        for letter_state in redrives.lock_dead_letters(tx, [row.number for row in rows])
-    }
-    # A halted replay keeps its claim on unsent deliveries. Between two running replays, the older one wins.
-    claimed_seqs = {
-        seq
-        for seq, other_number, state in redrives.other_replays(tx, now, view.number, [row.seq for row in rows])
-        if state == ReplayState.HALTED or (state == ReplayState.RELEASING and other_number < view.number)
-    }
-    if any(row.handler.startswith(QUEUE_PREFIX) for row in rows) and (copied := message_copies.in_flight(tx)):
-        claimed_seqs |= {
-            status.seq for status in states_by_item.values() if to_text("dlv", bytes(status.delivery_id)) in copied
-        }
-    destination_rows = (destinations.find(tx, destination) for destination in {row.destination for row in rows})
-    removed_ids = {
-        destination_row.destination_id
-        for destination_row in destination_rows
-        if destination_row is not None and destination_row.removed
-    }
-    letters_by_reason: dict[str | None, list[int]] = {}
-    eligible: list[DeadLetterStatus] = []
-    for letter_number, seq, was_in_doubt, _, destination, *_ in rows:
-        dead_letter = states_by_item.get((letter_number, seq))
-        skip_reason = find_skip_reason(dead_letter) or (
-            ExclusionReason.ELSEWHERE.value if seq in claimed_seqs else None
-        )
-        if destination in removed_ids:
-            skip_reason = ExclusionReason.DESTINATION_REMOVED.value
-        letters_by_reason.setdefault(skip_reason, []).append(letter_number)
-        if skip_reason is None and dead_letter is not None:
-            eligible.append(dead_letter._replace(ambiguous=dead_letter.ambiguous or was_in_doubt))
-    requeue(tx, now, eligible, view.attempts, view.number)
-    at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
-    for skip_reason, letter_numbers in letters_by_reason.items():
-        state = "under_way" if skip_reason is None else "skipped"
-        tx.run(sql("redrive_items_set"), (view.number, int_array(tx, letter_numbers), state, skip_reason, at))
-    return len(eligible)
 
 
 def withdraw_unstarted(tx: Tx, now: int, *, redrive_id: str) -> set[int]:

@@ -31,6 +31,7 @@ from redrive.cli.commands.redrive_output import (
 from redrive.cli.filters import After
 from redrive.cli.output import format_time, format_utc, plural
 from redrive.cli.session import CliSession
+from redrive.domain.plan_wording import plan_wording
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.domain.values import utc_us
@@ -128,11 +129,12 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
         )
         for group_row in preview["groups"]
     ]
+    wording = plan_wording(view.selection)
     if view.creates_deliveries and view.target_queue is None:
         is_first_copy = view.selection["backfill"] and not view.selection.get("include_received")
         show_resend(session, preview, view.rate, backfill=is_first_copy)
     else:
-        output.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
+        output.table(("DESTINATION", wording.category_header, *COUNTS), rows, right=COUNTS)
         show_sample(session, preview["sample"], view.created_at, to=view.target_queue)
     time_range = [
         utc_us(datetime.fromisoformat(preview[name]), name) for name in ("oldest_at", "newest_at") if preview[name]
@@ -148,7 +150,7 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
             ("canary", f"{view.canary:,} sent first; the rest wait for their outcomes" if view.canary else "none"),
             ("auto-halt", f"when more than {view.halt_percent}% failed again"),
             ("retry budget", plural(view.attempts, "attempt")),
-            ("accepted" if view.is_resend else "dead-lettered", " to ".join(map(format_utc, time_range))),
+            (wording.time_label, " to ".join(map(format_utc, time_range))),
             ("tenants", ", ".join(preview["tenants"])),
             (
                 "excluded",

@@ -18,6 +18,7 @@ from redrive.cli.session import CliSession
 from redrive.domain.delivery import DeadLetterCause
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.gates import Rate
+from redrive.domain.plan_wording import plan_wording, resend_wording
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, ExclusionReason
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayState
 from redrive.domain.text import tenants_text
@@ -300,20 +301,16 @@ def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, 
         for group in preview["groups"]
     ]
     count_headers = ("MATCHING", "EXCLUDED", "TO SEND")
-    has_messages = preview.get("copies_messages")
+    wording = resend_wording(preview)
     if rows:
-        output.table(
-            ("DESTINATION", "LAST RESULT" if has_messages else "EVENT TYPE", *count_headers), rows, right=count_headers
-        )
+        output.table(("DESTINATION", wording.category_header, *count_headers), rows, right=count_headers)
         output.line(tenants_text(preview["tenants"]))
     duration = format_span(round(count * 1e6 / rate.per_second))
     output.line(
-        f"{plural(count, 'message' if has_messages else 'event')} to send; at {rate} that takes {duration}"
-        if count
-        else "nothing to send",
+        f"{plural(count, wording.noun)} to send; at {rate} that takes {duration}" if count else "nothing to send",
         style="bold",
     )
-    if count and has_messages:
+    if count and preview.get("copies_messages"):
         output.warn("each message is published again, even if its consumer has already processed it")
     elif count and not backfill:
         output.warn(
@@ -365,9 +362,7 @@ def format_replay(view: RedriveView, now: int) -> str:
         return f"{subject}, replaying at {view.pace}: {progress.released + progress.skipped:,} so far"
     if state is ReplayState.DONE:
         return f"{subject}, done: {progress.delivered:,} were delivered"
-    return f"{subject}, {state}: {progress.remaining:,} not sent" + (
-        "" if view.creates_deliveries and view.target_queue is None else " and still dead-lettered"
-    )
+    return f"{subject}, {state}: {progress.remaining:,} not sent{plan_wording(view.selection).unsent_suffix}"
 
 
 def _status_text(session: CliSession, view: RedriveView) -> str:

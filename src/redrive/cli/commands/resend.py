@@ -15,6 +15,7 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, read_seconds
 from redrive.domain.instants import read_past
+from redrive.domain.plan_wording import resend_wording
 from redrive.domain.recovery import ExclusionReason
 from redrive.process.dry_run import describe_change
 
@@ -92,7 +93,7 @@ def resend(
     )
     plans = session.backend().plans
     preview = plans.preview(selection, actor=session.actor)
-    noun = "message" if preview.copies_messages else "event"
+    noun = resend_wording(preview.as_dict()).noun
     expected_exclusions = (
         {ExclusionReason.ALREADY_SENT, ExclusionReason.ALREADY_RECEIVED, ExclusionReason.UNSUBSCRIBED}
         if backfill

@@ -28,9 +28,10 @@ from redrive.console.pages.redrives import (
     replay_notes,
     status_badge,
 )
-from redrive.console.request_context import UserContext
+from redrive.console.request_context import UserContext, plan_destinations
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.gates import Rate
+from redrive.domain.plan_wording import plan_wording
 from redrive.domain.recovery_rules import is_same_person
 from redrive.domain.release import ReplayState
 from redrive.errors import Conflict, InvalidInput
@@ -116,6 +117,7 @@ def show(visit: UserContext) -> Response:
         checks=[*limit_checks(visit, view.shown.get("tenants", ()), view.selected), *_approval_check(visit, view)],
         canary=None if is_planned or not view.canary else summarize_canary(visit.app.releases.canary(view.id)),
         skipped=SKIP_LABELS,
+        wording=plan_wording(view.selection),
         pace=None
         if view.is_resend or any(obstacle.code != "no_worker" for obstacle in obstacles)
         else _throughput_chart(visit, view),
@@ -206,9 +208,7 @@ def required_confirmation(visit: UserContext, view: RedriveView) -> str:
 
     The name is used if the stored preview (``shown``) replays deliveries to exactly one destination.
     """
-    destination_ids = {group["destination"] for group in view.shown.get("groups", ()) if group["again"]}
-    if view.copies_messages:
-        destination_ids = set(view.shown["destinations"])
+    destination_ids = plan_destinations(view)
     return visit.destination_label(destination_ids.pop()) if len(destination_ids) == 1 else str(view.selected)
 
 
@@ -226,11 +226,8 @@ def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle
     """Summarize a replay's progress."""
     now, progress, target_text = visit.now, view.progress, visit.describe_destinations(view)
     state = view.standing(now)
-    noun, verb = "dead letter", "replay"
-    if view.is_resend:
-        noun, verb = "event", "backfill" if view.selection["backfill"] else "resend"
-    elif view.copies_messages and view.target_queue is None:
-        noun, verb = "message", "resend"
+    wording = plan_wording(view.selection)
+    noun, verb = wording.noun, wording.verb
     if state is ReplayState.PLANNED:
         count_text = plural(view.selected, noun)
         request_note = f"Requested by {view.author} at {clock(view.created_at, now)}: “{view.reason}”."

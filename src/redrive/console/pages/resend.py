@@ -11,6 +11,7 @@ from redrive.console.formatting import EXCLUSION_LABELS
 from redrive.console.pages.plan import parse_pacing
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search, filter_keys
+from redrive.domain.plan_wording import resend_wording
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.errors import Conflict, InvalidInput, NotFound
@@ -63,6 +64,7 @@ def new(visit: UserContext) -> Response:
             times = {"since": selection.since, "until": selection.until}
             preview_variables = {
                 "found": plan_preview,
+                "wording": resend_wording(plan_preview.as_dict()),
                 "to": visit.name_or_count(
                     plan_preview.destinations
                     if plan_preview.copies_messages

@@ -84,18 +84,20 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     if not withdrawn:
         return contended_seqs
     reason = f"{redrive.id} is {state}: {reason}"[:1000]
+    held_ids = [item.letter for item in withdrawn if item.hold == HoldReason.OPERATOR]
+    pending_ids = [item.letter for item in withdrawn if item.hold != HoldReason.OPERATOR]
     if redrive.creates_deliveries:
         copies = [LockedDelivery(item.seq, item.disposition, item.generation, item.fence) for item in withdrawn]
         cancel(tx, now, copies, actor, reason)
+        if pending_ids:
+            tx.many(sql("resend_item_set"), [(redrive.number, item, "to_go", None, now, 0) for item in pending_ids])
     else:
         tx.run(sql("redrive_withdraw"), (int_array(tx, sorted(item.seq for item in withdrawn)),))
         dead_letter_ids = int_array(tx, (item.letter for item in withdrawn))
         tx.run(sql("redrive_letters"), (dead_letter_ids, DeadLetterState.OPEN.value))
         deliveries = [(item.seq, item.generation, item.fence) for item in withdrawn]
         record_transitions(tx, now, deliveries, WITHDRAWN, actor, reason)
-    held_ids = [item.letter for item in withdrawn if item.hold == HoldReason.OPERATOR]
-    pending_ids = [item.letter for item in withdrawn if item.hold != HoldReason.OPERATOR]
-    _set_item_states(tx, now, redrive, pending_ids, "to_go", None)
+        _set_item_states(tx, now, redrive, pending_ids, "to_go", None)
     _set_item_states(tx, now, redrive, held_ids, "skipped", HELD)
     tx.run(
         sql("redrive_withdrawn"),
@@ -108,7 +110,5 @@ def _set_item_states(
     tx: Tx, now: int, redrive: RedriveView, item_ids: Sequence[int], state: str, reason: str | None
 ) -> None:
     """Set the state of a replay's items, such as pending (``to_go``) or skipped."""
-    if item_ids and redrive.creates_deliveries and state == "to_go":
-        tx.many(sql("resend_item_set"), [(redrive.number, item, state, reason, now, 0) for item in item_ids])
-    elif item_ids:
+    if item_ids:
         tx.run(sql("redrive_items_set"), (redrive.number, int_array(tx, item_ids), state, reason, now))

@@ -1,0 +1,123 @@
+"""The interface that each kind of plan implements, and the records that it returns."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from redrive.domain.identity import to_text
+from redrive.domain.message_copy import ConfiguredQueue
+from redrive.errors import InvalidInput
+from redrive.ledger.base import Ledger
+from redrive.ledger.records import Record
+from redrive.ledger.stats.replays import ReleaseCandidate
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tx import Tx
+from redrive.recovery.copy_plans import FindQueues
+from redrive.recovery.preview import PlanPreview, Selection
+from redrive.recovery.resend import Resend
+
+_SelectionT = TypeVar("_SelectionT", bound=Selection | Resend)
+_PreviewT = TypeVar("_PreviewT", bound=PlanPreview)
+
+
+@dataclass(frozen=True, slots=True)
+class PlanDiff(Record):
+    """Changes to a plan's selection since the plan was created."""
+
+    gone: Mapping[str, int]
+    """Number of planned deliveries that can no longer be replayed, by reason."""
+    left_out: Mapping[str, int]
+    """Number of deliveries that the same selection would exclude now, by reason."""
+    new: int
+    """Number of eligible dead letters that match the selection now but are not in the plan."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayItem(Record):
+    """One delivery in a replay."""
+
+    delivery: str | None
+    """Delivery ID, or None if ledger retention has deleted the delivery or a resend has not created it."""
+    state: str
+    """``to_go``, ``under_way``, ``delivered``, ``failed`` or ``skipped``."""
+    why: str | None
+    at: int | None
+    in_doubt: bool
+    """Whether the delivery may already have taken effect when the plan was created."""
+    event: str | None = None
+    """The ``evt_`` ID of a webhook's event."""
+    original: str | None = None
+    """In a resend other than a backfill, or a replay to another queue, the ID of the delivery that is sent again."""
+    tenant: str | None = None
+    """The delivery's tenant, or None if ledger retention has deleted a replayed delivery."""
+    event_id: str | None = None
+    """The event ID that the publisher supplied, or None for a job or if ledger retention has deleted it."""
+
+
+ItemPage = tuple[list[ReplayItem], str | None]
+"""A page of items and the cursor of the next page, which is None on the last page."""
+
+
+class PlanKind(ABC, Generic[_SelectionT, _PreviewT]):
+    """Selects, stores and sends the items of one kind of plan. Approval, canary, rate and halt are common to all."""
+
+    @abstractmethod
+    def preview(
+        self, ledger: Ledger, selection: _SelectionT, queues: FindQueues, actor: str, *, unpaused: bool
+    ) -> _PreviewT:
+        """Find the eligible and excluded items, without changing anything. ``unpaused`` ignores pauses."""
+
+    @abstractmethod
+    def accepts(self, selection: Selection | Resend, preview: PlanPreview) -> bool:
+        """Return whether a selection and a preview are both of this kind, and have the same options."""
+
+    def stored_selection(self, selection: _SelectionT) -> dict[str, Any]:
+        """Return the stored form of a selection, whose keys identify the plan's kind."""
+        return selection.as_dict()
+
+    @abstractmethod
+    def store(self, tx: Tx, now: int, *, number: int, preview: _PreviewT, chunk: slice) -> None:
+        """Add a slice of a preview's items to the plan ``number``."""
+
+    def finish(self, tx: Tx, now: int, number: int, preview: _PreviewT, target: ConfiguredQueue | None) -> None:
+        """Complete a plan after all its items are stored. ``target`` is the queue that ``preview.to`` names."""
+
+    @abstractmethod
+    def items(self, tx: Tx, view: RedriveView, anchor_id: str, offset: int, limit: int) -> ItemPage:
+        """List the items that follow the cursor ``anchor_id.offset``, oldest first."""
+
+    @abstractmethod
+    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> PlanDiff:
+        """Compare a plan with the items that its selection matches now."""
+
+    @abstractmethod
+    def matches_digest(self, tx: Tx, view: RedriveView) -> bool:
+        """Return whether a plan's stored items still match its digest."""
+
+    def order(
+        self, tx: Tx, view: RedriveView, rows: Sequence[ReleaseCandidate]
+    ) -> tuple[Sequence[ReleaseCandidate], int | None]:
+        """Return the items to release in place of a batch, and the lowest number of a displaced item, if any."""
+        return rows, None
+
+    @abstractmethod
+    def release(
+        self, tx: Tx, now: int, ledger: Ledger | None, view: RedriveView, rows: Sequence[ReleaseCandidate]
+    ) -> int:
+        """Queue a delivery for each item that is still eligible, skip the others, and return the number queued."""
+
+    def settle(self, tx: Tx, now: int, view: RedriveView, positions: Iterable[int]) -> None:
+        """React to the items at ``positions``, which have just been recorded as delivered or failed."""
+
+
+def format_id(prefix: str, raw: bytes | None) -> str | None:
+    """Format an ID from a nullable column."""
+    return None if raw is None else to_text(prefix, bytes(raw))
+
+
+def invalid_cursor() -> InvalidInput:
+    """Build the error for a cursor that does not belong to a plan's items."""
+    return InvalidInput("invalid cursor for this replay", param="after", hint="pass the previous page's next value")

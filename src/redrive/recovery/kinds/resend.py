@@ -1,0 +1,58 @@
+"""Resends and backfills: plans that create new deliveries of stored events."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from redrive.ledger.base import Ledger
+from redrive.ledger.statements import sql
+from redrive.ledger.stats.replays import ReleaseCandidate
+from redrive.ledger.tables import resends
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tx import Tx
+from redrive.recovery import resend
+from redrive.recovery.copy_plans import FindQueues
+from redrive.recovery.kinds.base import (
+    ItemPage,
+    PlanDiff,
+    PlanKind,
+    ReplayItem,
+    format_id,
+)
+from redrive.recovery.preview import PlanPreview, Selection
+from redrive.recovery.resend import Resend, ResendPlanPreview
+
+
+class ResendKind(PlanKind[Resend, ResendPlanPreview]):
+    """Each item is an event and the destination that gets it."""
+
+    def preview(
+        self, ledger: Ledger, selection: Resend, queues: FindQueues, actor: str, *, unpaused: bool
+    ) -> ResendPlanPreview:
+        now = ledger.estimate()
+        return ledger.read_sync(lambda tx: resend.build_preview(tx, now, selection, actor, unpaused=unpaused))
+
+    def accepts(self, selection: Selection | Resend, preview: PlanPreview) -> bool:
+        return isinstance(selection, Resend) and isinstance(preview, ResendPlanPreview)
+
+    def store(self, tx: Tx, now: int, *, number: int, preview: ResendPlanPreview, chunk: slice) -> None:
+        resend.store_items(tx, now, number=number, copies=preview.copies[chunk], after=chunk.start)
+
+    def items(self, tx: Tx, view: RedriveView, anchor_id: str, offset: int, limit: int) -> ItemPage:
+        rows, items = tx.rows(sql("resend_items"), (view.number, offset, limit)), []
+        for event, destination, original, delivery, state, reason, at in rows:
+            result = (format_id("dlv", delivery), state, reason, at)
+            items.append(ReplayItem(*result, False, event, original, *resends.origin(tx, event, destination)))
+        return items, f".{offset + limit}" if offset + limit < view.selected else None
+
+    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> PlanDiff:
+        now = ledger.estimate()
+        return PlanDiff(*ledger.read_sync(lambda tx: resend.diff_plan(tx, now, view, actor)))
+
+    def matches_digest(self, tx: Tx, view: RedriveView) -> bool:
+        return resend.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest
+
+    def release(
+        self, tx: Tx, now: int, ledger: Ledger | None, view: RedriveView, rows: Sequence[ReleaseCandidate]
+    ) -> int:
+        return resend.release(tx, now, view, rows)
