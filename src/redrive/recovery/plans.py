@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -22,7 +22,7 @@ from redrive.domain.units import HOUR
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.records import format_iso
+from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.audit import append_audit
@@ -31,8 +31,6 @@ from redrive.ledger.tx import Tx
 from redrive.recovery import copy_plans, resend, rules
 from redrive.recovery.access import can_be_tested, check_fixed, check_person
 from redrive.recovery.copy_plans import FindQueues
-from redrive.recovery.kinds.base import PlanDiff as PlanDiff
-from redrive.recovery.kinds.base import ReplayItem as ReplayItem
 from redrive.recovery.kinds.base import invalid_cursor
 from redrive.recovery.kinds.registry import kind_of, kind_of_preview, kind_of_selection
 from redrive.recovery.kinds.replay import find_skip_reason as find_skip_reason
@@ -67,6 +65,40 @@ class Pacing:
             value = getattr(self, name)
             if isinstance(value, bool) or not isinstance(value, int) or not minimum <= value <= maximum:
                 raise InvalidInput(f"{name} must be {minimum} to {maximum:,}", param=name)
+
+
+@dataclass(frozen=True, slots=True)
+class PlanDiff(Record):
+    """Changes to a plan's selection since the plan was created."""
+
+    gone: Mapping[str, int]
+    """Number of planned deliveries that can no longer be replayed, by reason."""
+    left_out: Mapping[str, int]
+    """Number of deliveries that the same selection would exclude now, by reason."""
+    new: int
+    """Number of eligible dead letters that match the selection now but are not in the plan."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayItem(Record):
+    """One delivery in a replay."""
+
+    delivery: str | None
+    """Delivery ID, or None if ledger retention has deleted the delivery or a resend has not created it."""
+    state: str
+    """``to_go``, ``under_way``, ``delivered``, ``failed`` or ``skipped``."""
+    why: str | None
+    at: int | None
+    in_doubt: bool
+    """Whether the delivery may already have taken effect when the plan was created."""
+    event: str | None = None
+    """The ``evt_`` ID of a webhook's event."""
+    original: str | None = None
+    """In a resend other than a backfill, or a replay to another queue, the ID of the delivery that is sent again."""
+    tenant: str | None = None
+    """The delivery's tenant, or None if ledger retention has deleted a replayed delivery."""
+    event_id: str | None = None
+    """The event ID that the publisher supplied, or None for a job or if ledger retention has deleted it."""
 
 
 class Plans:
@@ -272,7 +304,8 @@ class Plans:
         anchor_id, _, offset = (after or ".0").partition(".")
         if not (offset.isascii() and offset.isdecimal() and len(offset) < 19):
             raise invalid_cursor()
-        return self._ledger.read_sync(lambda tx: kind_of(view).items(tx, view, anchor_id, int(offset), limit))
+        items, cursor = self._ledger.read_sync(lambda tx: kind_of(view).items(tx, view, anchor_id, int(offset), limit))
+        return [ReplayItem(**item) for item in items], cursor
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/changes", "compare_redrive"))
     def diff(self, redrive_id: str, *, actor: str = "library") -> PlanDiff:
@@ -283,7 +316,7 @@ class Plans:
             actor: User whose permissions apply.
         """
         view = self.show(redrive_id, actor=actor)
-        return kind_of(view).diff(self._ledger, view, self._queues, actor)
+        return PlanDiff(*kind_of(view).diff(self._ledger, view, self._queues, actor))
 
     @operation(Role.APPROVER, "approve a replay", BY_EVENT_TYPE, post("/redrives/{redrive}/approve", "approve_redrive"))
     def approve(self, redrive_id: str, *, reason: str, actor: str, digest: str | None = None) -> RedriveView:

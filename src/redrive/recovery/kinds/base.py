@@ -1,17 +1,15 @@
-"""The interface that each kind of plan implements, and the records that it returns."""
+"""The interface that each kind of plan implements."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from redrive.domain.identity import to_text
 from redrive.domain.message_copy import ConfiguredQueue
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.records import Record
 from redrive.ledger.stats.replays import ReleaseCandidate
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx
@@ -21,44 +19,10 @@ from redrive.recovery.resend import Resend
 
 _SelectionT = TypeVar("_SelectionT", bound=Selection | Resend)
 _PreviewT = TypeVar("_PreviewT", bound=PlanPreview)
-
-
-@dataclass(frozen=True, slots=True)
-class PlanDiff(Record):
-    """Changes to a plan's selection since the plan was created."""
-
-    gone: Mapping[str, int]
-    """Number of planned deliveries that can no longer be replayed, by reason."""
-    left_out: Mapping[str, int]
-    """Number of deliveries that the same selection would exclude now, by reason."""
-    new: int
-    """Number of eligible dead letters that match the selection now but are not in the plan."""
-
-
-@dataclass(frozen=True, slots=True)
-class ReplayItem(Record):
-    """One delivery in a replay."""
-
-    delivery: str | None
-    """Delivery ID, or None if ledger retention has deleted the delivery or a resend has not created it."""
-    state: str
-    """``to_go``, ``under_way``, ``delivered``, ``failed`` or ``skipped``."""
-    why: str | None
-    at: int | None
-    in_doubt: bool
-    """Whether the delivery may already have taken effect when the plan was created."""
-    event: str | None = None
-    """The ``evt_`` ID of a webhook's event."""
-    original: str | None = None
-    """In a resend other than a backfill, or a replay to another queue, the ID of the delivery that is sent again."""
-    tenant: str | None = None
-    """The delivery's tenant, or None if ledger retention has deleted a replayed delivery."""
-    event_id: str | None = None
-    """The event ID that the publisher supplied, or None for a job or if ledger retention has deleted it."""
-
-
-ItemPage = tuple[list[ReplayItem], str | None]
-"""A page of items and the cursor of the next page, which is None on the last page."""
+ItemPage = tuple[list[dict[str, Any]], str | None]
+"""The fields of each ``ReplayItem`` on a page, and the cursor of the next page, which is None on the last page."""
+DiffCounts = tuple[Mapping[str, int], Mapping[str, int], int]
+"""The fields of a ``PlanDiff``: ``gone``, ``left_out`` and ``new``."""
 
 
 class PlanKind(ABC, Generic[_SelectionT, _PreviewT]):
@@ -90,7 +54,7 @@ class PlanKind(ABC, Generic[_SelectionT, _PreviewT]):
         """List the items that follow the cursor ``anchor_id.offset``, oldest first."""
 
     @abstractmethod
-    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> PlanDiff:
+    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> DiffCounts:
         """Compare a plan with the items that its selection matches now."""
 
     @abstractmethod
@@ -116,6 +80,11 @@ class PlanKind(ABC, Generic[_SelectionT, _PreviewT]):
 def format_id(prefix: str, raw: bytes | None) -> str | None:
     """Format an ID from a nullable column."""
     return None if raw is None else to_text(prefix, bytes(raw))
+
+
+def item_result(delivery: bytes | None, state: str, reason: str | None, at: int | None) -> dict[str, Any]:
+    """Return the fields of a ``ReplayItem`` that every kind of plan stores alike."""
+    return {"delivery": format_id("dlv", delivery), "state": state, "why": reason, "at": at}
 
 
 def invalid_cursor() -> InvalidInput:

@@ -15,11 +15,10 @@ from redrive.ledger.tx import Tx
 from redrive.recovery import copy_plans, copy_release
 from redrive.recovery.copy_plans import CopyPlanPreview, FindQueues
 from redrive.recovery.kinds.base import (
+    DiffCounts,
     ItemPage,
-    PlanDiff,
     PlanKind,
-    ReplayItem,
-    format_id,
+    item_result,
 )
 from redrive.recovery.kinds.replay import has_same_options
 from redrive.recovery.preview import PlanPreview, Selection, check_names
@@ -56,13 +55,13 @@ class CopyKind(PlanKind[Selection | Resend, CopyPlanPreview]):
     def items(self, tx: Tx, view: RedriveView, anchor_id: str, offset: int, limit: int) -> ItemPage:
         rows = tx.rows(sql("resend_items"), (view.number, offset, limit))
         items = [
-            ReplayItem(format_id("dlv", delivery), state, reason, at, in_doubt=True, original=original, tenant=tenant)
-            for tenant, _, original, delivery, state, reason, at in rows
+            dict(item_result(*result), in_doubt=True, original=original, tenant=tenant)
+            for tenant, _, original, *result in rows
         ]
         return items, f".{offset + limit}" if offset + limit < view.selected else None
 
-    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> PlanDiff:
-        return PlanDiff(*copy_plans.diff_plan(ledger, view, queues(), actor))
+    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> DiffCounts:
+        return copy_plans.diff_plan(ledger, view, queues(), actor)
 
     def matches_digest(self, tx: Tx, view: RedriveView) -> bool:
         return copy_plans.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest

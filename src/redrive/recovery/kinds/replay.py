@@ -23,12 +23,12 @@ from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.copy_plans import CopyPlanPreview, FindQueues
 from redrive.recovery.kinds.base import (
+    DiffCounts,
     ItemPage,
-    PlanDiff,
     PlanKind,
-    ReplayItem,
     format_id,
     invalid_cursor,
+    item_result,
 )
 from redrive.recovery.preview import PlanPreview, Selection, build_preview, check_names, selection_digest
 from redrive.recovery.resend import Resend, ResendPlanPreview
@@ -68,28 +68,25 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
             sql("redrive_items"), (view.number, _cursor_dead_letter(tx, view.number, anchor_id), offset, limit + 1)
         )
         items = [
-            ReplayItem(
-                delivery=format_id("dlv", delivery),
-                state=state,
-                why=reason,
-                at=at,
+            dict(
+                item_result(*result),
                 in_doubt=bool(in_doubt),
                 event=format_id("evt", event),
                 tenant=tenant,
                 event_id=event_id,
             )
-            for delivery, state, reason, at, in_doubt, event, tenant, event_id in rows[:limit]
+            for *result, in_doubt, event, tenant, event_id in rows[:limit]
         ]
         if len(rows) <= limit:
             return items, None
         # Dead letter numbers are global and would reveal other tenants' volume. The cursor therefore holds the ID of
         # the last delivery that still exists and the number of deleted items after it.
         for from_end, item in enumerate(reversed(items)):
-            if item.delivery is not None:
-                return items, f"{item.delivery}.{from_end}"
+            if item["delivery"] is not None:
+                return items, f"{item['delivery']}.{from_end}"
         return items, f"{anchor_id}.{offset + limit}"
 
-    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> PlanDiff:
+    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> DiffCounts:
         planned_letters: set[tuple[int, int]] = set()
         ineligible_counts: Counter[str] = Counter()
         delivery_ids: list[str] = []
@@ -113,10 +110,10 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
         ledger.read_sync(read_plan)
         selection = Selection.of(view.selection, delivery_ids)
         if selection is None:
-            return PlanDiff(dict(ineligible_counts), {}, 0)
+            return dict(ineligible_counts), {}, 0
         current_preview = build_preview(ledger, selection, actor, view.number)
         new_count = sum((dead_letter, seq) not in planned_letters for dead_letter, seq, _ in current_preview.letters)
-        return PlanDiff(dict(ineligible_counts), current_preview.left_out, new_count)
+        return dict(ineligible_counts), current_preview.left_out, new_count
 
     def matches_digest(self, tx: Tx, view: RedriveView) -> bool:
         """Return whether the plan's items still match its digest.

@@ -13,11 +13,10 @@ from redrive.ledger.tx import Tx
 from redrive.recovery import resend
 from redrive.recovery.copy_plans import FindQueues
 from redrive.recovery.kinds.base import (
+    DiffCounts,
     ItemPage,
-    PlanDiff,
     PlanKind,
-    ReplayItem,
-    format_id,
+    item_result,
 )
 from redrive.recovery.preview import PlanPreview, Selection
 from redrive.recovery.resend import Resend, ResendPlanPreview
@@ -40,14 +39,23 @@ class ResendKind(PlanKind[Resend, ResendPlanPreview]):
 
     def items(self, tx: Tx, view: RedriveView, anchor_id: str, offset: int, limit: int) -> ItemPage:
         rows, items = tx.rows(sql("resend_items"), (view.number, offset, limit)), []
-        for event, destination, original, delivery, state, reason, at in rows:
-            result = (format_id("dlv", delivery), state, reason, at)
-            items.append(ReplayItem(*result, False, event, original, *resends.origin(tx, event, destination)))
+        for event, destination, original, *result in rows:
+            tenant, event_id = resends.origin(tx, event, destination)
+            items.append(
+                dict(
+                    item_result(*result),
+                    in_doubt=False,
+                    event=event,
+                    original=original,
+                    tenant=tenant,
+                    event_id=event_id,
+                )
+            )
         return items, f".{offset + limit}" if offset + limit < view.selected else None
 
-    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> PlanDiff:
+    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> DiffCounts:
         now = ledger.estimate()
-        return PlanDiff(*ledger.read_sync(lambda tx: resend.diff_plan(tx, now, view, actor)))
+        return ledger.read_sync(lambda tx: resend.diff_plan(tx, now, view, actor))
 
     def matches_digest(self, tx: Tx, view: RedriveView) -> bool:
         return resend.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest
