@@ -1482,7 +1482,7 @@ def test_unexpected_error_is_logged_with_a_request_id(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     ops = testbed.browser()
-    monkeypatch.setattr("redrive.insight.overview.Overview.system_summary", lambda *args, **kwargs: 1 / 0)
+    monkeypatch.setattr("redrive.insight.overview.Overview.brief_summary", lambda *args, **kwargs: 1 / 0)
     page = page_text(ops, "/", 500)
     assert mentions(page, "bug", "Nothing was changed")
     number = re.search(r"request (\w+)\.", page)

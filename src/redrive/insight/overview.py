@@ -11,12 +11,12 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import GateKind
-from redrive.domain.ports import LIVE_US
 from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
-from redrive.insight.destination_state import DestinationStatus, classify_status
+from redrive.insight.destination_state import DestinationStatus, classify_status, read_destinations
 from redrive.insight.destination_survey import MAX_SAMPLED, DestinationSurvey
 from redrive.insight.failures.records import FailureReport, FailureState
+from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport
 from redrive.insight.health.survey import survey_health
 from redrive.insight.situation import (
@@ -29,6 +29,8 @@ from redrive.insight.situation import (
 )
 from redrive.insight.stuck import STUCK_AFTER_US, StuckDelivery, find_stuck_delivery, handlers_without_worker
 from redrive.ledger.base import Ledger
+from redrive.ledger.limits import pauses
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import NONE, Count, PauseView
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import fleet, load, replays
@@ -43,6 +45,7 @@ _MAX_FAILURES: Final = 50
 """Number of failure groups in a summary."""
 _MAX_COUNT: Final = 10_000
 """Cap on the count of dead letters older than the time window."""
+_MAX_DEAD: Final = 10_000_000
 _ALL_TIME: Final = 0
 _MAX_BLOCKERS: Final = 12
 _STATUSES: Final = {
@@ -80,8 +83,6 @@ class _Workload(NamedTuple):
     has_blocked: bool = False
     """Whether a limit or pause blocks a due delivery. This and the following fields are not set for one tenant."""
     startable: Count | None = None
-    unserved: tuple[str, ...] = ()
-    """The handlers without a worker."""
 
 
 class Overview:
@@ -103,11 +104,18 @@ class Overview:
         def query(tx: Tx) -> SystemSummary:
             now = ledger_now(tx, estimate)
             since = _ALL_TIME if window_us is None else now - window_us
-            return _Snapshot(with_cached_reads(tx), now, tenant, since, skips_idle=limit is not None).system_summary(
-                limit
-            )
+            return _Snapshot(with_cached_reads(tx), now, tenant, since).with_destinations(limit)
 
         return self._ledger.read_sync(query)
+
+    def brief_summary(self, *, tenant: str | None = None) -> SystemSummary:
+        """Return :meth:`system_summary` for all open dead letters, without the destinations and ``stuck``."""
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> SystemSummary:
+            return _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME).brief()
+
+        return self._ledger.read_sync(lambda tx: query(with_cached_reads(tx)))
 
     def failing(self, window_us: int, *, tenant: str | None = None) -> list[FailingDestination]:
         """Return the failing destinations of :meth:`system_summary` that have affected deliveries, worst first."""
@@ -115,7 +123,7 @@ class Overview:
 
         def query(tx: Tx) -> list[FailingDestination]:
             now = ledger_now(tx, estimate)
-            snapshot = _Snapshot(tx, now, tenant, now - window_us)
+            snapshot = DestinationSurvey(tx, now, tenant, now - window_us)
             return [
                 FailingDestination(health.destination, health.name, health.since_at)
                 for health in snapshot.summarize([row for row in snapshot.rank(snapshot.known) if row.has_problem])
@@ -129,7 +137,7 @@ class Overview:
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> tuple[DestinationSummary, ...]:
-            snapshot = _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
+            snapshot = DestinationSurvey(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
             destination_ids = snapshot.known if only is None else [only]
             return tuple(snapshot.summarize(snapshot.rank(destination_ids)))
 
@@ -226,57 +234,72 @@ class Overview:
         return self._ledger.read_sync(query)
 
 
-class _Snapshot(DestinationSurvey):
-    """The destinations, with the backlog, workers and pauses that the overall status depends on."""
+class _Snapshot:
+    """The backlog, workers, pauses and blockers of one tenant or of all, as one transaction sees them."""
 
-    def system_summary(self, limit: int | None) -> SystemSummary:
-        """Build the overview page's summary of the backlog, workers, pauses and unhealthy destinations."""
+    def __init__(self, tx: Tx, now: int, tenant: str | None, since: int) -> None:
+        self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
+        self._workload = self._global_workload() if tenant is None else self._tenant_workload()
+
+    def brief(self) -> SystemSummary:
+        """Build the summary that the overview page shows."""
         from redrive.ledger.queries import search
 
-        ranked = self.rank(self.known)
+        dead = search.count_bounded(self.tx, DeadLetterFilter(tenant=self.tenant), _MAX_DEAD).count
+        summary = self._summarize(CurrentFailures(self.tx, self.now, self.tenant), dead)
+        is_fine = summary.cause is OverallStatus.FINE
+        return replace(summary, delivered_at=latest_success_at(self.tx, self.tenant)) if is_fine else summary
+
+    def with_destinations(self, limit: int | None) -> SystemSummary:
+        """Build the summary with up to ``limit`` unhealthy destinations."""
+        from redrive.ledger.queries import search
+
+        survey = DestinationSurvey(self.tx, self.now, self.tenant, self.since, skips_idle=limit is not None)
+        ranked = survey.rank(survey.known)
         listed = [standing for standing in ranked if standing.has_problem][:limit]
         others = [standing for standing in ranked if not standing.has_problem]
         # Healthy destinations fill the rest of the sample, which gives the time of the last success.
         sample_size = min(limit or MAX_SAMPLED, MAX_SAMPLED)
-        destination_summaries = self.summarize(listed + others[: max(0, sample_size - len(listed))])
-        skipped = self.count_skipped()
-        delivered_at = self._latest_success_time(
-            destination_summaries, is_sample=skipped > 0 or len(ranked) > sample_size
+        summaries = survey.summarize(listed + others[: max(0, sample_size - len(listed))])
+        skipped, all_dead = survey.count_skipped(), DeadLetterFilter(tenant=self.tenant)
+        return replace(
+            self._summarize(survey.failures, survey.dead_count),
+            standings=tuple(summaries[: len(listed)]),
+            unlisted=len(ranked) - len(others) - len(listed),
+            unlisted_dead=survey.dead_count - sum(health.total for health in summaries),
+            others=skipped + sum(bool(standing.destination) for standing in others),
+            unserved=handlers_without_worker(self.tx, self.now) if self.tenant is None else (),
+            stuck=self._find_stuck(self._workload, survey.failures.report(_MAX_FAILURES)),
+            delivered_at=self._latest_success_time(summaries, is_sample=skipped > 0 or len(ranked) > sample_size),
+            dead_before=NONE if survey.dead else search.count_bounded(self.tx, all_dead, _MAX_COUNT),
         )
-        live_workers = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.MAX_WORKERS))
-        heartbeat_times = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.MAX_WORKERS))]
-        workload = self._global_workload() if self.tenant is None else self._tenant_workload()
-        failures = self.failures.report(_MAX_FAILURES)
-        report = survey_health(self.tx, self.now, tenant=self.tenant, limit=_MAX_BLOCKERS, failures=self.failures)
-        summary = SystemSummary(
+
+    def _summarize(self, failures: CurrentFailures, dead: int) -> SystemSummary:
+        health = survey_health(self.tx, self.now, tenant=self.tenant, limit=_MAX_BLOCKERS, failures=failures)
+        workers = [worker for worker in fleet.list_workers(self.tx, self.now) if not worker.stale]
+        active_pauses, workload = pauses.list_active(self.tx, self.now), self._workload
+        return SystemSummary(
             now_at=self.now,
             since_at=self.since,
-            cause=OverallStatus.FINE,
+            cause=_main_cause(health, dead) if workload.has_deliveries else OverallStatus.EMPTY,
             due=workload.due,
             oldest_due_us=workload.oldest_due_us,
             startable=workload.startable,
             running=workload.running,
-            workers=len(live_workers),
-            slots=sum(slots for _, slots in live_workers),
-            seen_at=min(heartbeat_times, default=None),
-            pause=next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None),
-            unserved=workload.unserved,
-            standings=tuple(destination_summaries[: len(listed)]),
-            unlisted=len(ranked) - len(others) - len(listed),
-            unlisted_dead=self.dead_count - sum(health.total for health in destination_summaries),
-            others=skipped + sum(bool(standing.destination) for standing in others),
-            pauses=tuple(filter(self._is_relevant, self.pauses)),
-            stuck=self._find_stuck(workload, failures),
-            health=report,
-            failures=failures,
+            workers=len(workers),
+            slots=sum(worker.slots for worker in workers),
+            seen_at=min((worker.seen_at for worker in workers), default=None),
+            pause=next((pause for pause in active_pauses if pause.kind == GateKind.ALL.label), None),
+            unserved=(),
+            standings=(),
+            unlisted_dead=dead,
+            others=0,
+            pauses=tuple(filter(self._is_relevant, active_pauses)),
+            health=health,
+            failures=failures.report(_MAX_FAILURES),
             accepted_at=self._latest_enqueue_time(),
-            delivered_at=delivered_at,
-            unreleased=not live_workers and bool(replays.list_running(self.tx, self.tenant)),
-            dead_before=NONE
-            if self.dead
-            else search.count_bounded(self.tx, replace(self.dead_letter_filter, since=None), _MAX_COUNT),
+            unreleased=not workers and bool(replays.list_running(self.tx, self.tenant)),
         )
-        return replace(summary, cause=_main_cause(report, summary) if workload.has_deliveries else OverallStatus.EMPTY)
 
     def _latest_success_time(self, summaries: Sequence[DestinationSummary], *, is_sample: bool) -> int | None:
         """Return the time of the last success. The ledger is queried if ``summaries`` omit some destinations."""
@@ -306,12 +329,9 @@ class _Snapshot(DestinationSurvey):
         """Return whether a non-global pause affects the work being viewed."""
         if pause.kind == GateKind.ALL.label:
             return False
-        is_own_destination = pause.name in self.rows if pause.kind == GateKind.DESTINATION.label else False
-        return (
-            self.tenant is None
-            or is_own_destination
-            or (pause.kind, pause.name) == (GateKind.TENANT.label, self.tenant)
-        )
+        if self.tenant is None or (pause.kind, pause.name) == (GateKind.TENANT.label, self.tenant):
+            return True
+        return pause.kind == GateKind.DESTINATION.label and pause.name in read_destinations(self.tx, self.tenant, None)
 
     def _global_workload(self) -> _Workload:
         backlog = fleet.count_due(self.tx, self.now, recurring=False)
@@ -322,7 +342,6 @@ class _Snapshot(DestinationSurvey):
             has_deliveries=self.tx.rows(sql("figures_span"))[0][0] is not None,
             has_blocked=backlog.kept_back.count > 0,
             startable=backlog.startable,
-            unserved=handlers_without_worker(self.tx, self.now),
         )
 
     def _tenant_workload(self) -> _Workload:
@@ -336,10 +355,10 @@ class _Snapshot(DestinationSurvey):
         )
 
 
-def _main_cause(health: HealthReport, summary: SystemSummary) -> OverallStatus:
+def _main_cause(health: HealthReport, dead: int) -> OverallStatus:
     """Return the most serious overall status that any blocker stands for."""
     statuses = {_overall_status(total) for total in health.totals} | {OverallStatus.FINE}
-    if summary.dead:
+    if dead:
         statuses.add(OverallStatus.DYING)
     return next(status for status in OverallStatus if status in statuses)
 

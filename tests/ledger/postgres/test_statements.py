@@ -225,7 +225,7 @@ KEYED: dict[str, list[Any]] = {
     "figures_arrivals": [5, START, "webhook", 100],
     "figures_arrivals_destination": [5, START, "d1", 100],
     "figures_arrivals_tenant": [5, START, "t1", 100],
-    "figures_from": [5],
+    "figures_first_since": [5, 1, 1000],
     "figures_span": [],
     "why_handlers": [100, 100],
     "why_known": ["t1"],

@@ -35,7 +35,6 @@ from redrive.insight.overview import Overview
 from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
 from redrive.ledger.records import PauseView
 
-_MAX_DESTINATIONS: Final = 5
 _MAX_BLOCKERS: Final = 4
 _CATEGORY_GROUPS: Final = {
     "Never sent": ("dns", "connect", "tls", "proxy", "timeout_unsent", "forbidden_address"),
@@ -60,7 +59,7 @@ def show(visit: UserContext) -> Response:
     """Render the overview page."""
     since = visit.param("since") or "1h"
     window_us = duration_us(since, "since")
-    summary = Overview(visit.app.ledger).system_summary(None, tenant=visit.tenant, limit=_MAX_DESTINATIONS)
+    summary = Overview(visit.app.ledger).brief_summary(tenant=visit.tenant)
     report, health = summary.failures, summary.health
     assert report is not None
     assert health is not None

@@ -130,9 +130,9 @@ LEFT JOIN destination x ON d.handler = 'webhook' AND x.destination_id = d.destin
 SELECT x.destination_id, x.tenant, x.name, x.enabled, x.disabled_at, x.disabled_why, x.probe_at,
        (SELECT count(*) FROM {schema}.managed_endpoint e WHERE e.destination_id = x.destination_id),
        CASE WHEN x.settings NOT LIKE '%"until":null%' THEN x.settings END
-FROM (SELECT * FROM {schema}.destination WHERE $1::text IS NULL
-      UNION ALL SELECT * FROM {schema}.destination WHERE tenant = $1::text) AS x
-WHERE x.enabled = 0 OR (x.settings NOT LIKE '%"until":null%' AND x.settings LIKE '%"until":%')
+FROM {schema}.destination x
+WHERE (enabled = 0 OR (settings NOT LIKE '%"until":null%' AND settings LIKE '%"until":%'))
+  AND tenant >= coalesce($1::text, '') AND tenant = coalesce($1::text, tenant)
 
 -- name: backlog_behind (postgres)
 -- The locks and sequences whose turn these deliveries have, as backlog.KeyQueue. $1 JSON array of seqs $2 cap per key

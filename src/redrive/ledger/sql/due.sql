@@ -80,6 +80,23 @@ SELECT count(*), min(available_at) FROM (
   ORDER BY available_at LIMIT ?4
 )
 
+-- name: route_most_due (postgres)
+-- The route with the most due deliveries. $1 JSON array of routes $2 now $3 cap per route and priority
+SELECT r.route::bigint FROM json_array_elements_text($1::text::json) AS r (route) CROSS JOIN generate_series(0, 3) p (priority)
+GROUP BY 1 ORDER BY sum((SELECT count(*) FROM (
+  SELECT 1 FROM {schema}.delivery_state
+  WHERE disposition = 0 AND hold = 0 AND route = r.route::bigint AND priority = p.priority::smallint
+    AND available_at <= $2::bigint
+  ORDER BY available_at LIMIT $3::bigint) AS due)) DESC, 1
+LIMIT 1
+
+-- name: route_most_due (sqlite)
+SELECT r.value FROM json_each(?1) r CROSS JOIN (VALUES (0), (1), (2), (3)) p
+GROUP BY 1 ORDER BY sum((SELECT count(*) FROM (
+  SELECT 1 FROM delivery_state INDEXED BY delivery_state_ready
+  WHERE disposition = 0 AND hold = 0 AND route = r.value AND priority = p.column1 AND available_at <= ?2 LIMIT ?3))) DESC, 1
+LIMIT 1
+
 -- name: due (postgres)
 -- Capped due count, oldest due time, next due time, lease count and expired lease count. Reads a few index entries per
 -- route and priority, plus the due rows. Leases last at most an hour, so the index scan stops there.

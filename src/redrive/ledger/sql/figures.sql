@@ -99,10 +99,6 @@ WHERE t.share IS NOT NULL
 -- The lowest and highest delivery seq.
 SELECT (SELECT min(seq) FROM {schema}.delivery), (SELECT max(seq) FROM {schema}.delivery)
 
--- name: figures_from
--- The first delivery at or after a seq, and its enqueue time. $1 seq
-SELECT seq, first_queued_at FROM {schema}.delivery WHERE seq >= $1::bigint ORDER BY seq LIMIT 1
-
 -- name: figures_arrivals (postgres)
 -- Count recent enqueues among the newest deliveries, for one handler and in total.
 -- $1 first seq $2 since $3 handler (null: any) $4 cap
@@ -169,3 +165,15 @@ SELECT coalesce(sum(attempt), 0), count(*) FROM (
                          WHERE disposition = 1 AND leased_until > ?1), 9223372036854775807)
   ORDER BY seq DESC LIMIT ?2
 ) WHERE disposition IN (2, 3, 4)
+
+-- name: figures_first_since
+-- Binary search for the lowest seq that was enqueued at or after a time. $1 time $2 lowest seq $3 highest seq + 1
+WITH RECURSIVE search (low, high) AS (
+  SELECT $2::bigint, $3::bigint
+  UNION ALL
+  SELECT CASE WHEN d.first_queued_at >= $1::bigint THEN low ELSE d.seq + 1 END,
+         CASE WHEN d.first_queued_at >= $1::bigint THEN (low + high) / 2 ELSE high END
+  FROM search CROSS JOIN {schema}.delivery d
+  WHERE low < high AND d.seq = (SELECT min(m.seq) FROM {schema}.delivery m WHERE m.seq >= (low + high) / 2)
+)
+SELECT max(low) FROM search

@@ -28,7 +28,7 @@ from redrive.ledger.tx import Tx
 MAX_SCANNED = 2_000
 """Number of deliveries that one scan reads. The routes share it if the ledger has more."""
 _MIN_PER_RANGE: Final = 20
-_MAX_SCANS: Final = 5
+_MAX_SCANS: Final = 3
 _MAX_GROUPS: Final = 500
 """Number of groups after which no further scan starts."""
 _MAX_COUNTED: Final = 10_000

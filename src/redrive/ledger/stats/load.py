@@ -260,14 +260,8 @@ class LoadMeter:
 
     def _first_seq_at(self, instant: int, lower: int, upper: int) -> int:
         """Binary-search for the lowest seq from ``lower`` to ``upper`` that was enqueued at ``instant`` or later."""
-        while lower < upper:
-            middle = (lower + upper) // 2
-            seq, at = self.tx.rows(sql("figures_from"), (middle,))[0]
-            if at >= instant:
-                upper = middle
-            else:
-                lower = seq + 1
-        return lower
+        seq: int = self.tx.rows(sql("figures_first_since"), (instant, lower, upper))[0][0]
+        return seq
 
     def arrival_rate(self, gate: Gate, window_us: int) -> float:
         """Return the deliveries enqueued per second in a scope.
@@ -361,14 +355,10 @@ class LoadMeter:
     @cached_property
     def _busiest_handler(self) -> Gate:
         """The handler with the most due deliveries."""
-        max_due, busiest = -1, Gate(GateKind.HANDLER, WEBHOOK)
-        for (route,) in self.tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
-            due = sum(
-                self.tx.rows(sql("route_due"), (route, priority, self.now, MAX_SCANNED))[0][0] for priority in range(4)
-            )
-            if due > max_due:
-                max_due, busiest = due, Gate(GateKind.HANDLER, self.tx.rows(sql("route_name"), (route,))[0][0])
-        return busiest
+        routes = [route for (route,) in self.tx.rows(sql("routes_waiting"), (MAX_ROUTES,))]
+        for (route,) in self.tx.rows(sql("route_most_due"), (json.dumps(routes), self.now, MAX_SCANNED)):
+            return Gate(GateKind.HANDLER, self.tx.rows(sql("route_name"), (route,))[0][0])
+        return _WEBHOOKS
 
     def enclosing_scopes(self, gate: Gate) -> tuple[Sequence[Gate], str | None]:
         """Return the limit scopes that contain ``gate``, including itself, and its deliveries' handler if known."""

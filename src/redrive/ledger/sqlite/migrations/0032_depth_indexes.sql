@@ -8,3 +8,7 @@ CREATE INDEX delivery_state_webhook_aside ON delivery_state (share)
 -- Disabled destinations, except removed ones and customers' endpoints, which have a stored secret.
 CREATE INDEX destination_staff_disabled ON destination (tenant)
   WHERE enabled = 0 AND instr(name, '~') = 0 AND instr(settings, '"stored:secret-') = 0;
+
+-- Destinations that are disabled, or whose signing secrets all have an expiry.
+CREATE INDEX destination_unusable ON destination (tenant)
+  WHERE enabled = 0 OR (settings NOT LIKE '%"until":null%' AND settings LIKE '%"until":%');
