@@ -29,6 +29,7 @@ ALLOWED_MODULES = {
     "json",
     "math",
     "re",
+    "shlex",
 }
 ALLOWED_MODULES |= {"typing"}
 ALLOWED_NAMES = {

@@ -1,5 +1,7 @@
 """The health model tells incidents from ordinary waits, at any backlog size and without crossing tenants."""
 
+import shlex
+
 import pytest
 from tests.support.blocked_work import blocked_world
 from tests.support.cli_rig import ok, run
@@ -152,3 +154,25 @@ def test_status_still_fails_against_a_server_without_blockers(world, monkeypatch
     ok("status", "--fail", *world.options)
     world.app.operations.pausing.pause(ACME, reason="moving")
     assert run("status", "--fail", *world.options).code == 5
+
+
+def test_one_tenants_hang_is_shared_only_once_another_tenant_waits(world):
+    world.publish(1)
+    leases = world.hang(10, "hung")
+    assert world.rig.browser("first").get("/healthz").status_code == 200
+    enqueue(world.rig, 1, tenant="zenith")
+    world.wait(MINUTE)
+    report_hang(world.app, leases)
+    assert world.rig.browser("second").get("/healthz").status_code == 503
+    ok(*world.options, *shlex.split(world.app.insight.health().blockers[0].command)[1:])
+    assert [lease.tenant for lease in world.desk.reserve(20)] == ["zenith"]
+
+
+def test_command_for_a_stopped_sequence_also_enables_its_destination(world):
+    world.publish(3, sequence="a", on_dead="block")
+    world.attempt(Outcome(OutcomeKind.PERMANENT, Category.GONE, status=410), 1)
+    world.app.destinations.disable(world.endpoint, reason="410")
+    assert severities(world).keys() >= {"sequence_stopped", "disabled"}
+    run(*world.options, *shlex.split(world.app.insight.health().blockers[0].command)[1:], "--yes")
+    world.step_replays()
+    assert severities(world) == {}

@@ -238,7 +238,7 @@ def test_retry_tuning_exports_its_recommendation_as_a_scenario_and_html_report(d
     assert saved_scenario.limits.rate.per_second == 5
     assert not any(private in saved_scenario.source for private in ("crm", "acme", "example.com", "E-1"))
     page = (tmp_path / "crm.html").read_text()
-    assert page.rindex("Note:") < page.index("redrive destination change")
+    assert page.rindex("Note:") < page.index("destination change")
     assert (page.count("<svg"), page.count("Recommended cap: 4")) == (3, 1)
     current, recommended = ok("simulate", "crm.toml", "--fleet", "warm", "-o", "json").json["results"]
     assert current["delivered"] == recommended["delivered"]

@@ -18,7 +18,7 @@ from redrive.domain.handlers import ALERT
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.errors import RedriveError
-from redrive.insight.health.records import BlockerCode, BlockerSeverity
+from redrive.insight.health.records import BlockerCode
 from redrive.insight.health.survey import survey_health
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import ledger_now, sql
@@ -82,12 +82,12 @@ class HealthUrl:
 
 def _read_status(tx: Tx, now: int) -> HealthStatus:
     codes = {
-        total.code
-        for total in survey_health(tx, now, limit=0, ignored_handlers=(ALERT,)).totals
-        if total.severity is BlockerSeverity.INCIDENT
-        and total.scope in ("all", "handler", "pool")
-        and (total.waiting.count or total.code is BlockerCode.NO_WORKER)
-        and total.since_at <= now - _GRACE_US
+        blocker.code
+        for blocker in survey_health(tx, now, incidents_only=True, ignored_handlers=(ALERT,)).blockers
+        if blocker.tenant is None
+        and blocker.scope in ("all", "handler", "pool")
+        and (blocker.waiting.count or blocker.code is BlockerCode.NO_WORKER)
+        and blocker.since_at <= now - _GRACE_US
     }
     if BlockerCode.NO_WORKER in codes:
         return "no_worker"

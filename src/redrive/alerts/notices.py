@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from typing import Any, Final, Literal, TypedDict
 
 from redrive.hints import current_hints
-from redrive.insight.health.records import WorkBlocker
+from redrive.insight.health.records import BlockerCode, WorkBlocker
 from redrive.ledger.times import format_iso
 
+_AFTER_HANG: Final = "if ending the hang paused the work, it stays paused until you resume it; list the pauses"
 _MAX_LISTED: Final = 5
 _REPEATED_BACKTICK: Final = re.compile(r"`(?=`)")
 
@@ -48,7 +49,7 @@ def opened_notice(alert_id: str, blockers: Sequence[WorkBlocker], environment: s
         waiting=sum(blocker.waiting.count for blocker in blockers),
         since_at=format_iso(min(blocker.since_at for blocker in blockers)),
         remedy=hints.apply(first.remedy) + (f" ({hints.password_note})" if hints.password_note else ""),
-        command=hints.apply(first.command or "redrive status"),
+        command=hints.apply(_command(blockers)),
         blockers=[
             {**blocker.as_dict(), "command": blocker.command and hints.apply(blocker.command)}
             for blocker in blockers[:_MAX_LISTED]
@@ -56,9 +57,19 @@ def opened_notice(alert_id: str, blockers: Sequence[WorkBlocker], environment: s
     )
 
 
+def _command(blockers: Sequence[WorkBlocker]) -> str:
+    """Return one recovery for several failing destinations, or else the first blocker's command."""
+    if sum((blocker.code, blocker.scope) == (BlockerCode.FAILING, "destination") for blocker in blockers) > 1:
+        return "redrive recover --handler webhook"
+    return blockers[0].command or "redrive status"
+
+
 def resolved_notice(opened: AlertNotice, now: int) -> AlertNotice:
     """Describe the end of an alert."""
-    return {**opened, "status": "resolved", "at": format_iso(now)}
+    notice: AlertNotice = {**opened, "status": "resolved", "at": format_iso(now)}
+    if opened["code"] == BlockerCode.HANGING:
+        notice["remedy"], notice["command"] = _AFTER_HANG, current_hints().apply("redrive status")
+    return notice
 
 
 def slack_message(notice: AlertNotice) -> dict[str, str]:
@@ -66,6 +77,8 @@ def slack_message(notice: AlertNotice) -> dict[str, str]:
     title = f"*redrive alert {notice['status']}* in {notice['environment']} ({notice['id']})"
     if notice["status"] == "resolved":
         parts = [title, _code_block(notice["summary"])]
+        if notice["remedy"] == _AFTER_HANG:
+            parts += [f"{_AFTER_HANG.capitalize()}:", _code_block(notice["command"])]
         if not notice["confirmed"]:
             parts.append("The incident is no longer seen, but the backlog is too large to examine completely.")
     else:

@@ -7,9 +7,11 @@ import os
 import re
 import shutil
 import tempfile
-import tomllib
 from collections.abc import Mapping
 from pathlib import Path
+
+from redrive.domain.toml import parse_toml
+from redrive.errors import InvalidInput
 
 
 def add_settings(path: Path, values: Mapping[str, str], profile: str | None = None) -> bool:
@@ -19,14 +21,14 @@ def add_settings(path: Path, values: Mapping[str, str], profile: str | None = No
     """
     try:
         old_text = path.read_bytes().decode() if path.exists() else ""
-        expected = tomllib.loads(old_text)
+        expected = parse_toml(old_text, str(path))
         table = expected if profile is None else expected.setdefault("profile", {}).setdefault(profile, {})
         table.update(values)
         new_text = _insert(old_text, values, profile)
-        if tomllib.loads(new_text) != expected:
+        if parse_toml(new_text, str(path)) != expected:
             return False
         _write(path.resolve(), new_text.encode())
-    except (OSError, UnicodeError, tomllib.TOMLDecodeError):
+    except (OSError, UnicodeError, InvalidInput):
         return False
     return True
 

@@ -5,10 +5,11 @@ The survey applies them to the whole backlog, ``why`` to one delivery, and a rep
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cache, cached_property, partial
 from typing import Final, NamedTuple
 
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.handlers import ALERT
 from redrive.domain.units import MINUTE, SECOND
@@ -128,16 +129,17 @@ class CauseFinder:
     def of_sequence(self, queue: KeyQueue, head: BacklogGroup) -> Cause:
         """Return the cause for a sequence that the dead letter ``head`` stops."""
         severity = INFO if head.destination_name and self.is_customers_choice(head.destination) else INCIDENT
-        scope, describe = (
-            CauseScope("sequence", queue.name, head.tenant),
-            partial(wording.sequence_stopped, queue, head),
-        )
+        destination = self.destinations.get(head.destination) if head.destination_name else None
+        is_disabled = destination is not None and not (destination.enabled or destination.is_disabled_by_customer)
+        scope = CauseScope("sequence", queue.name, head.tenant)
+        describe = partial(wording.sequence_stopped, queue, head, is_disabled=is_disabled)
         return Cause(BlockerCode.SEQUENCE_STOPPED, severity, scope, head.at, describe, detail=str(queue.key_id))
 
     def of_hang(self, hang: Hang, *, blocks_work: bool) -> Cause:
         """Return the cause for a hang. One long call looks like a hang, so a harmless one is only information."""
         visible = hang if self._tenant is None else hang._replace(tenants=frozenset())
-        describe = partial(wording.hanging, visible, self._tenant if self._is_confined else None)
+        owner = self._tenant if self._is_confined else sole_tenant(hang.tenants)
+        describe = partial(wording.hanging, visible, owner if self._tenant in (None, owner) else None)
         severity = INCIDENT if hang.is_certain or blocks_work else INFO
         return Cause(BlockerCode.HANGING, severity, CauseScope("handler", hang.handler), hang.since_at, describe)
 
@@ -254,6 +256,11 @@ class CauseFinder:
             return INFO if (cause.until_at or 0) - self._now < OVERDUE_US else WARNING
         started_at = self.activity.last_starts.get(gate_of(cause.scope), self._now)
         return _wait_severity(self._now - max(group.at, started_at))
+
+
+def sole_tenant(tenants: Collection[str]) -> str | None:
+    """Return the only tenant, unless it is the default one, whose work is the application's own."""
+    return next(iter(tenants)) if len(tenants) == 1 and DEFAULT_TENANT not in tenants else None
 
 
 def gate_of(scope: CauseScope) -> Gate:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import Final
 
 from redrive.domain.identity import derive_id
-from redrive.insight.health.causes import Cause, CauseScope
+from redrive.insight.health.causes import Cause, CauseScope, sole_tenant
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport, WorkBlocker
 from redrive.ledger.records import Count
 
@@ -21,6 +22,7 @@ class _Entry:
     delivery: str | None
     waiting: int = 0
     more: bool = False
+    tenants: set[str] = field(default_factory=set)
 
     @property
     def severity(self) -> BlockerSeverity:
@@ -34,12 +36,13 @@ class BlockerList:
         self._now = now
         self._entries: dict[tuple[BlockerCode, CauseScope, str], _Entry] = {}
 
-    def add(self, cause: Cause, waiting: Count, delivery: str | None = None) -> None:
+    def add(self, cause: Cause, waiting: Count, delivery: str | None = None, tenants: Iterable[str] = ()) -> None:
         """Add work to a cause. Its most severe and then oldest occurrence supplies the wording and the example."""
         entry = self._entries.setdefault((cause.code, cause.scope, cause.detail), _Entry(cause, delivery))
         if _urgency(cause) < _urgency(entry.cause):
             entry.cause, entry.delivery = cause, delivery or entry.delivery
         entry.waiting += waiting.count
+        entry.tenants.update(tenants)
         entry.more |= waiting.more
 
     def has(self, cause: Cause) -> bool:
@@ -93,7 +96,7 @@ class BlockerList:
             severity=entry.severity,
             scope=scope.kind,
             name=scope.name,
-            tenant=scope.tenant,
+            tenant=sole_tenant(entry.tenants) if cause.code is BlockerCode.HANGING else scope.tenant,
             since_at=min(cause.since_at, self._now),
             waiting=Count(entry.waiting, entry.more),
             summary=words.summary,

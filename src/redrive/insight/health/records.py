@@ -79,7 +79,7 @@ class WorkBlocker(Record):
     name: str
     """The scope's name, or a registered destination's ID. Empty for ``all``."""
     tenant: str | None
-    """The tenant that owns the scope. None if tenants share it."""
+    """The tenant that owns the scope, or the only one that a hang affects. Otherwise None."""
     since_at: int
     """When the work stopped moving."""
     waiting: Count

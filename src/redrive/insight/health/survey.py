@@ -119,7 +119,9 @@ class _Survey:
         for group, cause in self._finder.examine(self.groups):
             if cause.code is BlockerCode.NO_WORKER and not (group.is_due or group.condition == WaitCondition.BLOCKED):
                 continue
-            self.blockers.add(cause, Count(group.size, group.more), group.delivery if cause.severity else None)
+            self.blockers.add(
+                cause, Count(group.size, group.more), group.delivery if cause.severity else None, [group.tenant]
+            )
 
     def add_closed_scopes(self) -> None:
         """Add the pauses, circuit breakers and receivers' rate limiting behind which no due work was found."""
@@ -146,7 +148,9 @@ class _Survey:
             is_in_scope = self._within in (_EVERYTHING, Gate(GateKind.HANDLER, hang.handler))
             if example or (is_in_scope and hang.handler not in self._ignored_handlers):
                 behind = sum(queue.behind.count for queue in queues if queue.seq in hang.seqs)
-                self.blockers.add(self._finder.of_hang(hang, blocks_work=behind > 0), Count(behind), example)
+                self.blockers.add(
+                    self._finder.of_hang(hang, blocks_work=behind > 0), Count(behind), example, hang.tenants
+                )
 
     def add_stopped_sequences(self) -> None:
         queues = {queue.seq: queue for queue in backlog.stopped_sequences(self._tx, self._tenant)}

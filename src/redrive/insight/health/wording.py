@@ -96,7 +96,9 @@ def hanging(hang: Hang, tenant: str | None) -> Wording:
     summary = f"handler {hang.handler} has {plural(hang.attempts, 'attempt')}{owner} {state}{location}"
     if not hang.seqs:
         return Wording(summary, "pause the handler and restart its workers")
-    return Wording(summary, "unless that is expected, end the hang", end_command(hang.handler, tenant))
+    paused = "handler" if tenant is None else "tenant"
+    remedy = f"unless that is expected, end the hang and pause the {paused}, which you must resume after the fix"
+    return Wording(summary, remedy, end_command(hang.handler, tenant))
 
 
 def not_starting(group: BacklogGroup, *, is_busy: bool) -> Wording:
@@ -133,13 +135,16 @@ def shared_scope(gate: Gate, code: BlockerCode) -> Wording:
 # --- deliveries and destinations ---------------------------------------------------------------------
 
 
-def sequence_stopped(queue: KeyQueue, head: BacklogGroup) -> Wording:
+def sequence_stopped(queue: KeyQueue, head: BacklogGroup, *, is_disabled: bool = False) -> Wording:
     target = f" to destination {head.destination_name}" if head.destination_name else ""
     option = " --include-retryable" if runs_user_code(head.handler) else ""
+    command = f"redrive replay {head.delivery}{option} --reason fixed"
+    if is_disabled:
+        command = f"redrive recover --destination {head.destination} --resume --reason fixed"
     return Wording(
         f"sequence {queue.name!r}{target}{of_tenant(head.tenant)} is stopped by dead letter {head.delivery}",
         "discard the dead letter, or fix its cause and replay it",
-        f"redrive replay {head.delivery}{option} --reason fixed",
+        command,
     )
 
 
