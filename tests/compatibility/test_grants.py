@@ -11,7 +11,8 @@ import pytest
 from tests.support.broker_rig import connect, new_queue
 from tests.support.earlier_release import Release
 
-from redrive import DestinationSettings, Redrive
+from redrive import DestinationSettings, JobSpec, Redrive
+from redrive.domain.gates import Gate, GateKind
 
 pytestmark = [pytest.mark.promise("deploy-earlier-ledger"), pytest.mark.full]
 PRODUCER = """
@@ -143,3 +144,16 @@ def test_producer_cannot_block_a_delivery_of_another_transaction(urls: dict[str,
         conn.commit()
         assert conn.execute("SELECT hold, blocked_us FROM redrive.delivery_state").fetchall() == [(0, None)] * 2
         assert owner.ledger.read_sync(lambda tx: tx.rows("SELECT * FROM {schema}.order_member")) == []
+
+
+def test_merging_producer_passes_on_batch_membership_and_pause_credit(urls: dict[str, str], database: str) -> None:
+    with application(database, []) as owner, application(urls["merging"], []) as app:
+        batch = owner.batch([JobSpec("job", "old", 1, if_pending="replace")])
+        deadline_at = owner.operations.show(next(batch.members()).delivery).deadline_at
+        owner.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="outage", stop_age=True)
+        job = app.enqueue("job", "new", key=1, if_pending="replace")
+        assert owner.operations.show(job.delivery_id).deadline_at > deadline_at
+        assert (batch.cancel(reason="wrong file").waiting, next(batch.members()).delivery) == (1, job.delivery_id)
+    for call in ("share_member_1(1)", "pass_batch_roles_1(1, 2, '')", "paused_spans_1('job', 'default')"):
+        with psycopg.connect(urls["producer"]) as conn, pytest.raises(psycopg.errors.InsufficientPrivilege):
+            conn.execute(f"SELECT redrive.{call}")

@@ -26,7 +26,7 @@ class Ordering(NamedTuple):
     sequence: str | None
     blocks_when_dead: bool = False
     position: int | None = None
-    """The position in the sequence that a corrected delivery inherits. By default, a delivery joins at the end."""
+    """The position in the sequence that a correction or copy inherits. By default, a delivery joins at the end."""
 
 
 def parse_ordering(lock: OrderKey | None, sequence: OrderKey | None, on_dead: OnDead) -> Ordering | None:

@@ -125,6 +125,8 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str) -> 
     ):
         cause = ResendCause(None, str(actor), _RESENT, DEFAULT_REPLAY_ATTEMPTS)
         seq = event_copies.insert(tx, now, cause, event, endpoint.row, view.id)
+        if dead_letter is not None and view.sequence is not None:  # otherwise it could block its own copy
+            close_dead_letters(tx, [dead_letter.letter], (DISCARDED, now, None, str(actor), _RESENT))
     elif dead_letter is not None:
         requeue(tx, now, [dead_letter], DEFAULT_REPLAY_ATTEMPTS, None)
         reschedule(tx, now, {seq: now}, actor=actor, reason=_RESENT)

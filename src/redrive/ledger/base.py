@@ -44,6 +44,9 @@ class MergingEnqueueRequest(EnqueueRequest):
     A conflict or a full queue raises an exception instead of being reported in the results.
     """
 
+    is_for_batch: bool = field(default=False, kw_only=True)
+    """Whether the jobs become members of a batch. Any other request must survive the cancellation of batches."""
+
 
 @dataclass(frozen=True, slots=True)
 class PublishRequest(WriteRequest[list[PublishResult]]):

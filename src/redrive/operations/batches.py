@@ -191,7 +191,8 @@ class Batches:
         """Cancel a batch and its unfinished members.
 
         ``on_success`` is never enqueued, and ``on_complete`` is enqueued once the running members have ended. A member
-        that also belongs to another open batch is not cancelled. Cancelling a batch again changes nothing.
+        that another open batch or an enqueue outside any batch also requested is not cancelled. Cancelling a batch
+        again changes nothing.
 
         Args:
             batch_id: Batch ID.

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import json
 import pickle
 import secrets
 import tempfile
@@ -22,22 +21,23 @@ from weakref import WeakKeyDictionary
 
 from redrive import tracing
 from redrive.domain import identity
-from redrive.domain.delivery import AcceptResult, EnqueueResult, MatchedJob
+from redrive.domain.delivery import AcceptResult, EnqueueResult
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_label
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger import opening
-from redrive.ledger.base import EnqueueRequest
-from redrive.ledger.lifecycle.batches import Awaits, settle, watch
+from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest
+from redrive.ledger.lifecycle.batches import Awaits, callback_request, settle, watch
 from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import batches
 from redrive.ledger.tables.stored_request import dump_request
-from redrive.ledger.tx import Operation, Tx, int_array
+from redrive.ledger.tx import Operation, Tx
 from redrive.process.dry_run import current_dry_run
 from redrive.process.running_job import running_job
+from redrive.producer.batch_members import add_members
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB, Producer
 from redrive.producer.results import created_jobs, to_jobs
@@ -125,10 +125,12 @@ class BatchDraft:
         for name, spec in callbacks.items():
             if spec is not None:
                 self._digest.update(f"\0{name}".encode())
-                self._callbacks[name] = self._prepare([spec], name)
+                self._callbacks[name] = callback_request(self._prepare([spec], name))
 
     def _spool_chunk(self, specs: list[JobSpec]) -> None:
         request = self._prepare(specs, "specs")
+        if isinstance(request, MergingEnqueueRequest):
+            request = replace(request, is_for_batch=True)
         self._first_handler = self._first_handler or request.items[0].handler
         pickle.dump(request, self._spool, pickle.HIGHEST_PROTOCOL)
         self._chunk_count += 1
@@ -291,20 +293,14 @@ class BatchDraft:
             if len(created) < len(pairs):
                 _check_total_depth(results, enqueued)
                 to_jobs(request.items, results)  # raises for a conflict or a full queue
-                pairs = [pair for pair, keep in zip(pairs, _check_existing(tx, batch, results), strict=True) if keep]
-            members = [(item.handler, result) for item, result in pairs]
-            added_count += _insert_rows(tx, batch, members)
-            replaced = [
-                (batch, result.replaced) for result in results if isinstance(result, MatchedJob) and result.replaced
-            ]
-            added_count -= tx.many(sql("batch_member_replaced"), replaced) if replaced else 0
-            if created:
-                self._new_member = (batch, created[0][1].delivery_id)
+            added_count += add_members(tx, batch, pairs)
+            if irreplaceable := next((result for item, result in created if item.merge is None), None):
+                self._new_member = (batch, irreplaceable.delivery_id)
             newest_seq = max([newest_seq, *(result.seq for _, result in created)])
             for kind in ("tenant", "handler", "destination"):
                 enqueued.update((kind, getattr(item, kind)) for item, _ in created)
             if tracing.active is not None:
-                self._traced += members
+                self._traced += [(item.handler, result) for item, result in pairs]
         return added_count, newest_seq
 
 
@@ -321,30 +317,3 @@ def _check_total_depth(results: Sequence[EnqueueResult], enqueued: Counter[tuple
         if (needed := earlier_count + refusal.needed) > refusal.ceiling:
             waiting = max(0, refusal.waiting - earlier_count)
             raise queue_full_error(refusal._replace(waiting=waiting, needed=needed, room_us=None), "enqueued")
-
-
-def _check_existing(tx: Tx, batch: int, results: Sequence[EnqueueResult]) -> list[bool]:
-    """Lock the jobs against retention, and return whether each still exists.
-
-    Raises :class:`Conflict` if a job that is not yet a member has been deleted, because its outcome is unknown.
-    """
-    seqs = int_array(tx, (result.seq for result in results))
-    existing = {seq for (seq,) in tx.rows(sql("batch_deliveries_keep"), (seqs,))}
-    for result in results:
-        if result.seq not in existing and tx.rows(sql("batch_member_find"), (batch, result.delivery_id))[0][0] is None:
-            raise Conflict(
-                f"job {identity.to_text('dlv', result.delivery_id)} has the same key as a member, "
-                "but ledger retention has deleted its outcome",
-                param="key",
-                hint="nothing was enqueued; give the member a new key, or leave it out",
-            )
-    return [result.seq in existing for result in results]
-
-
-def _insert_rows(tx: Tx, batch: int, members: Sequence[tuple[str, EnqueueResult]]) -> int:
-    if tx.dialect == "sqlite":
-        rows = [(batch, result.seq, result.delivery_id, handler) for handler, result in members]
-        return tx.many(sql("batch_member_insert"), rows)
-    seqs, ids = int_array(tx, (result.seq for _, result in members)), [result.delivery_id for _, result in members]
-    handlers = json.dumps([handler for handler, _ in members])
-    return tx.run(sql("batch_members_insert"), (batch, seqs, b"".join(ids), handlers))

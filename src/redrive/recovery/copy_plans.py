@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from typing import Any, Final, NamedTuple
@@ -26,6 +26,7 @@ from redrive.ledger.tables import foreign_letters, message_copies, redrives, res
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.blocks import NOTHING_LIFTED
+from redrive.recovery.copy_order import sort_originals
 from redrive.recovery.copy_release import find_skip_reason
 from redrive.recovery.evidence import FailureBaseline
 from redrive.recovery.preview import PlanPreview, PreviewBuilder, Selection, selection_digest
@@ -156,7 +157,7 @@ class _CopyBuilder(PreviewBuilder):
     def build_copies(self) -> CopyPlanPreview:
         """Build the preview, with the oldest message first."""
         preview = self.build()
-        seqs = _in_sequence_order(self.tx, [seq for _, seq, _ in sorted(preview.letters)])
+        seqs = sort_originals(self.tx, [seq for _, seq, _ in sorted(preview.letters)])
         copies = tuple(self.copies[seq] for seq in seqs)
         values = {field.name: getattr(preview, field.name) for field in fields(PlanPreview)}
         destinations = tuple(sorted({copy.queue for copy in copies}))
@@ -274,18 +275,6 @@ class _ResendBuilder(_CopyBuilder):
 
 def _pages(seqs: Sequence[int]) -> Iterator[Sequence[int]]:
     return (seqs[first : first + _PAGE_SIZE] for first in range(0, len(seqs), _PAGE_SIZE))
-
-
-def _in_sequence_order(tx: Tx, seqs: Sequence[int]) -> list[int]:
-    """Reorder the members of each sequence among themselves, because the order of their failures can differ."""
-    sequence_of: dict[int, int] = {}
-    members: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)
-    for page in _pages(seqs):
-        for seq, key_id, place in tx.rows(sql("copy_sequence_places"), (int_array(tx, page),)):
-            sequence_of[seq] = key_id
-            members[key_id].append((place, seq))
-    in_order = {key_id: iter(sorted(places)) for key_id, places in members.items()}
-    return [next(in_order[sequence_of[seq]])[1] if seq in sequence_of else seq for seq in seqs]
 
 
 def store_items(tx: Tx, now: int, *, number: int, copies: Sequence[CopyItem], after: int) -> None:

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from redrive.domain.delivery import DeadLetterState, Disposition
+from redrive.domain.delivery import DeadLetterState, Disposition, EnqueueResult, NewDelivery
 from redrive.domain.identity import to_text
 from redrive.domain.recovery import ExclusionReason
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.lifecycle.dead_letters import discard
-from redrive.ledger.lifecycle.enrolment import accept_ordered, load_ordering
+from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor
 from redrive.ledger.lifecycle.transitions import record_resent, record_transition
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.statements import sql
@@ -26,11 +26,14 @@ from redrive.ledger.tx import Tx
 from redrive.recovery.obstacles import ReleaseCandidate
 
 
-def enqueue_copy(tx: Tx, now: int, ledger: Ledger, copy: PreparedCopy) -> int:
-    """Enqueue a copy at the original's position in its sequence, if it has one, and return the copy's seq."""
-    items = [copy.delivery._replace(ordering=load_ordering(tx, copy.original_seq))]
-    request = EnqueueRequest(ENGINES_PATH, ENGINES_PATH, items)
-    (result,) = accept_ordered(tx, request, lambda _: ledger.accept_own(tx, now, items))
+def enqueue_copy(tx: Tx, now: int, ledger: Ledger, copy: PreparedCopy, kind: Succession = Succession.COPY) -> int:
+    """Enqueue a copy as the successor of its original, and return the copy's seq."""
+
+    def store(item: NewDelivery) -> EnqueueResult:
+        request = EnqueueRequest(ENGINES_PATH, ENGINES_PATH, [item], is_ordered=item.ordering is not None)
+        return ledger.submit_own(tx, now, request)[0]
+
+    result = create_successor(tx, kind, load_predecessor(tx, copy.original_seq), copy.delivery, store)
     message_copies.record_lineage(tx, result.seq, copy)
     record_transition(tx, now, result.seq, COPY_OF, 0, 0, copy.original_id)
     return result.seq

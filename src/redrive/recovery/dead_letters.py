@@ -13,11 +13,10 @@ from typing import Any, Final
 from redrive.access.declaration import BY_EVENT_TYPE, operation
 from redrive.access.messages import require_message_permission
 from redrive.domain.actor import Role, require_work_permission
-from redrive.domain.delivery import AcceptResult, EnqueueResult
+from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, NewDelivery
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
-from redrive.domain.job_options import NO_OPTIONS, options_of
 from redrive.domain.message import decode
 from redrive.domain.policy import Policy
 from redrive.domain.recovery_rules import RecoveryRules, is_same_person
@@ -25,7 +24,7 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
 from redrive.ledger.lifecycle.dead_letters import discard
-from redrive.ledger.lifecycle.enrolment import with_ordering_of
+from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -34,7 +33,6 @@ from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables import message_copies
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import load_policy
-from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.tables.redrives import lock_dead_letters
 from redrive.ledger.tx import Tx
 from redrive.recovery import export
@@ -220,7 +218,8 @@ class DeadLetters:
         """Close a dead letter and enqueue a new delivery with a corrected payload.
 
         The new delivery has a new ID, so the receiver cannot deduplicate it. A corrected event is sent only to the
-        original delivery's destination.
+        original delivery's destination. The new delivery inherits the original's options, lock, position in its
+        sequence and role in a batch.
 
         Args:
             delivery_id: ID of the dead-lettered delivery.
@@ -299,26 +298,36 @@ class DeadLetters:
         if original := message_copies.find_original(tx, view.id):
             return enqueue_corrected_message(tx, now, self._ledger, original, payload, self._queues(), actor)
         request = self._build_correction(view, payload, load_policy(tx, int(view.policy_version)))
-        seq = timeline.resolve_seq(tx, view.id)
-        results: Sequence[EnqueueResult]
+        predecessor = load_predecessor(tx, timeline.resolve_seq(tx, view.id))
         if isinstance(request, EnqueueRequest):
-            name, queues = view.handler.removeprefix(QUEUE_PREFIX), self._queues()
+            (item,), name, queues = request.items, view.handler.removeprefix(QUEUE_PREFIX), self._queues()
             if name != view.handler and (name in queues or name == view.destination):
-                (item,) = request.items
                 require_message_permission(actor, queues.get(name), decode(item.payload or b"", item.content_type))
-            options = options_of(stored_options(tx, seq))
-            items = [item.with_options(options.over(item.options or NO_OPTIONS)) for item in request.items]
-            ordered = with_ordering_of(tx, seq, replace(request, items=items))
-            results = self._ledger.submit_own(tx, now, ordered)
+
+            def enqueue(job: NewDelivery) -> EnqueueResult:
+                corrected = replace(request, items=[job], is_ordered=job.ordering is not None)
+                return _require_created(view, self._ledger.submit_own(tx, now, corrected))
+
+            result = create_successor(tx, Succession.CORRECTION, predecessor, item, enqueue)
         else:
-            results = self._ledger.submit_own(tx, now, with_ordering_of(tx, seq, request))[0].deliveries
-        if len(results) != 1 or results[0].decided is not AcceptResult.CREATED:
-            raise Conflict(
-                f"the destination no longer accepts {view.event_type or view.handler}",
-                param="id",
-                hint=f"nothing was changed; see: redrive show {view.destination}",
-            )
-        return to_text("dlv", results[0].delivery_id)
+
+            def publish(event: EventToInsert) -> EnqueueResult:
+                corrected = replace(request, events=[event], is_ordered=event.ordering is not None)
+                return _require_created(view, self._ledger.submit_own(tx, now, corrected)[0].deliveries)
+
+            result = create_successor(tx, Succession.CORRECTION, predecessor, request.events[0], publish)
+        return to_text("dlv", result.delivery_id)
+
+
+def _require_created(view: DeliveryView, results: Sequence[EnqueueResult]) -> EnqueueResult:
+    """Return the one delivery that correcting ``view`` created, or raise :class:`Conflict`."""
+    if len(results) != 1 or results[0].decided is not AcceptResult.CREATED:
+        raise Conflict(
+            f"the destination no longer accepts {view.event_type or view.handler}",
+            param="id",
+            hint=f"nothing was changed; see: redrive show {view.destination}",
+        )
+    return results[0]
 
 
 def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:

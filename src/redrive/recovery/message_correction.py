@@ -15,6 +15,7 @@ from redrive.domain.message_copy import MAX_CORRECTED_BODY, ConfiguredQueue
 from redrive.domain.payload import canonical_json
 from redrive.errors import ConfigError, Conflict, Forbidden, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.successor import Succession
 from redrive.ledger.tables import foreign_letters, message_copies, redrives
 from redrive.ledger.tables.foreign_letters import ImportedQueue
 from redrive.ledger.tables.message_copies import Original
@@ -78,7 +79,7 @@ def enqueue_corrected_message(
     require_message_permission(actor, queues.get(target.name), copy.message)
     if original.tenant != DEFAULT_TENANT:
         _check_same_tenant(original, target, queues.get(target.name), copy.message)
-    enqueue_copy(tx, now, ledger, copy)
+    enqueue_copy(tx, now, ledger, copy, Succession.CORRECTION)
     return to_text("dlv", copy.delivery.delivery_id)
 
 

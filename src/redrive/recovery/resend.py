@@ -32,6 +32,7 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.resends import ResendItem, StoredEvent
 from redrive.ledger.tx import Tx
+from redrive.recovery.copy_order import sort_original_ids
 from redrive.recovery.obstacles import ReleaseCandidate
 from redrive.recovery.preview import MAX_LISTED, MAX_PLAN_SIZE, PlanPreview, PreviewGroup, selection_digest
 
@@ -121,6 +122,7 @@ class _Match(NamedTuple):
     event_type: str
     accepted_at: int
     excluded: ExclusionReason | None
+    has_sequence: bool = False
 
 
 class _Targets:
@@ -214,7 +216,7 @@ def build_preview(
             )
     ordered = sorted(eligible.values(), key=lambda match: -match.accepted_at)[::-1]
     included = Counter((match.copy.destination, match.event_type) for match in ordered)
-    copies, matched = tuple(match.copy for match in ordered), included + excluded
+    copies, matched = _copies_in_order(tx, ordered), included + excluded
     return ResendPlanPreview(
         groups=tuple(
             PreviewGroup(*key, count, excluded[key], included[key], 0) for key, count in matched.most_common()
@@ -231,6 +233,13 @@ def build_preview(
         event_types=tuple(sorted({event_type for _, event_type in matched}))[:MAX_LISTED],
         copies=copies,
     )
+
+
+def _copies_in_order(tx: Tx, matches: Sequence[_Match]) -> tuple[ResendItem, ...]:
+    """Return the items in sequence order. Times of acceptance can be equal, and are later for corrections."""
+    sequenced = {str(match.copy.original): match.copy for match in matches if match.has_sequence}
+    in_order = iter(sort_original_ids(tx, list(sequenced)))
+    return tuple(sequenced[next(in_order)] if match.has_sequence else match.copy for match in matches)
 
 
 def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
@@ -296,6 +305,7 @@ def _match_from_delivery(view: DeliveryView) -> _Match:
         view.event_type,
         view.first_queued_at,
         exclusion,
+        has_sequence=view.sequence is not None,
     )
 
 

@@ -10,14 +10,14 @@ from __future__ import annotations
 import enum
 import json
 import logging
-import secrets
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import count
 from typing import Final
 
 from redrive.domain import identity
-from redrive.domain.delivery import AcceptResult, EnqueueResult
-from redrive.errors import Conflict
+from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.limits.admission import ENGINES_PATH
@@ -77,10 +77,8 @@ def settle(ledger: Ledger, tx: Tx, now: int, batch: int) -> bool:
     batch_id = identity.to_text(PREFIX, bytes(raw_id))
     can_succeed = cancelled_at is None and not cancelled
     has_succeeded = can_succeed and not dead
-    if has_succeeded:
-        _enqueue_callback(ledger, tx, now, batch, batch_id, ON_SUCCESS)
-    if completed_at is None:
-        _enqueue_callback(ledger, tx, now, batch, batch_id, ON_COMPLETE)
+    is_due = {ON_SUCCESS: has_succeeded, ON_COMPLETE: completed_at is None}
+    _enqueue_callbacks(ledger, tx, now, batch, batch_id, [name for name in is_due if is_due[name]])
     if can_succeed and dead:
         # There is no row if a replay has started since the count. The next poll then examines the batch again.
         seq, is_final = next(iter(tx.rows(sql("batch_dead_member"), (batch,))), (0, False))
@@ -94,27 +92,36 @@ def settle(ledger: Ledger, tx: Tx, now: int, batch: int) -> bool:
     return True
 
 
-def _enqueue_callback(ledger: Ledger, tx: Tx, now: int, batch: int, batch_id: str, name: str) -> None:
-    """Enqueue a callback if the batch has it, ignoring queue depth limits."""
-    for (text,) in tx.rows(sql("batch_callback_request"), (batch, name)):
-        request = replace(load_request(text), path=ENGINES_PATH)
-        result = _try_enqueue(ledger, tx, now, request)
-        if result is None:
-            _log.warning("%s: another job has the key of %s, so the callback gets a new key", batch_id, name)
-            (item,), key = request.items, (batch_id, name, secrets.token_hex(4))
-            delivery_id = identity.delivery_id(item.handler, item.tenant, key)
-            item = item._replace(delivery_id=delivery_id, key_text=identity.key_text(key), merge=None)
-            (result,) = ledger.submit_own(tx, now, replace(request, items=[item]))
-        tx.run(sql("batch_callback_enqueued"), (batch, name, now, result.seq, result.delivery_id))
+def callback_request(request: EnqueueRequest) -> EnqueueRequest:
+    """Exempt a callback from queue depth limits and from merging, because a job can read only one batch's results."""
+    items = [item._replace(merge=None) for item in request.items]
+    return EnqueueRequest(ENGINES_PATH, request.producer, items, is_ordered=request.is_ordered)
 
 
-def _try_enqueue(ledger: Ledger, tx: Tx, now: int, request: EnqueueRequest) -> EnqueueResult | None:
-    """Enqueue one job, or return None if its key is in use with another payload."""
-    try:
-        (result,) = ledger.submit_own(tx, now, request)
-    except Conflict:
-        return None
-    return None if result.decided is AcceptResult.CONFLICT else result
+def _enqueue_callbacks(ledger: Ledger, tx: Tx, now: int, batch: int, batch_id: str, names: Sequence[str]) -> None:
+    """Enqueue those of the named callbacks that the batch has. Identical callbacks with one key are one job."""
+    results: dict[NewDelivery, EnqueueResult] = {}
+    for name in names:
+        for (text,) in tx.rows(sql("batch_callback_request"), (batch, name)):
+            request = callback_request(load_request(text))  # 0.6.0 stored the merge options
+            job = request.items[0]._replace(delivery_id=b"")
+            result = results[job] = results.get(job) or _enqueue_new_job(ledger, tx, now, request, batch_id, name)
+            tx.run(sql("batch_callback_enqueued"), (batch, name, now, result.seq, result.delivery_id))
+
+
+def _enqueue_new_job(
+    ledger: Ledger, tx: Tx, now: int, request: EnqueueRequest, batch_id: str, name: str
+) -> EnqueueResult:
+    """Enqueue a callback. If its key is in use, derive one that is the same again after a failover."""
+    (item,), numbers = request.items, count(1)
+    while True:
+        (result,) = ledger.submit_own(tx, now, replace(request, items=[item]))
+        if result.decided is AcceptResult.CREATED:
+            return result
+        _log.warning("%s: another job has the key of %s, so the callback gets a new key", batch_id, name)
+        key = (batch_id, name, next(numbers))
+        delivery_id = identity.delivery_id(item.handler, item.tenant, key)
+        item = item._replace(delivery_id=delivery_id, key_text=identity.key_text(key))
 
 
 def _cancel_members(ledger: Ledger, batch: int) -> bool:
@@ -139,7 +146,9 @@ def _cancel_chunk(batch: int, after: int, tx: Tx, now: int) -> int | None:
     if not members:
         return None
     states = tx.rows(sql("batch_states_lock"), (int_array(tx, (seq for _, seq in members)),))
-    cancel(tx, now, [LockedDelivery._make(row) for row in states], *cancellation[0])
+    # Read again, because a producer may have merged its request into a member before the lock.
+    unneeded = {seq for _, seq in tx.rows(sql("batch_cancellable"), (batch, after, _CANCEL_CHUNK))}
+    cancel(tx, now, [job for job in map(LockedDelivery._make, states) if job.seq in unneeded], *cancellation[0])
     return int(members[-1][0])
 
 

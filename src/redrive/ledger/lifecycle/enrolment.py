@@ -42,7 +42,10 @@ def enrol_deliveries(tx: Tx, deliveries: Sequence[tuple[int, str, Ordering]]) ->
 
 
 def with_ordering_of(tx: Tx, seq: int, request: WriteRequest[R]) -> WriteRequest[R]:
-    """Give a request's work the lock of the delivery ``seq``, and its position in its sequence."""
+    """Give a request's work the lock of the delivery ``seq``, and its position in its sequence.
+
+    Only callers of earlier releases use this. See :mod:`redrive.ledger.lifecycle.successor`.
+    """
     ordering = load_ordering(tx, seq)
     if ordering is None:
         return request

@@ -7,8 +7,8 @@ job makes workers skip it, so that the job cannot start before the producer's ow
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from redrive.domain.delivery import AcceptResult, Disposition, EnqueueResult, HoldReason, MatchedJob, NewDelivery
@@ -17,17 +17,21 @@ from redrive.domain.job_options import NO_OPTIONS, options_of
 from redrive.domain.ordering import Ordering
 from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming
 from redrive.errors import Conflict
-from redrive.ledger.base import EnqueueRequest
+from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
-from redrive.ledger.lifecycle.enrolment import load_ordering
+from redrive.ledger.lifecycle.enrolment import enrol_deliveries, load_ordering
 from redrive.ledger.lifecycle.reschedule import reschedule
+from redrive.ledger.lifecycle.successor import Predecessor, Succession, create_successor
 from redrive.ledger.limits.admission import queue_full_error
+from redrive.ledger.limits.pauses import paused_us
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx
 
 Insert = Callable[[EnqueueRequest], list[EnqueueResult]]
 """A ledger's ordinary atomic enqueue, in the same transaction."""
+_Pauses = Sequence[tuple[str | None, int, int | None]]
+"""The destination (None for all), start and end of each pause that may still extend deadlines."""
 
 
 def accept_merging(tx: Tx, order: EnqueueRequest, insert: Insert) -> list[EnqueueResult]:
@@ -36,7 +40,7 @@ def accept_merging(tx: Tx, order: EnqueueRequest, insert: Insert) -> list[Enqueu
     Raises :class:`~redrive.errors.Conflict` or :class:`~redrive.errors.TooMuchWaiting` after undoing its own changes,
     so the transaction remains usable.
     """
-    merger = _Merger(tx, order, insert, {item.delivery_id: item.ordering for item in order.items})
+    merger = _Merger(tx, order, insert)
     unmerged_items = {index: item for index, item in enumerate(order.items) if item.merge is None}
     # Locking in key order prevents deadlocks between batches.
     mergeable_items = sorted(
@@ -46,7 +50,14 @@ def accept_merging(tx: Tx, order: EnqueueRequest, insert: Insert) -> list[Enqueu
         results = {index: merger.accept(order.items[index], merge) for _, index, merge in mergeable_items}
         if unmerged_items:
             results.update(zip(unmerged_items, merger.store(*unmerged_items.values()), strict=True))
-    return [results[index] for index in sorted(results)]
+        ordered_results = [results[index] for index in sorted(results)]
+        new_members = [
+            (result.seq, item.tenant, ordering)
+            for item, result in zip(order.items, ordered_results, strict=True)
+            if result.decided is AcceptResult.CREATED and (ordering := merger.new_orderings[result.seq])
+        ]
+        enrol_deliveries(tx, new_members)
+    return ordered_results
 
 
 class _PendingJob(NamedTuple):
@@ -67,6 +78,9 @@ class _PendingJob(NamedTuple):
     attempted: bool
     is_blocked: bool
     options: str | None
+    is_ordered: bool
+    credited_at: int
+    """The time until which the stored deadline accounts for pauses."""
 
 
 def _content(job: _PendingJob | NewDelivery) -> tuple[object, ...]:
@@ -79,8 +93,8 @@ class _Merger:
     tx: Tx
     order: EnqueueRequest
     insert: Insert
-    new_orderings: Mapping[bytes, Ordering | None]
-    """The lock and sequence of each job in the request, by delivery ID. They are stored only after the merge."""
+    new_orderings: dict[int, Ordering | None] = field(default_factory=dict)
+    """The lock and sequence of each job that the request created, by seq. They are stored only after the merge."""
 
     def accept(self, item: NewDelivery, merge: Merge) -> EnqueueResult:
         """Merge a new job into the pending job with the same key, or store it if no such job can absorb it."""
@@ -88,20 +102,22 @@ class _Merger:
         unfinished_jobs = [
             job for seq in (newest_seq, *json.loads(earlier_seqs_json)) if seq and (job := self._read_job(seq))
         ]
-        now = ledger_now(self.tx, 0)  # read after waiting for the key
-        if pending := self._lock_pending(unfinished_jobs, item, now):
-            timing = self._timing(pending, item)
+        now, pauses_json = self.tx.rows(sql("pending_clock"), (item.handler, item.tenant))[0]  # after the wait
+        pauses = json.loads(pauses_json)
+        if pending := self._lock_pending(unfinished_jobs, item, pauses, now):
+            if not (isinstance(self.order, MergingEnqueueRequest) and self.order.is_for_batch):
+                self.tx.post(sql("batch_member_share"), (pending.seq,))
+            timing = current = self._timing(pending, item, pauses, now)
             due_at = now + item.delay_us if item.available_at is None else item.available_at
             if merge.mode is MergeMode.DEBOUNCE:
                 timing = timing.debounced(min(due_at, first_at + merge.max_wait))
             elif merge.mode is MergeMode.RESCHEDULE:
                 timing = timing.rescheduled(due_at, now)
-            options = (item.options or NO_OPTIONS).over(pending_options := options_of(pending.options))
-            is_unchanged = _content(pending) == _content(item) and options == pending_options
-            if merge.mode is MergeMode.KEEP or (is_unchanged and not self._changes_ordering(pending, item)):
-                self._apply_timing(pending, timing, merge.mode, now)
+            if merge.mode is MergeMode.KEEP or not self._changes(pending, item):
+                if timing != current:
+                    self._apply_timing(pending, current, timing, merge.mode, now)
                 return self.store(item._replace(delivery_id=bytes(pending.delivery_id)))[0]  # records the duplicate
-            result = self._replace(pending, item.with_options(options), timing, now)
+            result = self._replace(pending, item, timing, now)
         else:
             result, first_at = self.store(item)[0], now
         earlier_seqs_json = json.dumps([job.seq for job in unfinished_jobs])
@@ -121,24 +137,32 @@ class _Merger:
                 )
             if result.refusal is not None:
                 raise queue_full_error(result.refusal, "enqueued")
+            if result.decided is AcceptResult.CREATED:
+                self.new_orderings[result.seq] = item.ordering
         return results
 
-    def _changes_ordering(self, job: _PendingJob, item: NewDelivery) -> bool:
-        """Return whether a call has a lock or sequence, and its ordering differs from the pending job's."""
+    def _changes(self, job: _PendingJob, item: NewDelivery) -> bool:
+        """Return whether a call sets anything that differs from the pending job, other than the due time."""
+        options = options_of(job.options)
+        if _content(job) != _content(item) or (item.options or NO_OPTIONS).over(options) != options:
+            return True
         if item.ordering is None:
             return False
-        if (job_id := bytes(job.delivery_id)) in self.new_orderings:
-            return self.new_orderings[job_id] != item.ordering
-        stored = load_ordering(self.tx, job.seq)
+        stored = self._ordering(job)
         return stored is None or stored._replace(position=None) != item.ordering
+
+    def _ordering(self, job: _PendingJob) -> Ordering | None:
+        return load_ordering(self.tx, job.seq) if job.is_ordered else self.new_orderings.get(job.seq)
 
     def _read_job(self, seq: int) -> _PendingJob | None:
         return next(map(_PendingJob._make, self.tx.rows(sql("pending_job"), (seq,))), None)
 
-    def _lock_pending(self, jobs: Iterable[_PendingJob], item: NewDelivery, now: int) -> _PendingJob | None:
+    def _lock_pending(
+        self, jobs: Iterable[_PendingJob], item: NewDelivery, pauses: _Pauses, now: int
+    ) -> _PendingJob | None:
         """Lock the first job that can absorb new work, and return its current state."""
         for job in jobs:
-            is_expiring = not job.is_blocked and self._timing(job, item).expiring(now)
+            is_expiring = not job.is_blocked and self._timing(job, item, pauses, now).expiring(now)
             can_merge = job.disposition == Disposition.WAITING and not is_expiring
             if can_merge and self.tx.rows(sql("pending_job_lock"), (job.seq,)):
                 if job.is_blocked:
@@ -146,28 +170,43 @@ class _Merger:
                 return self._read_job(job.seq)
         return None
 
-    def _timing(self, job: _PendingJob, item: NewDelivery) -> PendingTiming:
-        """Return a pending job's due time, deadline and maximum age. Reuse ``item``'s policy if it is the job's."""
+    def _timing(self, job: _PendingJob, item: NewDelivery, pauses: _Pauses, now: int) -> PendingTiming:
+        """Return a pending job's timing, with its paused time so far added to its deadline."""
         policy = item.policy if item.policy.version == job.policy_version else load_policy(self.tx, job.policy_version)
-        return PendingTiming(job.due_at, job.deadline_at, policy.max_age, job.attempted)
+        spans = [(start, end) for destination, start, end in pauses if destination in (None, job.destination)]
+        credit_us = paused_us(spans, max(job.credited_at, job.deadline_at - policy.max_age), now)
+        return PendingTiming(job.due_at, job.deadline_at + credit_us, policy.max_age, job.attempted)
 
-    def _apply_timing(self, job: _PendingJob, timing: PendingTiming, mode: MergeMode, now: int) -> None:
+    def _apply_timing(
+        self, job: _PendingJob, old: PendingTiming, new: PendingTiming, mode: MergeMode, now: int
+    ) -> None:
         """Store a pending job's new due time and deadline, and record each change in its history."""
-        if timing.due_at != job.due_at:
-            reschedule(self.tx, now, {job.seq: timing.due_at}, actor=self.order.producer, reason=mode.value)
-        if extension := timing.deadline_at - job.deadline_at:
-            self.tx.run(sql("pending_job_note"), (job.seq, now, "age_extended", mode.value, None, extension))
-            self.tx.run(sql("pending_job_extend"), (job.seq, timing.deadline_at))
+        if new.due_at != job.due_at:
+            reschedule(self.tx, now, {job.seq: new.due_at}, actor=self.order.producer, reason=mode.value)
+        # The extension without a category is the credit for pauses.
+        extensions = {None: old.deadline_at - job.deadline_at, mode.value: new.deadline_at - old.deadline_at}
+        for category, amount in extensions.items():
+            if amount:
+                self.tx.run(sql("pending_job_note"), (job.seq, now, "age_extended", category, None, amount, job.fence))
+        if new.deadline_at != job.deadline_at:
+            self.tx.run(sql("pending_job_extend"), (job.seq, new.deadline_at))
 
     def _replace(self, job: _PendingJob, item: NewDelivery, timing: PendingTiming, now: int) -> EnqueueResult:
-        """Cancel a job, whose payload is immutable, and pass its remaining budget and its hold to a new one."""
+        """Cancel a job, whose payload is immutable, and create its successor."""
         tx, old_id = self.tx, bytes(job.delivery_id)
+        predecessor = Predecessor(
+            seq=job.seq,
+            ordering=self._ordering(job),
+            options=options_of(job.options),
+            priority=job.priority,
+            budget=(job.attempts_left, timing.deadline_at),
+            hold=HoldReason.NONE if job.hold == HoldReason.BLOCKED else HoldReason(job.hold),
+        )
         reason = f"replaced by {to_text('dlv', item.delivery_id)}"
         # Cancel first, to make room under a queue depth limit.
         cancel(tx, now, [LockedDelivery(job.seq, job.disposition, 0, job.fence)], self.order.producer, reason)
-        budget = min(job.attempts_left, item.policy.max_attempts), timing.deadline_at
-        hold = HoldReason.NONE if job.hold == HoldReason.BLOCKED else HoldReason(job.hold)
-        (result,) = self.store(item._replace(available_at=timing.due_at, hold=hold, budget=budget))
-        entry = (REPLACES, "attempted" if job.attempted else None, to_text("dlv", old_id), timing.deadline_at)
+        draft = item._replace(available_at=timing.due_at)
+        result = create_successor(tx, Succession.REPLACEMENT, predecessor, draft, lambda new: self.store(new)[0])
+        entry = (REPLACES, "attempted" if job.attempted else None, to_text("dlv", old_id), timing.deadline_at, 0)
         tx.run(sql("pending_job_note"), (result.seq, ledger_now(tx, now), *entry))
         return MatchedJob.of(result, replaced=old_id)

@@ -256,15 +256,18 @@ def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int)
 
     For a running delivery, only the time before the attempt started counts.
     """
-    since = max(row.began_at, row.extended_at)
-    until = now if row.started_at is None else row.started_at
-    total_us, counted_until = 0, since
     spans = [
-        (max(pause.paused_at, since), until if pause.over_at is None else min(pause.over_at, until))
+        (pause.paused_at, pause.over_at)
         for pause in pauses
         if _covers(pause, row.handler, row.destination, row.tenant, row.credential)
     ]
-    for start, end in sorted(spans):
+    return paused_us(spans, max(row.began_at, row.extended_at), now if row.started_at is None else row.started_at)
+
+
+def paused_us(spans: Iterable[tuple[int, int | None]], since: int, until: int) -> int:
+    """Return the microseconds of a period that pauses cover, given each pause's start and its end, if it has one."""
+    total_us, counted_until = 0, since
+    for start, end in sorted((start, until if end is None else min(end, until)) for start, end in spans):
         total_us += max(0, end - max(start, counted_until))
         counted_until = max(counted_until, end)
     return total_us

@@ -81,10 +81,10 @@ def write_request(tx: Tx, environment: str, order: WriteRequest[R], mode: int = 
 
     Store its policies first. Otherwise this inserts them, which blocks other producers until the transaction ends.
     """
-    if order.is_ordered:
-        return accept_ordered(tx, order, lambda plain: write_request(tx, environment, plain, mode))
     if isinstance(order, MergingEnqueueRequest):
         return cast("R", accept_merging(tx, order, lambda part: write_request(tx, environment, part, mode)))
+    if order.is_ordered:
+        return accept_ordered(tx, order, lambda plain: write_request(tx, environment, plain, mode))
     return write_requests(tx, environment, [order], mode, policies_of(order))[0]
 
 

@@ -77,20 +77,39 @@ SELECT cancelled_by, cancel_reason FROM {schema}.batch WHERE batch = $1::bigint 
 SELECT 1 FROM pg_notify('{schema}', '')
 
 -- name: batch_members_insert (postgres)
--- $2 seqs $3 concatenated delivery IDs $4 JSON array of handlers
-INSERT INTO {schema}.batch_member (batch, seq, delivery_id, handler)
-SELECT $1::bigint, u.seq, substr($3::bytea, 16 * u.o::int - 15, 16), u.handler
-FROM ROWS FROM (unnest($2::text::bigint[]), json_array_elements_text($4::text::json)) WITH ORDINALITY u (seq, handler, o)
+-- An adopted job is shared, unless only batches have requested it.
+-- $2 seqs $3 concatenated delivery IDs $4 JSON array of handlers $5 1 for each adopted job, and otherwise 0
+INSERT INTO {schema}.batch_member (batch, seq, delivery_id, handler, is_shared)
+SELECT $1::bigint, u.seq, substr($3::bytea, 16 * u.o::int - 15, 16), u.handler,
+       CASE WHEN u.is_adopted = 1
+            THEN (SELECT CASE count(*) WHEN 0 THEN 1 ELSE max(m.is_shared) END FROM {schema}.batch_member m WHERE m.seq = u.seq) END
+FROM ROWS FROM (unnest($2::text::bigint[]), json_array_elements_text($4::text::json), unnest($5::text::int[]))
+     WITH ORDINALITY u (seq, handler, is_adopted, o)
 ORDER BY u.o
 ON CONFLICT (seq, batch) DO NOTHING
 
 -- name: batch_member_insert (sqlite)
-INSERT INTO batch_member (batch, seq, delivery_id, handler) VALUES (?1, ?2, ?3, ?4) ON CONFLICT (seq, batch) DO NOTHING
+INSERT INTO batch_member (batch, seq, delivery_id, handler, is_shared)
+VALUES (?1, ?2, ?3, ?4,
+        CASE WHEN ?5 THEN (SELECT CASE count(*) WHEN 0 THEN 1 ELSE max(is_shared) END FROM batch_member WHERE seq = ?2) END)
+ON CONFLICT (seq, batch) DO NOTHING
 
--- name: batch_member_replaced
--- Remove a member that a later member has replaced. $2 delivery ID
-DELETE FROM {schema}.batch_member
-WHERE batch = $1::bigint AND seq = (SELECT seq FROM {schema}.identity WHERE delivery_id = $2::bytea)
+-- name: batch_member_share (postgres)
+-- Record that a job was also requested outside its batches. $1 seq
+SELECT 1 FROM {schema}.share_member_1($1::bigint)
+
+-- name: batch_member_share (sqlite)
+UPDATE batch_member SET is_shared = 1 WHERE seq = ?1 AND is_shared IS NULL
+
+-- name: batch_roles_pass (postgres)
+-- Make a successor the member or callback that its predecessor was. $1 old seq $2 new seq $3 new delivery ID
+SELECT 1 FROM {schema}.pass_batch_roles_1($1::bigint, $2::bigint, $3::bytea)
+
+-- name: batch_member_pass (sqlite)
+UPDATE batch_member SET seq = ?2, delivery_id = ?3 WHERE seq = ?1
+
+-- name: batch_callback_pass (sqlite)
+UPDATE batch_callback SET seq = ?2, delivery_id = ?3 WHERE seq = ?1
 
 -- name: batch_deliveries_keep (postgres)
 -- Those of the deliveries that exist. Retention skips them until the transaction ends. $1 seqs
@@ -155,9 +174,9 @@ FROM {schema}.batch_member m WHERE m.batch = $1::bigint AND m.member > $2::bigin
 ORDER BY m.member LIMIT $3::bigint
 
 -- name: batch_cancellable
--- The position and seq of unfinished members that no other batch needs. $2 after $3 limit
+-- The position and seq of unfinished members that no other batch or caller needs. $2 after $3 limit
 SELECT m.member, m.seq FROM {schema}.batch_member m
-WHERE m.batch = $1::bigint AND m.member > $2::bigint
+WHERE m.batch = $1::bigint AND m.member > $2::bigint AND m.is_shared IS NULL
   AND (SELECT s.disposition = 0 OR (s.disposition = 1 AND s.cancel_requested = 0)
        FROM {schema}.delivery_state s WHERE s.seq = m.seq)
   AND (SELECT count(*) FROM {schema}.batch_member o
@@ -262,10 +281,11 @@ DELETE FROM {schema}.batch_callback WHERE batch = $1::bigint
 DELETE FROM {schema}.batch WHERE batch = $1::bigint
 
 -- name: batch_verify
--- For the next batches: number, ID, whether it is watched, whether the watched delivery is a member, and the number of
--- members that belong to another tenant. $1 after $2 limit
+-- For the next batches: number, ID, whether it is watched, whether the watched delivery is a member or has ended (a
+-- successor takes its place), and the number of members that belong to another tenant. $1 after $2 limit
 SELECT b.batch, b.batch_id, w.batch IS NOT NULL,
-       coalesce(w.seq, 0) = 0 OR EXISTS (SELECT 1 FROM {schema}.batch_member m WHERE m.seq = w.seq AND m.batch = b.batch),
+       coalesce((SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = w.seq), 5) > 1
+       OR EXISTS (SELECT 1 FROM {schema}.batch_member m WHERE m.seq = w.seq AND m.batch = b.batch),
        (SELECT count(*) FROM {schema}.batch_member m
         WHERE m.batch = b.batch AND (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = m.seq) <> b.tenant)
 FROM {schema}.batch b LEFT JOIN {schema}.batch_watch w ON w.batch = b.batch

@@ -118,33 +118,42 @@ FROM (
 
 -- name: age_rows (postgres)
 -- The inputs for extending deadlines, as pauses.Aging. Locks in the given order and skips locked rows.
+-- Merging moves a job's due time and passes its age on, so that age is counted back from the deadline.
 -- $1 JSON array of seqs
 SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at, d.handler, d.destination, d.tenant,
        (SELECT x.credential FROM {schema}.destination x
         WHERE x.destination_id = d.destination AND d.handler = 'webhook'),
-       CASE WHEN s.generation = 0 THEN greatest(d.first_due_at, d.first_queued_at)
+       CASE WHEN s.generation = 0 AND d.if_pending IS NOT NULL
+            THEN greatest(d.first_queued_at, mod(s.deadline_at, 30000000000000000) - (
+              SELECT (p.spec::json ->> 'max_age')::bigint FROM {schema}.policy p WHERE p.version = d.policy_version))
+            WHEN s.generation = 0 THEN greatest(d.first_due_at, d.first_queued_at)
             ELSE (SELECT g.opened_at FROM {schema}.generation g
                   WHERE g.seq = s.seq AND g.generation = s.generation) END,
        coalesce((SELECT max(t.at) FROM {schema}.transition t
-                 WHERE t.seq = s.seq AND t.kind = 'age_extended' AND t.generation = s.generation), 0)
+                 WHERE t.seq = s.seq AND t.kind = 'age_extended' AND t.category IS NULL
+                   AND t.generation = s.generation), 0)
 FROM json_array_elements_text($1::text::json) AS j (seq)
 CROSS JOIN LATERAL (
   SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at FROM {schema}.delivery_state s
   WHERE s.seq = j.seq::bigint FOR UPDATE SKIP LOCKED
 ) AS s
 CROSS JOIN LATERAL (
-  SELECT d.handler, d.destination, d.tenant, d.first_due_at, d.first_queued_at FROM {schema}.delivery d
-  WHERE d.seq = s.seq OFFSET 0
+  SELECT d.handler, d.destination, d.tenant, d.first_due_at, d.first_queued_at, d.if_pending, d.policy_version
+  FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0
 ) AS d
 
 -- name: age_rows (sqlite)
 -- The inputs for extending deadlines, as pauses.Aging. ?1 JSON array of seqs
 SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at, d.handler, d.destination, d.tenant,
        (SELECT x.credential FROM destination x WHERE x.destination_id = d.destination AND d.handler = 'webhook'),
-       CASE WHEN s.generation = 0 THEN max(d.first_due_at, d.first_queued_at)
+       CASE WHEN s.generation = 0 AND d.if_pending IS NOT NULL
+            THEN max(d.first_queued_at, s.deadline_at % 30000000000000000 - (
+              SELECT p.spec ->> 'max_age' FROM policy p WHERE p.version = d.policy_version))
+            WHEN s.generation = 0 THEN max(d.first_due_at, d.first_queued_at)
             ELSE (SELECT g.opened_at FROM generation g WHERE g.seq = s.seq AND g.generation = s.generation) END,
        coalesce((SELECT max(t.at) FROM transition t
-                 WHERE t.seq = s.seq AND t.kind = 'age_extended' AND t.generation = s.generation), 0)
+                 WHERE t.seq = s.seq AND t.kind = 'age_extended' AND t.category IS NULL
+                   AND t.generation = s.generation), 0)
 FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
 
 -- name: age_extend (postgres)

@@ -428,10 +428,10 @@ def _write_operation(request: WriteRequest[R], rejected: Mapping[str, int]) -> A
 
     def operation(tx: Tx, now: int) -> Any:
         enqueue.count_rejections(tx, rejected)
-        if request.is_ordered:
-            return accept_ordered(tx, request, lambda plain: _write_operation(plain, {})(tx, now))
         if isinstance(request, MergingEnqueueRequest):
             return accept_merging(tx, request, lambda part: _write_operation(part, {})(tx, now))
+        if request.is_ordered:
+            return accept_ordered(tx, request, lambda plain: _write_operation(plain, {})(tx, now))
         if isinstance(request, EnqueueRequest):
             # A trigger's refusal undoes only one statement, and the application may commit the others.
             with tx.savepoint() if any(map(may_be_refused, request.items)) else nullcontext():

@@ -1,0 +1,30 @@
+-- The deliveries from which successors inherit. See lifecycle/successor.py.
+
+-- name: successor_source
+-- Whether a delivery has a lock or sequence, its options and its priority. $1 seq
+SELECT s.blocked_us IS NOT NULL, (SELECT o.options FROM {schema}.job_options o WHERE o.seq = $1::bigint), s.priority
+FROM {schema}.delivery_state s WHERE s.seq = $1::bigint
+
+-- name: successor_event_source
+-- An event's first delivery that has a sequence, preferably to a given destination: its seq, the sequence's name, its
+-- position and whether it blocks when dead. $1 event_seq $2 destination
+SELECT m.seq, m.name, m.place, m.blocks_when_dead FROM {schema}.order_member m
+WHERE m.seq = (SELECT d.seq FROM {schema}.delivery d
+               WHERE d.event_seq = $1::bigint
+                 AND (SELECT s.blocked_us FROM {schema}.delivery_state s WHERE s.seq = d.seq) IS NOT NULL
+               ORDER BY d.destination <> $2::text, d.seq LIMIT 1)
+
+-- name: successor_correction
+-- The ID of the delivery that corrected a dead letter. $1 seq
+SELECT category FROM {schema}.transition WHERE seq = $1::bigint AND kind = 'corrected'
+
+-- name: successor_seqs (postgres)
+-- The seq and ID of each known delivery, in the given order. $1 concatenated delivery IDs
+SELECT i.seq, i.delivery_id FROM generate_series(1, length($1::bytea), 16) AS part (at)
+CROSS JOIN LATERAL (
+  SELECT seq, delivery_id FROM {schema}.identity WHERE delivery_id = substr($1::bytea, part.at, 16) OFFSET 0) i
+ORDER BY part.at
+
+-- name: successor_seqs (sqlite)
+WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
+SELECT i.seq, i.delivery_id FROM part CROSS JOIN identity i ON i.delivery_id = substr(?1, part.at, 16) ORDER BY part.at
