@@ -144,16 +144,18 @@ def test_corrected_member_takes_its_place_in_every_batch(rig: Rig) -> None:
 
 def test_replaced_member_keeps_its_place_in_every_batch(rig: Rig) -> None:
     first = rig.app.batch([spec(key, payload=n, if_pending="replace") for n, key in enumerate("aba")])
+    cursor = next(first.members()).delivery
     second = rig.app.batch([spec("a", payload=3, if_pending="replace")])
     assert second.add([spec("a", payload=4, debounce=0)]) == 0
     job = rig.app.enqueue("job", 4, key="a", if_pending="replace", priority=0)
+    assert {next(batch.members()).delivery for batch in (first, second)} == {job.delivery_id}
+    assert list(rig.app.batches.members(first.id, after=cursor).items) == list(first.members())[1:]
     assert rig.app.operations.verify().problems == ()
     assert (rig.drain(), settle_batches(rig.app.ledger)) == ([4, 1], True)
     assert [(batch.status().state, batch.status().total) for batch in (first, second)] == [
         ("succeeded", 2),
         ("succeeded", 1),
     ]
-    assert {next(batch.members()).delivery for batch in (first, second)} == {job.delivery_id}
 
 
 def test_cancelling_batches_spares_the_jobs_that_other_calls_requested(rig: Rig) -> None:

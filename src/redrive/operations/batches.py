@@ -231,7 +231,13 @@ def _resolve(tx: Tx, actor: str, batch_id: str) -> BatchRow:
 
 def _position(tx: Tx, row: BatchRow, after: str | None) -> int:
     """Convert a pagination cursor, which is a member's delivery ID, to its position in the batch."""
-    position = 0 if after is None else tx.rows(sql("batch_member_find"), (row.number, from_text("dlv", after)))[0][0]
+    position, visited = (0 if after is None else None), set[str]()
+    while after is not None and after not in visited:
+        visited.add(after)
+        delivery_id = from_text("dlv", after)
+        position = tx.rows(sql("batch_member_find"), (row.number, delivery_id))[0][0]
+        if position is None:  # a successor may have taken the member's place since the previous page
+            after = next((successor for (successor,) in tx.rows(sql("successor_id"), (delivery_id, row.tenant))), None)
     if position is None:
         raise InvalidInput("invalid cursor for this batch", param="after", hint="pass the previous page's next value")
     return int(position)

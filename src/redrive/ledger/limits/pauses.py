@@ -261,7 +261,9 @@ def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int)
         for pause in pauses
         if _covers(pause, row.handler, row.destination, row.tenant, row.credential)
     ]
-    return paused_us(spans, max(row.began_at, row.extended_at), now if row.started_at is None else row.started_at)
+    since = max(row.began_at, row.extended_at)
+    until = now if row.started_at is None else row.started_at
+    return paused_us(spans, since, until)
 
 
 def paused_us(spans: Iterable[tuple[int, int | None]], since: int, until: int) -> int:

@@ -18,6 +18,13 @@ WHERE m.seq = (SELECT d.seq FROM {schema}.delivery d
 -- The ID of the delivery that corrected a dead letter. $1 seq
 SELECT category FROM {schema}.transition WHERE seq = $1::bigint AND kind = 'corrected'
 
+-- name: successor_id
+-- The ID of the job that corrected or replaced a job. $1 delivery ID $2 tenant
+SELECT coalesce(category, substr(reason, length('replaced by ') + 1)) FROM {schema}.transition
+WHERE seq = (SELECT d.seq FROM {schema}.delivery d
+             WHERE d.seq = (SELECT seq FROM {schema}.identity WHERE delivery_id = $1::bytea) AND d.tenant || '' = $2::text)
+  AND (kind = 'corrected' OR (kind = 'cancelled' AND reason LIKE 'replaced by dlv%'))
+
 -- name: successor_seqs (postgres)
 -- The seq and ID of each known delivery, in the given order. $1 concatenated delivery IDs
 SELECT i.seq, i.delivery_id FROM generate_series(1, length($1::bytea), 16) AS part (at)
