@@ -2,9 +2,11 @@
 ``make bench-recovery``.
 
 On a private, durable PostgreSQL server, with a worker that executes what comes back. The rate is read from the ledger:
-when each delivery was let out, and when its attempt began. Exit status 1: a bar was missed.
+when each delivery was let out, and when its attempt began. The plans run twice: without sequences, and with their dead
+letters in sequences. Exit status 1: a bar was missed.
 
     python benchmarks/recovery.py [--letters 1000000] [--planned 100000] [--rate 1000] [--under-way 20000]
+                                  [--sequences 0 10000]
 """
 
 from __future__ import annotations
@@ -35,6 +37,12 @@ PLAN_S = 10.0
 SEARCH_S = 0.5
 """The bar for a list or a count."""
 HALT_S = 1.0
+OVERTAKEN = """
+    SELECT seq FROM (
+      SELECT m.seq, a.started_at, lag(a.started_at) OVER (PARTITION BY m.key_id ORDER BY m.place) AS previous_at
+      FROM redrive.order_member m JOIN redrive.attempt a ON a.seq = m.seq AND a.generation > 0) AS starts
+    WHERE started_at < previous_at
+"""
 
 
 def timed(name: str, call: Callable[[], object]) -> bool:
@@ -50,7 +58,9 @@ def timed(name: str, call: Callable[[], object]) -> bool:
 
 def release(app: Redrive, plan: str) -> tuple[list[int], list[int]]:
     """When each delivery was let out, and when it was attempted; each in order."""
+    started = time.monotonic()
     app.releases.start(plan)
+    print(f"started in {time.monotonic() - started:.1f} s", flush=True)
     worker = threading.Thread(target=app.run, kwargs={"burst": True, "linger": 5})
     worker.start()
     app.releases.watch(plan, stop=threading.Event(), wait_s=30, seen=lambda view: None)
@@ -60,6 +70,7 @@ def release(app: Redrive, plan: str) -> tuple[list[int], list[int]]:
         attempt_starts = connection.execute(
             "SELECT started_at FROM redrive.attempt WHERE generation > 0 ORDER BY 1"
         ).fetchall()
+        assert connection.execute(OVERTAKEN).fetchall() == []
     return [at for (at,) in opened], [at for (at,) in attempt_starts]
 
 
@@ -87,20 +98,19 @@ def fullest_second(times: list[int]) -> int:
     return peak
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--letters", type=int, default=1_000_000)
-    parser.add_argument("--planned", type=int, default=100_000)
-    parser.add_argument("--rate", type=int, default=1_000)
-    parser.add_argument("--under-way", type=int, default=20_000)
-    args = parser.parse_args()
+def measure(args: argparse.Namespace, sequences: int) -> bool:
+    """Run the benchmark on a new ledger, and return whether it met every bar."""
+    print(f"{args.planned:,} planned dead letters in {sequences:,} sequences", flush=True)
     pacing = Pacing(rate=Rate(args.rate, 1_000_000), canary=0, halt_percent=100)
     with tempfile.TemporaryDirectory() as folder, benchmark_server(Path(folder)) as server:
         url = server.url(server.create_database())
         growth_fill.prepare(url)
         growth_fill.fill(url, args.letters - args.planned, "old", dead=True)
-        growth_fill.fill(url, args.planned, "bill", dead=True)
-        growth_fill.fill(url, args.under_way + 10 * args.rate, "busy", dead=True)
+        bills = growth_fill.fill(url, args.planned, "bill", dead=True)
+        retries = growth_fill.fill(url, args.under_way + 10 * args.rate, "busy", dead=True)
+        if sequences:
+            growth_fill.add_to_sequences(url, bills, sequences)
+            growth_fill.add_to_sequences(url, retries, len(retries))  # a retry stops the rest of its sequence
         growth_fill.settle(url)
         settings = WorkerSettings(slots=500, solo_children=0)
         with Redrive(url, worker=settings, recovery={"approve_over": "never"}) as app:
@@ -135,7 +145,19 @@ def main() -> int:
     print(f"halted with {args.under_way:,} under way: {halted * 1000:.0f} ms (bar: {HALT_S * 1000:.0f} ms)")
     in_time = all(searches_met) and planned <= PLAN_S * args.planned / 100_000 and halted <= HALT_S
     at_its_rate = all(abs(measured_rate / args.rate - 1) <= 0.05 for measured_rate in (mean, attempted))
-    return 0 if in_time and at_its_rate and peak <= allowed else 1
+    return in_time and at_its_rate and peak <= allowed
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--letters", type=int, default=1_000_000)
+    parser.add_argument("--planned", type=int, default=100_000)
+    parser.add_argument("--rate", type=int, default=1_000)
+    parser.add_argument("--under-way", type=int, default=20_000)
+    parser.add_argument("--sequences", type=int, nargs="+", default=[0, 10_000])
+    args = parser.parse_args()
+    results = [measure(args, sequences) for sequences in args.sequences]
+    return 0 if all(results) else 1
 
 
 if __name__ == "__main__":

@@ -26,7 +26,7 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
-from redrive.ledger.stats import replays
+from redrive.ledger.stats import replay_scan
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
@@ -317,8 +317,8 @@ def test_replay_reports_a_blocked_destination_and_keeps_sending_to_the_others(sc
 def test_replay_reaches_other_destinations_behind_many_deliveries_to_a_disabled_one(
     scenario: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(replays, "_PAGE", 2)
-    monkeypatch.setattr(replays, "_PAGES", 1)
+    monkeypatch.setattr(replay_scan, "_PAGE", 2)
+    monkeypatch.setattr(replay_scan, "_PAGES", 1)
     scenario.destination("bank", "zoe")
     for count, tenant in ((9, "acme"), (1, "zoe")):
         scenario.publish(count, tenant)

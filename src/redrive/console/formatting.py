@@ -73,6 +73,7 @@ REPLAY_BADGES: Final[Mapping[ReplayState, Badge]] = {
 AWAITING_APPROVAL_BADGE: Final = Badge("todo", "warn", "awaiting approval")
 EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
     ExclusionReason.DESTINATION_REMOVED: ("Destination was removed", "Backfill another destination if needed"),
+    ExclusionReason.BATCH_CANCELLED: ("Batch was cancelled", "Discard the dead letters"),
     ExclusionReason.NOT_DELIVERED: ("Not delivered", "Retry or replay the delivery instead"),
     ExclusionReason.UNSUBSCRIBED: (
         "Destination does not subscribe to the event type",
@@ -127,6 +128,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
 }
 SKIP_LABELS: Final[Mapping[str, str]] = {
     "took_effect": "already took effect",
+    "batch_cancelled": "its batch was cancelled",
     "brought_back": "already sent by another replay",
     "elsewhere": "belongs to an earlier or halted replay",
     "closed": "discarded after the plan was created",

@@ -45,7 +45,7 @@ class ExclusionReason(enum.StrEnum):
     NOT_DELIVERED = "not_delivered"
     """The delivery requested for a resend has not been delivered."""
     UNSUBSCRIBED = "unsubscribed"
-    """The destination of a resend does not subscribe to the event type."""
+    """The destination of a resend, or a customer's endpoint, does not subscribe to the event type."""
     ALREADY_SENT = "already_sent"
     """The destination of a backfill already has a delivery of the event."""
     ALREADY_RECEIVED = "already_received"
@@ -64,6 +64,8 @@ class ExclusionReason(enum.StrEnum):
     """Workers are running, but none has loaded the Celery application that can send the captured task."""
     MAY_BE_QUEUED = "may_be_queued"
     """An earlier replay of the Celery task has no result, and may still run. To replay it anyway, select it by ID."""
+    BATCH_CANCELLED = "batch_cancelled"
+    """The job is a member of a batch that was cancelled."""
 
 
 class ReplayEligibility(NamedTuple):

@@ -42,7 +42,8 @@ def find_blockers(tx: Tx, now: int, tenant: str, endpoint_id: str) -> list[Endpo
     report = survey_health(tx, now, tenant=tenant, within=Gate(GateKind.DESTINATION, endpoint_id), limit=_MAX_BLOCKERS)
     blockers: list[EndpointBlocker] = []
     for blocker in report.blockers:
-        if blocker.code in _MESSAGES and blocker.tenant == tenant:
+        awaits_replay = blocker.code is BlockerCode.SEQUENCE_STOPPED and blocker.delivery is None
+        if blocker.code in _MESSAGES and blocker.tenant == tenant and not awaits_replay:
             code, message = blocker.code.value, _MESSAGES[blocker.code]
         elif blocker.waiting.count and all(listed.code != "delayed" for listed in blockers):
             code, message = "delayed", _DELAYED

@@ -6,10 +6,12 @@ from dataclasses import dataclass
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.ordering import Ordering, is_sequence
+from redrive.domain.release import ReplayState
 from redrive.ledger.lifecycle.enrolment import load_ordering
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.redrives import reserving_replays
 from redrive.ledger.tx import Tx
 
 
@@ -22,6 +24,8 @@ class Blocker:
     name: str
     delivery: DeliveryView | None
     """The delivery that has the turn, or None if the waiting delivery is next."""
+    replay_state: ReplayState | None = None
+    """The state of the replay for which that delivery is reserved, if any."""
 
 
 def find_blocker(tx: Tx, seq: int) -> Blocker | None:
@@ -32,7 +36,9 @@ def find_blocker(tx: Tx, seq: int) -> Blocker | None:
     for key_id, name, *_ in tx.rows(sql("order_of"), (seq,)):
         (holder,) = tx.rows(sql("order_blocker"), (key_id,))[0]
         view = None if holder in (None, seq) else timeline.load_delivery(tx, holder)
-        blocker = Blocker("sequence" if is_sequence(key_id) else "lock", name, view)
+        is_dead = view is not None and view.disposition == Disposition.DEAD.label
+        replay = reserving_replays(tx, [holder]).get(holder) if is_dead else None
+        blocker = Blocker("sequence" if is_sequence(key_id) else "lock", name, view, replay.state if replay else None)
         if view is not None:
             break
     return blocker
@@ -50,7 +56,11 @@ def describe_blocker(blocker: Blocker, now: int) -> str:
     key, view = f"{blocker.kind} {blocker.name!r}", blocker.delivery
     if view is None:
         return f"next in line for {key}; a running worker will unblock it"
-    if view.disposition == Disposition.DEAD.label:
+    if blocker.replay_state is ReplayState.RELEASING:
+        state = "a running replay will send first"
+    elif blocker.replay_state is not None:
+        state = f"is in a replay that is {blocker.replay_state}; continue or end that replay"
+    elif view.disposition == Disposition.DEAD.label:
         state = "is a dead letter; replay or discard it to continue"
     elif view.disposition == Disposition.LEASED.label:
         state = "is running"

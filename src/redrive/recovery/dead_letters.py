@@ -24,6 +24,7 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
 from redrive.ledger.lifecycle.dead_letters import discard
+from redrive.ledger.lifecycle.eligibility import find_withdrawn
 from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
@@ -244,6 +245,12 @@ class DeadLetters:
             (number,) = _preview(tx, selection, actor).numbers
             view = timeline.load_delivery(tx, timeline.resolve_seq(tx, delivery_id))
             require_work_permission(actor, view.handler)  # a new payload needs the same permission as a new job
+            for withdrawal in find_withdrawn(tx, [timeline.resolve_seq(tx, view.id)], lock=True).values():
+                raise Conflict(
+                    f"delivery {view.id} was withdrawn ({withdrawal.replace('_', ' ')}), and cannot be corrected",
+                    param="id",
+                    hint=f"close it: redrive dead discard {view.id} --reason ...",
+                )
             applied = view.effect == EffectVerdict.APPLIED
             if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
                 close_hint = f"close it: redrive dead discard {view.id} --resolved applied --reason ..."

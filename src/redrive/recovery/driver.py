@@ -8,7 +8,7 @@ from typing import NamedTuple
 from redrive.domain.release import ReplayProgress
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.replays import Scanner
+from redrive.ledger.stats.replay_scan import Scanner
 from redrive.recovery.steps import POLL_INTERVAL_S, StepResult, advance_replay
 
 
@@ -39,7 +39,8 @@ class ReplayDriver:
     def step_all(self, now_s: float, *, force: bool = False) -> ReplayRound:
         """Step each live replay that is due at the monotonic time ``now_s``, or with ``force`` every one."""
         previous, steps = self._steps, dict[tuple[str, str], tuple[float, StepResult]]()
-        for replay_id, state in self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
+        now = self._ledger.estimate()
+        for replay_id, state in self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_steppable"), (now,))):
             last_step = previous.get((replay_id, state))  # a replay that has just started or resumed has none
             if force or last_step is None or last_step[0] <= now_s:
                 result = self.step(replay_id)

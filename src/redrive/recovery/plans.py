@@ -22,6 +22,8 @@ from redrive.domain.units import HOUR
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle import reservations
+from redrive.ledger.lifecycle.eligibility import find_skip_reason as find_skip_reason
 from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import redrives
@@ -33,7 +35,6 @@ from redrive.recovery.access import can_be_tested, check_fixed, check_person
 from redrive.recovery.copy_plans import FindQueues
 from redrive.recovery.kinds.base import invalid_cursor
 from redrive.recovery.kinds.registry import kind_of, kind_of_preview, kind_of_selection
-from redrive.recovery.kinds.replay import find_skip_reason as find_skip_reason
 from redrive.recovery.preview import PlanPreview, Selection, restrict_selection
 from redrive.recovery.resend import Resend
 
@@ -247,7 +248,10 @@ class Plans:
             begin_release(tx, now, view, actor)
             return redrives.get_replay(tx, redrive_id)
 
-        return self._ledger.transact_sync(finish, "operator")
+        plan = self._ledger.transact_sync(finish, "operator")
+        if plan.started_at is not None:
+            reservations.settle(self._ledger, plan.id)
+        return plan
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def list(
@@ -383,7 +387,9 @@ class Plans:
             append_audit(tx, now, actor, "redrive.reject", view.id, reason, None, audit_facts(digest=view.digest))
             return redrives.get_replay(tx, redrive_id)
 
-        return self._ledger.transact_sync(write, "operator")
+        rejected = self._ledger.transact_sync(write, "operator")
+        reservations.settle(self._ledger, rejected.id)
+        return rejected
 
     def _lock_planned(self, tx: Tx, now: int, redrive_id: str, actor: str) -> RedriveView:
         view = lookup.resolve_replay(tx, actor, redrive_id, lock=True)
@@ -468,7 +474,7 @@ def _restrict_to_actor(tx: Tx, selection: Selection | Resend, actor: str) -> Sel
 
 
 def begin_release(tx: Tx, now: int, view: RedriveView, actor: str) -> None:
-    """Mark a plan as started, so that any process can advance it."""
+    """Mark a plan as started, so that any process can advance it. Call ``reservations.settle`` after the commit."""
     if not kind_of(view).matches_digest(tx, view):  # after a failover, a preview's numbers can belong to other items
         raise Conflict(
             "the plan's items do not match its digest", param="id", hint="reject the plan and create a new one"
@@ -476,6 +482,7 @@ def begin_release(tx: Tx, now: int, view: RedriveView, actor: str) -> None:
     tx.run(sql("redrive_start"), (view.number, now, str(actor)))
     after = audit_facts(digest=view.digest, rate=view.pace, to=view.target_queue)
     append_audit(tx, now, actor, "redrive.start", view.id, view.reason, None, after)
+    reservations.advance(tx, now, view, before_start=True)
 
 
 def audit_facts(**facts: object) -> str:

@@ -19,6 +19,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, ReplayEligibility, exclusion_reason, is_retryable
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.eligibility import find_withdrawn
 from redrive.ledger.limits import gate_names, pauses
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import (
@@ -335,6 +336,8 @@ class PreviewBuilder:
         """IDs of the imported messages that another plan resends, or replays to another queue."""
         self.imported: dict[int, ImportedDeadLetter] = {}
         """The imported dead letters of the current page, by seq."""
+        self.withdrawn: dict[int, ExclusionReason] = {}
+        """The withdrawn deliveries of the current page, by seq."""
         self.only_raised: set[int] = set()
         """Seqs of the current page's jobs for which ``ReplayEligibility.only_raised`` is true."""
         self.retryable = self.retryable_left_out = self.last_replay = 0
@@ -396,6 +399,7 @@ class PreviewBuilder:
         if self.only_raised:
             not_retried = self.tx.rows(sql("redrive_not_retried"), (int_array(self.tx, self.only_raised),))
             self.only_raised -= {seq for (seq,) in not_retried}
+        self.withdrawn = find_withdrawn(self.tx, seqs)
         replay_counts = self._replay_counts(page)
         for seq, dead_letter in page:
             self._add_dead_letter(
@@ -513,9 +517,8 @@ class PreviewBuilder:
             served=not self.served_routes or (dead_letter.handler, dead_letter.envelope_version) in self.served_routes,
             recognised=not runs_user_code(dead_letter.handler) or dead_letter.ambiguity == Ambiguity.IDEMPOTENT,
             only_raised=seq in self.only_raised,
+            obstacle=self.withdrawn.get(seq),
         )
-        if destination is not None and destination.removed:
-            facts = facts._replace(obstacle=ExclusionReason.DESTINATION_REMOVED)
         imported = self.imported.get(seq)
         if imported is not None:
             facts = self._with_import(facts, dead_letter, imported)

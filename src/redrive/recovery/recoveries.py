@@ -23,6 +23,7 @@ from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle import reservations
 from redrive.ledger.limits import gates
 from redrive.ledger.queries.criteria import PARAMETERS, SELECTION_FIELDS
 from redrive.ledger.statements import ledger_now, sql
@@ -128,7 +129,7 @@ class Recoveries:
             selection: Filters that select both the waiting deliveries and the dead letters.
             reason: Description of the fix, for the audit log.
             rate: Rate of the retries, and of the replay. Defaults to ``10/s``, or the actor's maximum if lower.
-            resume: First resume the handler, tenant and destination that the filters name, and enable the destination.
+            resume: Also resume the handler, tenant and destination that the filters name, and enable the destination.
             attended: See :meth:`~redrive.recovery.releases.Releases.start`.
             seen: Result of :meth:`preview`, or its ``(selected_at, digest)``. Later failures are then not included,
                 and repeating the call returns the first result without changing anything.
@@ -220,11 +221,10 @@ class Recoveries:
     def _apply(
         self, selection: Selection, preview: RecoveryPreview, pacing: Pacing, reason: str, attended: bool, actor: str
     ) -> RecoveryReport:
-        """Lift the blocks, start the replay and retry the waiting deliveries. Each step is safe to repeat."""
+        """Start the replay, lift the blocks and retry the waiting deliveries. Each step is safe to repeat."""
         later = _dead_between(selection, preview.selected_at + 1, None)
         newly_dead = self._ledger.read_sync(lambda tx: sum(map(len, selected_pages(tx, later, actor))))
         blocks = preview.blocks if preview.resume else ()
-        self._lift(blocks, reason, actor)
         replay = None
         if preview.replay.selected:
             replay = self._plans.create(
@@ -236,6 +236,9 @@ class Recoveries:
                 start=True,
                 attended=attended,
             )
+            if replay.awaits_approval:  # the next steps let newer deliveries start
+                reservations.settle(self._ledger, replay.id, before_start=True)
+        self._lift(blocks, reason, actor)
         retry = bulk.run_retry(
             self._ledger, to_waiting_filter(selection.filter), actor, pacing.rate, preview.selected_at, reason=reason
         )

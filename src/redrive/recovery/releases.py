@@ -23,6 +23,7 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, LedgerBusy, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
+from redrive.ledger.lifecycle import reservations
 from redrive.ledger.records import ErrorGroup, Record
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import redrives
@@ -33,7 +34,7 @@ from redrive.ledger.tx import Tx
 from redrive.recovery.access import can_be_tested, check_fixed, check_person
 from redrive.recovery.driver import ReplayDriver
 from redrive.recovery.evidence import unchanged_destinations
-from redrive.recovery.obstacles import Obstacle, describe
+from redrive.recovery.obstacles import Obstacle, describe, describe_reservations
 from redrive.recovery.plans import audit_facts, begin_release
 from redrive.recovery.sequence_order import check_group_order
 from redrive.recovery.steps import POLL_INTERVAL_S, halt, set_state, withdraw_unstarted
@@ -100,14 +101,16 @@ class Releases:
             begin_release(tx, now, view, actor)
             return redrives.get_replay(tx, redrive_id)
 
-        return self._ledger.transact_sync(write, "operator")
+        started = self._ledger.transact_sync(write, "operator")
+        reservations.settle(self._ledger, started.id)
+        return started
 
     @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/halt", "halt_redrive"))
     def halt(self, redrive_id: str, *, reason: str, actor: str = "library") -> RedriveView:
         """Halt a replay, so that no more of its deliveries start after this call returns.
 
         Deliveries not yet attempted become dead letters again. Deliveries already attempted continue, including their
-        retries.
+        retries. The sequences of unsent deliveries wait until the replay is resumed or ended.
 
         Args:
             redrive_id: Replay ID.
@@ -239,7 +242,9 @@ class Releases:
             set_state(tx, now, view, ReplayState.RELEASING, actor, reason, "redrive.resume", rate)
             return redrives.get_replay(tx, redrive_id)
 
-        return self._ledger.transact_sync(write, "operator")
+        resumed = self._ledger.transact_sync(write, "operator")
+        reservations.settle(self._ledger, resumed.id)  # an older release may have started it
+        return resumed
 
     @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/rate", "pace_redrive"))
     def set_rate(self, redrive_id: str, rate: Rate, *, reason: str, actor: str = "library") -> RedriveView:
@@ -291,6 +296,7 @@ class Releases:
             return locked_seqs
 
         self._withdraw_locked({redrive_id: self._ledger.transact_sync(write, "operator")})
+        reservations.settle(self._ledger, redrive_id)
         return self._ledger.read_sync(lambda tx: redrives.get_replay(tx, redrive_id))
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
@@ -332,7 +338,7 @@ class Releases:
         Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/obstacles", "list_redrive_obstacles")
     )
     def obstacles(self, redrive_id: str, *, actor: str = "library") -> Sequence[Obstacle]:
-        """List the blocked destinations and missing workers that delay a running replay.
+        """List the blocked work that delays a running replay, or the sequences that wait for a stopped one.
 
         Args:
             redrive_id: Replay ID.
@@ -342,11 +348,9 @@ class Releases:
 
         def query(tx: Tx) -> list[Obstacle]:
             view = lookup.resolve_replay(tx, actor, redrive_id)
-            return (
-                describe(tx, now, view, is_confined=not is_unrestricted_actor(actor))
-                if view.state is ReplayState.RELEASING
-                else []
-            )
+            if view.state is ReplayState.RELEASING:
+                return describe(tx, now, view, is_confined=not is_unrestricted_actor(actor))
+            return describe_reservations(tx, now, view)
 
         return self._ledger.read_sync(query)
 

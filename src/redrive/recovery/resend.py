@@ -21,6 +21,7 @@ from redrive.domain.recovery import ExclusionReason
 from redrive.domain.units import warn_of_unix_seconds
 from redrive.errors import InvalidInput
 from redrive.ledger.lifecycle import event_copies
+from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter, refuse_empty
@@ -170,6 +171,8 @@ class _Targets:
         # A backfill, whose items have no original delivery, sends only events that the destination never got.
         if copy.original is None and event.has_delivery:
             return ExclusionReason.ALREADY_SENT
+        if copy.original is None and cancelled_events(self._tx, copy.destination, [event.seq]):
+            return ExclusionReason.CLOSED
         return self.exclusion_reason(copy, event.event_type) or event
 
 
@@ -267,15 +270,8 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
     )
     if selection.backfill and target is not None:
         for event in events.backfill(tx, filters, target.tenant, target.destination_id):
-            exclusion = (
-                ExclusionReason.ALREADY_SENT
-                if event.was_sent
-                else ExclusionReason.PAYLOAD_DELETED
-                if event.is_purged
-                else None
-            )
             copy = ResendItem(event.id, target.destination_id, None)
-            yield _Match(copy, target.tenant, event.event_type, event.accepted_at, exclusion)
+            yield _Match(copy, target.tenant, event.event_type, event.accepted_at, event.exclusion)
         return
     after = None
     while True:

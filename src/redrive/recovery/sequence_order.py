@@ -1,8 +1,4 @@
-"""Release a replay's dead letters in the order of their sequences.
-
-A replay releases dead letters in the order in which they were created. That differs from the order of their sequence
-if, for example, the first one was replayed before and failed again.
-"""
+"""Compare a replay's unreleased items with the order of their sequences."""
 
 from __future__ import annotations
 
@@ -22,6 +18,7 @@ def in_sequence_order(
     """Replace a batch's dead letters with as many of the earliest unreleased ones of the same sequences.
 
     Returns the new batch, and the lowest number of a dead letter that was displaced, or None if none was.
+    Replays themselves take the order from their reservations. This function remains for callers of 0.6.0.
     """
     key_ids: dict[int, int] = dict(
         tx.rows(sql("order_sequences_of"), (int_array(tx, (row.seq for row in candidates)),))

@@ -6,6 +6,7 @@ twice.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from redrive.domain import gates
@@ -13,6 +14,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.release import ReplayProgress, ReplayState, exceeds_halt_threshold
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
+from redrive.ledger.lifecycle import reservations
 from redrive.ledger.lifecycle.dead_letters import requeue as requeue
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import replays
@@ -30,6 +32,8 @@ _BATCH_SIZE: Final = 200
 """Maximum number of deliveries queued, and of outcomes recorded, per transaction."""
 POLL_INTERVAL_S: Final = 0.5
 """Seconds between checks for outcomes while deliveries remain to be queued."""
+_KEY_POLL_S: Final = 0.02
+"""Shortest time between checks of the locks and sequences for which all remaining items wait."""
 _IDLE_POLL_S: Final = 5.0
 """Seconds between checks for outcomes after all deliveries are queued."""
 _STOPPED_STATES: Final = (ReplayState.HALTED, ReplayState.ENDED)
@@ -53,6 +57,8 @@ def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner, ledger: 
     required for a plan that publishes copies of imported messages.
     """
     view = redrives.lock_replay(tx, redrive_id)
+    if reservations.advance(tx, now, view):
+        return StepResult(0.0, view.progress, has_more=True)
     progress, resumed_from, reached, settled_count, completed = redrives.record_finished_items(
         tx, now, view, _BATCH_SIZE
     )
@@ -105,7 +111,8 @@ def _release_more(
     bucket_full_ns, pause_s = view.full_ns, POLL_INTERVAL_S
     interval_ns, burst = view.pace.interval_ns, view.pace.default_burst
     tokens = gates.available_tokens(bucket_full_ns, interval_ns, burst, now)
-    allowed, blocked_scopes = replays.allowance(tx, now, view, progress, since_resume, watched_imports)
+    allowance = replays.allowance(tx, now, view, progress, since_resume, watched_imports)
+    allowed = allowance.size
     release_count = (
         0
         if exceeds_halt_threshold(since_resume, view.canary, view.halt_percent, watched_imports)
@@ -113,19 +120,18 @@ def _release_more(
     )
     has_more = allowed > release_count
     if release_count:
-        rows, reached, is_last = scanner.next(tx, view, reached, blocked_scopes, release_count)
+        rows, reached, is_last = allowance.select(tx, scanner, view, reached, release_count)
         has_more = not is_last and allowed > len(rows)
-        kind = kind_of(view)
-        rows, displaced = kind.order(tx, view, rows) if rows else (rows, None)
-        if displaced is not None:
-            reached, has_more = min(reached, displaced - 1), allowed > len(rows)
-        released = kind.release(tx, now, ledger, view, rows) if rows else 0
+        released = kind_of(view).release(tx, now, ledger, view, rows) if rows else 0
         bucket_full_ns = gates.spend_tokens(bucket_full_ns, interval_ns, now, released)
         skipped = progress.skipped + len(rows) - released
         progress = progress._replace(released=progress.released + released, skipped=skipped)
+    refill_s = (replays.next_batch_at(view, bucket_full_ns) - now) / 1e6
     if has_more:
-        refill_at = replays.next_batch_at(view, bucket_full_ns)
-        pause_s = max(0.0, min((refill_at - now) / 1e6, POLL_INTERVAL_S))
+        pause_s = max(0.0, min(refill_s, POLL_INTERVAL_S))
+    elif allowed and progress.remaining and progress.in_flight:
+        # The next items may wait only for those just queued. Check soon, and less often the longer nothing is queued.
+        pause_s = min(max(_KEY_POLL_S, refill_s, -refill_s / 4), POLL_INTERVAL_S)
     return _ReleaseProgress(progress, reached, bucket_full_ns, pause_s, has_more)
 
 
@@ -138,6 +144,7 @@ def _complete_or_halt(
     if not progress.remaining:
         if not progress.in_flight:
             tx.run(sql("redrive_end"), (view.number, ReplayState.DONE, now))
+            reservations.advance(tx, now, replace(view, state=ReplayState.DONE))
             after = audit_facts(digest=view.digest, **_counts(progress))
             append_audit(tx, now, SYSTEM_ACTOR, "redrive.done", view.id, None, None, after)
     elif view.state is ReplayState.RELEASING and exceeds_halt_threshold(

@@ -229,7 +229,7 @@ class _Replays(Duty):
 
     def _step(self, final: bool) -> DutyResult:
         if self._driver is None:
-            if not self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
+            if not self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_steppable"), (self._ledger.estimate(),))):
                 return IDLE
             from redrive.recovery.driver import ReplayDriver
 

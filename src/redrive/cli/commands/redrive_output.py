@@ -69,6 +69,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
         "wait until Celery has drained the queue, then replay the remaining ones by ID"
     ),
     ExclusionReason.DESTINATION_REMOVED: "have a destination that was removed",
+    ExclusionReason.BATCH_CANCELLED: "belong to a cancelled batch: close them with redrive dead discard",
     ExclusionReason.NOT_DELIVERED: "have not been delivered",
     ExclusionReason.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
     ExclusionReason.ALREADY_SENT: "already have a delivery to this destination",
@@ -83,6 +84,7 @@ _SKIP_REASONS: Final[Mapping[str, str]] = {
     "elsewhere": "in another replay that is halted or started first",
     "closed": "discarded since planning",
     "cancelled": "cancelled since planning",
+    "batch_cancelled": "its batch was cancelled since planning",
     "held": "held by an operator when the replay was halted or ended",
     "expired": "expired before its first attempt; still a dead letter",
     "purged": "deleted by ledger retention, along with its outcome",
@@ -368,8 +370,8 @@ def format_replay(view: RedriveView, now: int) -> str:
 def _status_text(session: CliSession, view: RedriveView) -> str:
     """Summarize a replay like :func:`format_replay`, but name any obstacles instead of a rate that it cannot reach."""
     obstacles = session.backend().releases.obstacles(view.id)
-    if not obstacles:
-        return format_replay(view, session.now())
+    if not obstacles or view.state is not ReplayState.RELEASING:
+        return "; ".join([format_replay(view, session.now()), *(obstacle.text for obstacle in obstacles)])
     return (
         f"{view.id}: {plural(view.selected, 'delivery')}, delayed: {'; '.join(obstacle.text for obstacle in obstacles)}"
     )

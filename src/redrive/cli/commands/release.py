@@ -134,6 +134,7 @@ def halt(
             session.out.note(
                 f"{view.progress.in_flight:,} had already started and will keep retrying; redrive pause stops them too"
             )
+        _warn_of_stopped_sequences(session, view.id)
         return 0
     describe_change("halt all running replays")
     halted_ids = releases.halt_all(reason=reason, actor=session.actor)
@@ -143,7 +144,14 @@ def halt(
     session.out.print_stderr(
         f"halted {plural(len(halted_ids), 'replay')}" + (f": {', '.join(halted_ids)}" if halted_ids else "")
     )
+    for halted_id in halted_ids:
+        _warn_of_stopped_sequences(session, halted_id)
     return 0
+
+
+def _warn_of_stopped_sequences(session: CliSession, replay_id: str) -> None:
+    for obstacle in session.backend().releases.obstacles(replay_id) if session.out.is_table else ():
+        session.out.warn(obstacle.text)
 
 
 def resume(

@@ -95,7 +95,12 @@ def resend(
     preview = plans.preview(selection, actor=session.actor)
     noun = resend_wording(preview.as_dict()).noun
     expected_exclusions = (
-        {ExclusionReason.ALREADY_SENT, ExclusionReason.ALREADY_RECEIVED, ExclusionReason.UNSUBSCRIBED}
+        {
+            ExclusionReason.ALREADY_SENT,
+            ExclusionReason.ALREADY_RECEIVED,
+            ExclusionReason.UNSUBSCRIBED,
+            ExclusionReason.CLOSED,
+        }
         if backfill
         else set()
     )

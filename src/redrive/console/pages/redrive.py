@@ -119,7 +119,8 @@ def show(visit: UserContext) -> Response:
         skipped=SKIP_LABELS,
         wording=plan_wording(view.selection),
         pace=None
-        if view.is_resend or any(obstacle.code != "no_worker" for obstacle in obstacles)
+        if view.is_resend
+        or (view.state is ReplayState.RELEASING and any(obstacle.code != "no_worker" for obstacle in obstacles))
         else _throughput_chart(visit, view),
         steps=[format_audit_step(change) for change in reversed(audit_entries)],
         takes=round(view.selected * 1e6 / view.rate.per_second),
@@ -228,9 +229,10 @@ def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle
     state = view.standing(now)
     wording = plan_wording(view.selection)
     noun, verb = wording.noun, wording.verb
+    obstacle_note = "".join(f" {capitalize_first(shorten_timestamps(obstacle.text, now))}." for obstacle in obstacles)
     if state is ReplayState.PLANNED:
         count_text = plural(view.selected, noun)
-        request_note = f"Requested by {view.author} at {clock(view.created_at, now)}: “{view.reason}”."
+        request_note = f"Requested by {view.author} at {clock(view.created_at, now)}: “{view.reason}”.{obstacle_note}"
         if view.awaits_approval:
             return Headline("todo", "warn", f"{verb.capitalize()} {count_text} to {target_text}?", request_note)
         return Headline("plan", "", f"Ready to {verb} {count_text} to {target_text}", request_note)
@@ -240,13 +242,13 @@ def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle
         return Headline(
             "dead", "bad", title, f"{progress.delivered:,} delivered so far. Start a worker to send the rest."
         )
-    if obstacles:
+    if obstacles and state is ReplayState.RELEASING:
         title = f"{progress.delivered:,} of {progress.selected:,} delivered; the {verb} is delayed"
         return Headline(
             "pause",
             "warn",
             title,
-            " ".join(f"{capitalize_first(shorten_timestamps(obstacle.text, now))}." for obstacle in obstacles),
+            obstacle_note.lstrip(),
         )
     if state is ReplayState.RELEASING:
         remaining_us = round(progress.remaining * 1e6 / view.pace.per_second)
@@ -276,7 +278,8 @@ def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle
             "halt",
             "bad",
             title,
-            f"{capitalize_first(view.decided_why or '')}. No more {noun}s will be sent.{in_progress_note}",
+            f"{capitalize_first(view.decided_why or '')}. No more {noun}s will be sent.{in_progress_note}"
+            + obstacle_note,
         )
     ended_at = view.ended_at or now
     start_text = (

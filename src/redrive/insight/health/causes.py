@@ -132,8 +132,11 @@ class CauseFinder:
         destination = self.destinations.get(head.destination) if head.destination_name else None
         is_disabled = destination is not None and not (destination.enabled or destination.is_disabled_by_customer)
         scope = CauseScope("sequence", queue.name, head.tenant)
-        describe = partial(wording.sequence_stopped, queue, head, is_disabled=is_disabled)
-        return Cause(BlockerCode.SEQUENCE_STOPPED, severity, scope, head.at, describe, detail=str(queue.key_id))
+        describe = partial(
+            wording.sequence_stopped, queue, head, is_confined=self._is_confined, is_disabled=is_disabled
+        )
+        since_at = head.at if queue.replay is None else queue.replay.decided_at or queue.replay.created_at
+        return Cause(BlockerCode.SEQUENCE_STOPPED, severity, scope, since_at, describe, detail=str(queue.key_id))
 
     def of_hang(self, hang: Hang, *, blocks_work: bool) -> Cause:
         """Return the cause for a hang. One long call looks like a hang, so a harmless one is only information."""

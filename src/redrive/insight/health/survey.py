@@ -155,7 +155,9 @@ class _Survey:
     def add_stopped_sequences(self) -> None:
         queues = {queue.seq: queue for queue in backlog.stopped_sequences(self._tx, self._tenant)}
         for head in filter(self._includes, backlog.load_deliveries(self._tx, self._now, queues)):
-            self.blockers.add(self._finder.of_sequence(queues[head.seq], head), queues[head.seq].behind, head.delivery)
+            queue = queues[head.seq]
+            example = None if queue.replay else head.delivery  # only its replay can send a reserved dead letter
+            self.blockers.add(self._finder.of_sequence(queue, head), queue.behind, example)
 
     def add_failures(self, failures: CurrentFailures) -> bool:
         """Add the failure groups that need attention, and return whether the whole failed backlog was examined."""

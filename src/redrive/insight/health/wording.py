@@ -8,6 +8,8 @@ from typing import Final, NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.handlers import runs_user_code
+from redrive.domain.ordering import is_sequence
+from redrive.domain.release import ReplayState
 from redrive.domain.text import plural
 from redrive.insight import capacity
 from redrive.insight.health.records import BlockerCode
@@ -19,6 +21,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
 from redrive.ledger.stats.hangs import Hang, end_command
 from redrive.ledger.stats.load import Load, WaitCondition
+from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
@@ -135,17 +138,45 @@ def shared_scope(gate: Gate, code: BlockerCode) -> Wording:
 # --- deliveries and destinations ---------------------------------------------------------------------
 
 
-def sequence_stopped(queue: KeyQueue, head: BacklogGroup, *, is_disabled: bool = False) -> Wording:
+def key_label(key_id: int, name: str, head: BacklogGroup) -> str:
     target = f" to destination {head.destination_name}" if head.destination_name else ""
+    return f"{'sequence' if is_sequence(key_id) else 'lock'} {name!r}{target}{of_tenant(head.tenant)}"
+
+
+def sequence_stopped(queue: KeyQueue, head: BacklogGroup, *, is_confined: bool, is_disabled: bool) -> Wording:
+    label = key_label(queue.key_id, queue.name, head)
+    if queue.replay is not None:
+        if is_confined and set(queue.replay.shown.get("tenants", ())) != {head.tenant}:
+            return Wording(f"{label} waits for a shared replay", "ask an unrestricted operator to continue or end it")
+        return awaits_replay(f"{label} waits", queue.replay)
+    summary = f"{label} is stopped by dead letter {head.delivery}"
+    if queue.is_withdrawn:
+        return Wording(
+            summary, "it cannot be replayed, so discard it", f"redrive dead discard {head.delivery} --reason withdrawn"
+        )
     option = " --include-retryable" if runs_user_code(head.handler) else ""
     command = f"redrive replay {head.delivery}{option} --reason fixed"
     if is_disabled:
         command = f"redrive recover --destination {head.destination} --resume --reason fixed"
     return Wording(
-        f"sequence {queue.name!r}{target}{of_tenant(head.tenant)} is stopped by dead letter {head.delivery}",
+        summary,
         "discard the dead letter, or fix its cause and replay it",
         command,
     )
+
+
+def awaits_replay(subject: str, replay: RedriveView) -> Wording:
+    summary, alternative = f"{subject} for replay {replay.id}", "end the replay to let newer deliveries go first, or"
+    if replay.state is ReplayState.HALTED:
+        command = f"redrive replay resume {replay.id} --reason fixed"
+        return Wording(f"{summary}, which is halted", f"{alternative} resume it", command)
+    if replay.awaits_approval:
+        command = f"redrive replay approve {replay.id} --reason checked"
+        return Wording(f"{summary}, which needs approval", f"{alternative} have a second person approve it", command)
+    if replay.state is ReplayState.PLANNED:
+        command = f"redrive replay start {replay.id}"
+        return Wording(f"{summary}, which has not started", f"{alternative} start it", command)
+    return Wording(summary, "a running worker will continue the sequence")
 
 
 def held(group: BacklogGroup) -> Wording:

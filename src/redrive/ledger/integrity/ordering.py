@@ -112,7 +112,7 @@ def _check_turn(members: Sequence[_Member], *, is_woken: bool) -> Iterator[Order
         awaits_sequence = member.is_in_other_queue and not is_sequence(member.key_id)
         if belongs and not (member.is_queued or awaits_sequence):
             yield member.violation("queue", "the delivery is missing from the queue")
-        elif member.is_queued and not belongs:
+        elif member.is_queued and not (belongs or (member.has_open_dead_letter and is_sequence(member.key_id))):
             yield member.violation("queue", "the delivery has finished, but is still in the queue")
     queue = sorted((member for member in members if member.is_queued), key=lambda member: member.rank)
     if is_woken or not queue or any(member.disposition == Disposition.LEASED for member in queue):

@@ -9,6 +9,7 @@ from redrive import tracing
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.identity import replay_id
 from redrive.domain.recovery import replay_budget
+from redrive.ledger.lifecycle.reservations import reserve
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.redrives import DeadLetterStatus, lock_dead_letters
@@ -19,6 +20,8 @@ def requeue(
     tx: Tx, now: int, dead_letters: Sequence[DeadLetterStatus], max_attempts: int, replay_number: int | None
 ) -> None:
     """Give locked, open dead letters a new generation and retry budget. A customer's resend has no replay number."""
+    if replay_number is None:  # a replay has reserved its items already
+        reserve(tx, now, [dead_letter.letter for dead_letter in dead_letters])
     generations = []
     replays: list[tuple[bytes, int, str]] = []
     seqs_by_budget: dict[tuple[int, int, int], list[int]] = {}

@@ -76,6 +76,15 @@ def advance(tx: Tx, now: int, expedited: Collection[int] = ()) -> AdvanceResult:
     return AdvanceResult(max(0, len(woken) - len(review.postponed)), review.unblocked)
 
 
+def revoke_overtaken(tx: Tx, now: int, key_ids: Collection[int]) -> None:
+    """Block the unstarted holders of sequences to which this transaction has added earlier deliveries."""
+    if key_ids:
+        tx.rows(sql("order_pause"))  # a concurrent review cannot see the earlier deliveries yet
+        review = _Review(tx, ledger_now(tx, now), ())
+        review.block_overtaken(key_ids)
+        tx.run(sql("order_wake"), (int_array(tx, {*key_ids, *review.lock_ids}),))
+
+
 def is_due(tx: Tx, now: int) -> bool:
     """Return whether :func:`advance` has work to do."""
     return bool(tx.rows(sql("order_due"), (now,))[0][0])
@@ -115,8 +124,8 @@ class _Review:
         self.postponed: set[int] = set()
         self.unblocked = 0
 
-    def advance_sequences(self, key_ids: Collection[int]) -> None:
-        """Give each sequence's turn to its first delivery, unless a later one is running."""
+    def block_overtaken(self, key_ids: Collection[int]) -> list[_Sequence]:
+        """Block the holders that no longer lead their sequences, and return the sequences in which nothing runs."""
         rows = self._tx.rows(sql("order_sequences"), (int_array(self._tx, sorted(key_ids)),)) if key_ids else []
         sequences = [row for row in map(_Sequence._make, rows) if row.holder_state != Disposition.LEASED]
         # A replay or a late commit can put a delivery ahead of the holder.
@@ -125,8 +134,14 @@ class _Review:
             for row in sequences
             if row.holder is not None and row.holder != row.first and row.holder_state == Disposition.WAITING
         }
-        for seq in self._change("order_block", overtaken, self._now):
-            self.lock_ids.update(row[0] for row in self._tx.rows(sql("order_leave_lock"), (seq,)))
+        if blocked := self._change("order_block", overtaken, self._now):
+            left = self._tx.rows(sql("order_leave_locks"), (int_array(self._tx, blocked),))
+            self.lock_ids.update(key_id for (key_id,) in left)
+        return sequences
+
+    def advance_sequences(self, key_ids: Collection[int]) -> None:
+        """Give each sequence's turn to its first delivery, unless a later one is running."""
+        sequences = self.block_overtaken(key_ids)
         ready: dict[int, int] = {}
         needing_lock: dict[int, int] = {}
         for row in sequences:

@@ -9,6 +9,8 @@ import sqlalchemy as sa
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import to_text, webhook_delivery_id
+from redrive.domain.recovery import ExclusionReason
+from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.queries.builder import unindexed
 from redrive.ledger.queries.filters import (
     MAX_SEQ,
@@ -38,6 +40,16 @@ class MatchingEvent(NamedTuple):
     is_purged: bool
     was_sent: bool
     """Whether the destination has a delivery of the event that is not cancelled, or had one that was purged."""
+    was_cancelled: bool = False
+
+    @property
+    def exclusion(self) -> ExclusionReason | None:
+        """The reason not to backfill the event, if any."""
+        if self.was_sent:
+            return ExclusionReason.ALREADY_SENT
+        if self.is_purged:
+            return ExclusionReason.PAYLOAD_DELETED
+        return ExclusionReason.CLOSED if self.was_cancelled else None
 
 
 def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> Iterator[MatchingEvent]:
@@ -72,7 +84,14 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
             for raw_id, purged_at in tx.rows(*compile_statement(tx, identity_query))
             if purged_at is not None
         }
-        for delivery_id, (_, raw_id, event_type, accepted_at, purged_at, count) in zip(ids, rows, strict=True):
-            was_sent = count > 0 or delivery_id in purged_ids
-            yield MatchingEvent(to_text("evt", bytes(raw_id)), event_type, accepted_at, purged_at is not None, was_sent)
+        cancelled = cancelled_events(tx, destination, [event_seq for event_seq, *_ in rows])
+        for delivery_id, (event_seq, raw_id, event_type, accepted_at, purged_at, count) in zip(ids, rows, strict=True):
+            yield MatchingEvent(
+                id=to_text("evt", bytes(raw_id)),
+                event_type=event_type,
+                accepted_at=accepted_at,
+                is_purged=purged_at is not None,
+                was_sent=count > 0 or delivery_id in purged_ids,
+                was_cancelled=event_seq in cancelled,
+            )
         high = rows[-1][0]

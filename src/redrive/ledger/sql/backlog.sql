@@ -85,10 +85,29 @@ FROM {schema}.redrive_item i CROSS JOIN {schema}.delivery_state s
 WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND s.disposition + 0 = 0
 GROUP BY s.route, s.flow, s.hold, s.stage = 2, s.available_at > $2::bigint
 
--- name: backlog_replay_holders
--- The deliveries that have the turn for which a replay's queued deliveries wait. $1 redrive
-SELECT DISTINCT t.seq FROM {schema}.redrive_item i CROSS JOIN {schema}.order_queue q CROSS JOIN {schema}.order_turn t
-WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND q.seq = i.seq AND t.key_id = q.key_id AND t.seq <> q.seq
+-- name: backlog_replay_keys
+-- The locks and sequences of a replay's first unfinished items, as backlog.ReplayKey.
+-- $1 redrive $2 its cursor $3 pending items to read
+SELECT key_id, name, size, head,
+       (SELECT max(i.state) FROM {schema}.redrive_item i
+        WHERE i.seq = k.head AND i.redrive + 0 = $1::bigint AND i.state || '' IN ('to_go', 'under_way'))
+FROM (
+  SELECT m.key_id, min(m.name) AS name, min(m.seq) AS example, count(*) AS size, coalesce(
+    (SELECT t.seq FROM {schema}.order_turn t
+     WHERE t.key_id = m.key_id AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = t.seq) = 1),
+    (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = m.key_id ORDER BY q.place, q.seq LIMIT 1)) AS head
+  FROM (
+    SELECT seq FROM (SELECT dead_letter, seq FROM {schema}.redrive_item
+                     WHERE redrive = $1::bigint AND dead_letter > $2::bigint AND state = 'to_go'
+                     ORDER BY dead_letter LIMIT $3::bigint) AS p
+    WHERE (SELECT x.state FROM {schema}.dead_letter x WHERE x.dead_letter = p.dead_letter) = 'open'
+    UNION ALL
+    SELECT u.seq FROM {schema}.redrive_item u
+    WHERE u.redrive = $1::bigint AND u.state = 'under_way'
+      AND (SELECT s.hold FROM {schema}.delivery_state s WHERE s.seq = u.seq) = 3
+  ) AS i CROSS JOIN {schema}.order_member m
+  WHERE m.seq = i.seq GROUP BY m.key_id
+) AS k WHERE head IS NOT NULL ORDER BY example
 
 -- name: backlog_examples (postgres)
 -- Deliveries as backlog.BacklogGroup. The condition is numbered as in why_live, and is null for a dead letter.

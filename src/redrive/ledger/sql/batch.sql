@@ -262,6 +262,11 @@ WHERE b.closed_at <= $1::bigint
        WHERE c.batch = b.batch
          AND ((SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = c.seq) <= 1
               OR EXISTS (SELECT 1 FROM {schema}.dead_letter l WHERE l.seq = c.seq AND l.state || '' = 'open'))) = 0
+  -- Membership of a cancelled batch keeps a dead letter from being replayed.
+  AND (b.cancelled_at IS NULL OR (
+    SELECT m.seq FROM {schema}.batch_member m
+    WHERE m.batch = b.batch AND (SELECT count(*) FROM {schema}.dead_letter l WHERE l.seq = m.seq AND l.state || '' = 'open') > 0
+    LIMIT 1) IS NULL)
 ORDER BY b.closed_at LIMIT $3::bigint
 
 -- name: batch_purge_begin

@@ -110,7 +110,14 @@ WITH failed AS MATERIALIZED (
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
          s.disposition <= 1 AND (s.attempt - s.disposition >= $4::integer OR s.own_faults >= $4::integer
                                  OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
-         CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0 ELSE (SELECT count(*) FROM (
+         CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0
+              -- A delivery that is being replayed keeps its sequence waiting, but not because it is failing.
+              WHEN s.disposition <= 1 AND s.generation > 0 AND s.attempt = s.disposition THEN 0
+              WHEN (SELECT count(*) FROM {schema}.redrive_item i
+                    WHERE i.seq = s.seq AND i.state || '' = 'to_go'
+                      AND i.dead_letter <= (SELECT r.reserved_to FROM {schema}.redrive r WHERE r.redrive = i.redrive)
+                      AND (SELECT x.state FROM {schema}.dead_letter x WHERE x.dead_letter = i.dead_letter) = 'open') > 0 THEN 0
+              ELSE (SELECT count(*) FROM (
            SELECT 1 FROM {schema}.order_queue b WHERE b.seq <> s.seq AND b.key_id = (
              SELECT q.key_id FROM {schema}.order_queue q WHERE q.seq = s.seq AND q.key_id & 1 = 1)
            LIMIT 10000) AS behind) END AS blocked
@@ -147,7 +154,14 @@ WITH failed AS MATERIALIZED (
            AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
          s.disposition <= 1 AND (s.attempt - s.disposition >= ?4 OR s.own_faults >= ?4
                                  OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
-         CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0 ELSE (SELECT count(*) FROM (
+         CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0
+              -- A delivery that is being replayed keeps its sequence waiting, but not because it is failing.
+              WHEN s.disposition <= 1 AND s.generation > 0 AND s.attempt = s.disposition THEN 0
+              WHEN (SELECT count(*) FROM redrive_item i
+                    WHERE i.seq = s.seq AND i.state || '' = 'to_go'
+                      AND i.dead_letter <= (SELECT r.reserved_to FROM redrive r WHERE r.redrive = i.redrive)
+                      AND (SELECT x.state FROM dead_letter x WHERE x.dead_letter = i.dead_letter) = 'open') > 0 THEN 0
+              ELSE (SELECT count(*) FROM (
            SELECT 1 FROM order_queue b WHERE b.seq <> s.seq AND b.key_id = (
              SELECT q.key_id FROM order_queue q WHERE q.seq = s.seq AND q.key_id & 1 = 1)
            LIMIT 10000) AS behind) END AS blocked

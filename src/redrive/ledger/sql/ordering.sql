@@ -66,6 +66,14 @@ SELECT pg_try_advisory_xact_lock('{schema}.order_turn'::regclass::oid::int, 0),
 -- name: order_begin (sqlite)
 SELECT 1
 
+-- name: order_pause (postgres)
+-- Wait for the transaction that is changing turns, and keep the next one from starting.
+SELECT 1 FROM pg_advisory_xact_lock_shared('{schema}.order_turn'::regclass::oid::int, 0),
+              {schema}.set_local_1('idle_in_transaction_session_timeout', '10s')
+
+-- name: order_pause (sqlite)
+SELECT 1
+
 -- name: order_wakeups_take (postgres)
 -- Delete the oldest wake-ups and return their keys. $1 limit
 DELETE FROM {schema}.order_wakeup
@@ -197,9 +205,12 @@ WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0 AND s.blocked_a
 -- name: order_still_blocked (sqlite)
 SELECT value FROM json_each(?1)
 
--- name: order_leave_lock
--- Remove a job, whose state is locked, from its lock's queue. $1 seq
-DELETE FROM {schema}.order_queue WHERE seq = $1::bigint AND key_id & 1 = 0 RETURNING key_id
+-- name: order_leave_locks (postgres)
+-- Remove jobs, whose states are locked, from their locks' queues. $1 seqs
+DELETE FROM {schema}.order_queue WHERE seq = ANY ($1::text::bigint[]) AND key_id & 1 = 0 RETURNING key_id
+
+-- name: order_leave_locks (sqlite)
+DELETE FROM order_queue WHERE seq IN (SELECT value FROM json_each(?1)) AND key_id & 1 = 0 RETURNING key_id
 
 -- name: order_turns_set (postgres)
 -- $1 JSON [[key_id, seq, review_at], ...]

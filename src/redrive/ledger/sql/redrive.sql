@@ -50,6 +50,17 @@ SELECT redrive_id, state FROM {schema}.redrive
 WHERE state = 'releasing' OR released > delivered + failed
 ORDER BY redrive
 
+-- name: redrive_steppable
+-- The live replays, and those that must still take or release reservations. $1 now
+SELECT redrive_id, state FROM (
+  SELECT redrive, redrive_id, state FROM {schema}.redrive WHERE state = 'releasing' OR released > delivered + failed
+  UNION ALL
+  SELECT redrive, redrive_id, state FROM {schema}.redrive
+  WHERE reserved_to > 0 AND NOT (state = 'releasing' OR released > delivered + failed)
+    AND (reserved_to < 9223372036854775807 OR state NOT IN ('planned', 'halted')
+         OR (expires_at <= $1::bigint AND (state = 'planned' OR second_person <> 0)))
+) AS replays ORDER BY redrive
+
 -- name: redrive_abandon
 -- End plans left incomplete by a process that died. $1 created before
 UPDATE {schema}.redrive SET state = 'ended', ended_at = created_at WHERE state = 'freezing' AND created_at < $1::bigint
@@ -178,14 +189,87 @@ FROM (SELECT dead_letter, seq, ambiguous FROM {schema}.redrive_item
       ORDER BY dead_letter LIMIT $3::bigint) i
 ORDER BY i.dead_letter
 
+-- name: redrive_first_pending
+-- $1 redrive $2 after this item
+SELECT dead_letter FROM {schema}.redrive_item WHERE redrive = $1::bigint AND dead_letter > $2::bigint AND state || '' = 'to_go'
+ORDER BY dead_letter LIMIT 1
+
+-- name: redrive_item_turns (postgres)
+-- Those of the items that are pending, as replay_scan._ItemTurn. A key is busy while an attempt runs. A lock that other
+-- jobs await does not count, because it may never be free: the item must join its queue. $1 items $2 redrive
+SELECT i.dead_letter, i.seq, i.ambiguous, coalesce(i.event, ''), i.original, s.route, m.key_id, coalesce(m.place, 0), l.key_id,
+       (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = m.key_id AND (q.place, q.seq) < (m.place, m.seq)
+        ORDER BY q.place DESC, q.seq DESC LIMIT 1),
+       (SELECT (SELECT h.disposition FROM {schema}.delivery_state h WHERE h.seq = t.seq) = 1
+        FROM {schema}.order_turn t WHERE t.key_id = m.key_id)
+       OR (SELECT count(*) = 1 AND max((SELECT h.disposition FROM {schema}.delivery_state h WHERE h.seq = q.seq)) = 1
+           FROM (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = l.key_id ORDER BY q.place LIMIT 2) AS q)
+FROM unnest($1::text::bigint[]) AS j (number)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.redrive_item i WHERE i.redrive = $2::bigint AND i.dead_letter = j.number OFFSET 0) i
+LEFT JOIN LATERAL (
+  SELECT s.seq, s.route FROM {schema}.delivery_state s
+  WHERE s.seq = i.seq AND (SELECT x.state = 'open' AND x.seq = i.seq FROM {schema}.dead_letter x WHERE x.dead_letter = i.dead_letter)
+  OFFSET 0) s ON true
+LEFT JOIN LATERAL (SELECT * FROM {schema}.order_member m WHERE m.seq = s.seq AND m.key_id & 1 = 1 OFFSET 0) m ON true
+LEFT JOIN LATERAL (SELECT * FROM {schema}.order_member l WHERE l.seq = s.seq AND l.key_id & 1 = 0 OFFSET 0) l ON true
+WHERE i.state = 'to_go'
+
+-- name: redrive_item_turns (sqlite)
+SELECT i.dead_letter, i.seq, i.ambiguous, coalesce(i.event, ''), i.original, s.route, m.key_id, coalesce(m.place, 0), l.key_id,
+       (SELECT q.seq FROM order_queue q WHERE q.key_id = m.key_id AND (q.place, q.seq) < (m.place, m.seq)
+        ORDER BY q.place DESC, q.seq DESC LIMIT 1),
+       (SELECT (SELECT h.disposition FROM delivery_state h WHERE h.seq = t.seq) = 1
+        FROM order_turn t WHERE t.key_id = m.key_id)
+       OR (SELECT count(*) = 1 AND max((SELECT h.disposition FROM delivery_state h WHERE h.seq = q.seq)) = 1
+           FROM (SELECT q.seq FROM order_queue q WHERE q.key_id = l.key_id ORDER BY q.place LIMIT 2) AS q)
+FROM json_each(?1) j CROSS JOIN redrive_item i ON i.redrive = ?2 AND i.dead_letter = j.value
+LEFT JOIN delivery_state s
+  ON s.seq = i.seq AND (SELECT x.state = 'open' AND x.seq = i.seq FROM dead_letter x WHERE x.dead_letter = i.dead_letter)
+LEFT JOIN order_member m ON m.seq = s.seq AND m.key_id & 1 = 1
+LEFT JOIN order_member l ON l.seq = s.seq AND l.key_id & 1 = 0
+WHERE i.state = 'to_go'
+
+-- name: redrive_copy_sequences (postgres)
+-- The name of the sequence of each delivery or event, or null. $1 concatenated IDs
+SELECT coalesce(
+  (SELECT m.name FROM {schema}.order_member m WHERE m.key_id & 1 = 1
+     AND m.seq = (SELECT n.seq FROM {schema}.identity n WHERE n.delivery_id = substr($1::bytea, part.at, 16))),
+  (SELECT max((SELECT m.name FROM {schema}.order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1)) FROM {schema}.delivery d
+   WHERE d.event_seq = (SELECT e.event_seq FROM {schema}.event e WHERE e.event_id = substr($1::bytea, part.at, 16))))
+FROM generate_series(1, length($1::bytea), 16) AS part (at) ORDER BY part.at
+
+-- name: redrive_copy_sequences (sqlite)
+WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
+SELECT coalesce(
+  (SELECT m.name FROM order_member m WHERE m.key_id & 1 = 1
+     AND m.seq = (SELECT n.seq FROM identity n WHERE n.delivery_id = substr(?1, part.at, 16))),
+  (SELECT max((SELECT m.name FROM order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1)) FROM delivery d
+   WHERE d.event_seq = (SELECT e.event_seq FROM event e WHERE e.event_id = substr(?1, part.at, 16))))
+FROM part ORDER BY part.at
+
+-- name: redrive_awaited_keys
+-- The locks and sequences in whose queues a released item awaits its first attempt. $1 redrive
+SELECT (SELECT q.key_id FROM {schema}.order_queue q WHERE q.seq = i.seq ORDER BY q.key_id & 1 LIMIT 1)
+FROM {schema}.redrive_item i
+WHERE i.redrive = $1::bigint AND i.state = 'under_way'
+  AND (SELECT s.disposition = 0 AND s.attempt = 0 AND s.hold <> 2 FROM {schema}.delivery_state s WHERE s.seq = i.seq)
+
 -- name: redrive_waiting
--- Count the queued deliveries that no operator holds, as obstacles.Waiting. $1 redrive $2 released since
+-- Count the queued deliveries that no operator holds, as replays.QueuedGroup. $1 redrive $2 released since
 SELECT d.handler, d.destination, d.tenant, d.envelope_version, count(*), count(CASE WHEN s.attempt = 0 THEN 1 END),
-       count(CASE WHEN i.at >= $2::bigint THEN 1 END), count(CASE WHEN s.hold = 1 THEN 1 END)
+       count(CASE WHEN i.at >= $2::bigint THEN 1 END), count(CASE WHEN s.hold = 1 THEN 1 END), s.route,
+       (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq),
+       s.hold = 3 AND (
+         SELECT count(*) FROM {schema}.order_queue q
+         WHERE q.seq = s.seq
+           AND ((SELECT (SELECT h.disposition FROM {schema}.delivery_state h WHERE h.seq = t.seq)
+                 FROM {schema}.order_turn t WHERE t.key_id = q.key_id) = 1
+                OR (q.key_id & 1 = 1 AND q.seq <> (SELECT f.seq FROM {schema}.order_queue f WHERE f.key_id = q.key_id
+                                                   ORDER BY f.place, f.seq LIMIT 1)))) > 0
 FROM {schema}.redrive_item i CROSS JOIN {schema}.delivery_state s CROSS JOIN {schema}.delivery d
 WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND d.seq = i.seq AND s.disposition + 0 = 0
   AND s.hold <> 2
-GROUP BY d.handler, d.destination, d.tenant, d.envelope_version
+GROUP BY 1, 2, 3, 4, 9, 10, 11
 
 -- name: letters_lock (postgres)
 -- Lock the deliveries of these dead letters in seq order. Read them in a separate statement, because this one's

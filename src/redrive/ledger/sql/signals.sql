@@ -14,7 +14,8 @@ SELECT EXISTS (SELECT 1 FROM {schema}.batch_watch WHERE awaits IN (0, 1, 2)),
        CASE WHEN (SELECT max(seq) FROM {schema}.job_options) IS NOT NULL THEN
          (SELECT min(available_at) FROM {schema}.delivery_state
           WHERE disposition = 0 AND hold = 0 AND attempt < max_attempts) <= $1::bigint END,
-       EXISTS (SELECT 1 FROM {schema}.redrive WHERE state = 'releasing' OR released > delivered + failed),
+       EXISTS (SELECT 1 FROM {schema}.redrive WHERE state = 'releasing' OR released > delivered + failed)
+         OR EXISTS (SELECT 1 FROM {schema}.redrive WHERE reserved_to > 0),
        EXISTS (SELECT 1 FROM handlers h
                WHERE (SELECT s.check_at FROM {schema}.tenant_schedule s
                       WHERE s.handler = h.handler AND s.check_at IS NOT NULL ORDER BY s.check_at LIMIT 1) <= $1::bigint)

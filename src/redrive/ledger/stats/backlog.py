@@ -14,7 +14,9 @@ from typing import Final, NamedTuple
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, to_text
+from redrive.domain.release import ReplayState
 from redrive.domain.units import HOUR
+from redrive.ledger.lifecycle.eligibility import find_withdrawn
 from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
@@ -22,8 +24,9 @@ from redrive.ledger.stats import load
 from redrive.ledger.stats.failures import dead_seqs, share_range
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
+from redrive.ledger.tables.redrives import RedriveView, reserving_replays
 from redrive.ledger.tables.secret_expiry import settings_expired_at
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Tx, int_array
 
 MAX_SCANNED = 2_000
 """Number of deliveries that one scan reads. The routes share it if the ledger has more."""
@@ -34,6 +37,7 @@ _MAX_GROUPS: Final = 500
 _MAX_COUNTED: Final = 10_000
 _MAX_BEHIND: Final = 100_000
 """Number of deliveries that are counted behind all the locks and sequences of one query."""
+MAX_REPLAY_ITEMS: Final = 20_000
 _MAX_WAKEUPS: Final = 100
 _LANES: Final = range(4)
 """First attempts, retries, replays, and the deliveries outside the ready queue."""
@@ -111,6 +115,21 @@ class KeyQueue(NamedTuple):
     key_id: int
     name: str
     behind: Count
+    replay: RedriveView | None = None
+    """The replay for which that delivery, a dead letter, is reserved."""
+    is_withdrawn: bool = False
+
+
+class ReplayKey(NamedTuple):
+    """A lock or sequence that some of a replay's items need."""
+
+    key_id: int
+    name: str
+    size: int
+    head: int
+    """The seq of the delivery that is running, or else first in the queue."""
+    head_item_state: str | None
+    """``to_go`` or ``under_way`` if that delivery belongs to the same replay."""
 
 
 class _Range(NamedTuple):
@@ -241,13 +260,16 @@ def queues_behind(tx: Tx, seqs: Collection[int]) -> list[KeyQueue]:
     ]
 
 
-def queues_ahead_of_replay(tx: Tx, replay: int) -> list[KeyQueue]:
-    """Return the locks and sequences in which a replay's queued deliveries wait."""
-    return queues_behind(tx, [seq for (seq,) in tx.rows(sql("backlog_replay_holders"), (replay,))])
+def replay_keys(tx: Tx, replay: RedriveView) -> list[ReplayKey]:
+    """Return the keys in use that a replay's blocked deliveries and next :data:`MAX_REPLAY_ITEMS` items need."""
+    if not tx.rows(sql("order_any"))[0][0]:
+        return []
+    rows = tx.rows(sql("backlog_replay_keys"), (replay.number, replay.reached, MAX_REPLAY_ITEMS))
+    return [ReplayKey._make(row) for row in rows]
 
 
 def stopped_sequences(tx: Tx, tenant: str | None) -> list[KeyQueue]:
-    """Return the sequences in which deliveries wait behind a dead letter.
+    """Return the sequences in which deliveries wait behind a dead letter that no running replay will send.
 
     They are found from the open dead letters or, if there are many, from the sequences with unfinished deliveries.
     """
@@ -256,7 +278,18 @@ def stopped_sequences(tx: Tx, tenant: str | None) -> list[KeyQueue]:
     seqs = dead_seqs(tx, tenant, MAX_SCANNED + 1)
     if len(seqs) > MAX_SCANNED:
         seqs = [seq for (seq,) in tx.rows(sql("backlog_dead_holders"), share_range(tenant))]
-    return queues_behind(tx, seqs)
+    owners = reserving_replays(tx, seqs)
+    queues = queues_behind(
+        tx, [seq for seq in seqs if seq not in owners or owners[seq].state is not ReplayState.RELEASING]
+    )
+    withdrawn = find_withdrawn(tx, [queue.seq for queue in queues])
+    stopped = [queue._replace(is_withdrawn=queue.seq in withdrawn) for queue in queues if queue.seq not in owners]
+    if reserved := {queue.key_id: queue for queue in queues if queue.seq in owners}:
+        for key_id, waiting in tx.rows(sql("reservations_waiting"), (int_array(tx, reserved), _MAX_COUNTED)):
+            if waiting:
+                queue, behind = reserved[key_id], Count(waiting, waiting == _MAX_COUNTED)
+                stopped.append(queue._replace(behind=behind, replay=owners[queue.seq]))
+    return stopped
 
 
 def last_finishes(tx: Tx, now: int) -> dict[str, int]:

@@ -86,7 +86,7 @@ def _imports_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
 
 
 def _replays_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
-    steps = filter(None, (replays.next_step(tx, now, view) for view in replays.list_live(tx)))
+    steps = filter(None, (replays.next_step(tx, now, view) for view in replays.list_steppable(tx, now)))
     return _earliest(DutyDue(at, deliveries if at <= now else 0) for at, deliveries in steps)
 
 

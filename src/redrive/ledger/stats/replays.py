@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from functools import cache
+from typing import NamedTuple
 
 from redrive.domain.gates import Breaker, Gate, GateKind, refilled_at, token_batch_size
 from redrive.domain.release import MAX_QUEUED_S, ReplayProgress, ReplayState, releasable_count
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.statements import sql
+from redrive.ledger.stats.replay_scan import ReleaseBatch, Scanner, limit_scopes
 from redrive.ledger.tables import redrives
+from redrive.ledger.tables.pools import Coverage
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
-
-_PAGE: Final = 200
-_PAGES: Final = 25
-"""Maximum pages of blocked items that one transaction passes over."""
 
 
 class QueuedGroup(NamedTuple):
@@ -33,6 +31,10 @@ class QueuedGroup(NamedTuple):
     recent: int
     """Number queued since the replay last started or resumed."""
     disabled: int
+    route: int = 0
+    pool: str | None = None
+    awaits_key: bool = False
+    """Whether they wait for a running attempt of their lock, or for another delivery of their sequence."""
 
 
 class BlockedGroup(NamedTuple):
@@ -45,19 +47,6 @@ class BlockedGroup(NamedTuple):
     """Describes the scope, as in ``is paused``."""
 
 
-class ReleaseCandidate(NamedTuple):
-    """An item that has not been released: a row of ``redrive_next`` or ``resend_next``."""
-
-    number: int
-    seq: int
-    in_doubt: int
-    handler: str
-    destination: str
-    tenant: str
-    event: str = ""
-    original: str | None = None
-
-
 def count_queued(tx: Tx, view: RedriveView) -> list[QueuedGroup]:
     """Count a replay's queued deliveries, except those that an operator holds."""
     return [QueuedGroup._make(row) for row in tx.rows(sql("redrive_waiting"), (view.number, view.decided_at or 0))]
@@ -65,12 +54,16 @@ def count_queued(tx: Tx, view: RedriveView) -> list[QueuedGroup]:
 
 def blocked_groups(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup]:
     """Yield each group of a replay's queued deliveries that cannot start, with the widest limit scope blocking it."""
-    groups = count_queued(tx, view)
+    return _find_blocked(tx, now, view, count_queued(tx, view))
+
+
+def _find_blocked(tx: Tx, now: int, view: RedriveView, groups: Sequence[QueuedGroup]) -> Iterator[BlockedGroup]:
     limits = {gate_view.gate: gate_view for gate_view in gates.list_gates(tx, now)} if groups else {}
     has_credentials = any(gate.kind is GateKind.CREDENTIAL for gate in limits)
     for group in groups:
         destination_gate = Gate(GateKind.DESTINATION, group.destination)
-        scope_limits = [(gate, limits.get(gate)) for gate in (Gate(GateKind.ALL), *_scopes(group))]
+        scopes = (Gate(GateKind.ALL), *limit_scopes(group.handler, group.tenant, group.destination))
+        scope_limits = [(gate, limits.get(gate)) for gate in scopes]
         if has_credentials and (credential := gates.credential_of(tx, group.handler, group.destination)):
             scope_limits.append((destination_gate, limits.get(Gate(GateKind.CREDENTIAL, credential))))
         # A group has a backlog once it fills half of its even share of the replay's allowance of unattempted work.
@@ -86,15 +79,6 @@ def blocked_groups(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup
             yield cause
 
 
-def _scopes(work: QueuedGroup | ReleaseCandidate) -> tuple[Gate, ...]:
-    """Return the handler, tenant and destination scopes whose limits can block this work."""
-    return (
-        Gate(GateKind.HANDLER, work.handler),
-        Gate(GateKind.TENANT, work.tenant),
-        Gate(GateKind.DESTINATION, work.destination),
-    )
-
-
 def _block_cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
     """Return the code and description of a scope's restriction. A limit counts only once a backlog has formed."""
     if limit.paused:
@@ -108,56 +92,6 @@ def _block_cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
     return None
 
 
-class ReleaseBatch(NamedTuple):
-    """The items to release next."""
-
-    items: Sequence[ReleaseCandidate]
-    reached: int
-    """The replay's new cursor, which never passes a blocked item."""
-    is_last: bool
-    """Whether every other unreleased item is blocked."""
-
-
-class Scanner:
-    """Finds unblocked items. It remembers how far the blocked ones extend, so that steps do not reread them."""
-
-    def __init__(self) -> None:
-        """Start with an empty cache of blocked replay items, which lets later scans skip them."""
-        self._skipped_ranges: deque[tuple[object, frozenset[Gate], int]] = deque(maxlen=256)
-        """(replay run, limit scopes, item number): those scopes block every item not yet queued, up to that number."""
-
-    def next(self, tx: Tx, view: RedriveView, reached: int, avoid: frozenset[Gate], limit: int) -> ReleaseBatch:
-        """Return up to ``limit`` replay items to queue next, skipping those in the blocked limit scopes ``avoid``.
-
-        The scan starts after the item number ``reached``, or after a later one if earlier scans found only blocked
-        items up to there.
-        """
-        statement = sql(f"{view.statement_prefix}_next")
-
-        def read_page(after: int, size: int) -> list[ReleaseCandidate]:
-            return [ReleaseCandidate(*row) for row in tx.rows(statement, (view.number, after, size))]
-
-        if not avoid:
-            items = read_page(reached, limit)
-            return ReleaseBatch(items, items[-1].number, len(items) < limit)
-        run = (view.id, view.decided_at)  # a halt returns items to the plan
-        skip_points = [
-            number
-            for cached_run, scopes, number in self._skipped_ranges.copy()
-            if cached_run == run and scopes <= avoid
-        ]
-        after, items, is_last = max([reached, *skip_points]), [], False
-        for _ in range(_PAGES):
-            rows = read_page(after, _PAGE)
-            items += [item for item in rows if avoid.isdisjoint(_scopes(item))]
-            after, is_last = rows[-1].number if rows else after, len(rows) < _PAGE
-            if is_last or len(items) >= limit:
-                break
-        # Stop before the items found, because this transaction may still roll back.
-        self._skipped_ranges.append((run, avoid, items[0].number - 1 if items else after))
-        return ReleaseBatch(items[:limit], reached, is_last and len(items) <= limit)
-
-
 def count_unstarted(tx: Tx, view: RedriveView) -> tuple[int, int]:
     """Return (deliveries awaiting a first attempt, operator-held deliveries queued since the last state change)."""
     ((unstarted, held),) = tx.rows(sql("redrive_unstarted"), (view.number, view.decided_at or 0))
@@ -169,21 +103,52 @@ def count_watched(tx: Tx, view: RedriveView, progress: ReplayProgress) -> int:
     return tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.in_flight else 0
 
 
+class ReplayAllowance(NamedTuple):
+    """The number of deliveries that a replay may queue before its rate applies, and the work to pass over."""
+
+    size: int
+    blocked_scopes: frozenset[Gate]
+    unserved: frozenset[tuple[str, int]]
+    followers: int
+
+    def select(self, tx: Tx, scanner: Scanner, view: RedriveView, reached: int, limit: int) -> ReleaseBatch:
+        """Return up to ``limit`` items that are not blocked."""
+        return scanner.next(
+            tx, view, reached, self.blocked_scopes, limit, unserved=self.unserved, followers=self.followers
+        )
+
+
 def allowance(
     tx: Tx, now: int, view: RedriveView, progress: ReplayProgress, since_resume: ReplayProgress, watched: int
-) -> tuple[int, frozenset[Gate]]:
-    """Return how many deliveries a replay may queue before its rate applies, and the blocked scopes to pass over."""
+) -> ReplayAllowance:
+    """Return a replay's allowance, towards which its blocked deliveries do not count."""
     unstarted, held = count_unstarted(tx, view) if progress.in_flight else (0, 0)
-    all_blocked = blocked_groups(tx, now, view) if progress.in_flight else ()
-    blocked = [block for block in all_blocked if block.gate.kind is not GateKind.ALL]
+    groups = count_queued(tx, view) if progress.in_flight else []
+    limited = [block for block in _find_blocked(tx, now, view, groups) if block.gate.kind is not GateKind.ALL]
+    unserved, awaiting_key = _find_unserved(tx, now, groups), [group for group in groups if group.awaits_key]
+    blocked = {*(block.waiting for block in limited), *unserved, *awaiting_key}
     # Held and blocked deliveries delay neither the canary batch, in which others replace them, nor other destinations.
     unblocked_progress = since_resume._replace(
-        released=since_resume.released - held - sum(block.waiting.recent for block in blocked)
+        released=since_resume.released - held - sum(group.recent for group in blocked)
     )
-    unstarted = max(0, unstarted - sum(block.waiting.unstarted for block in blocked))
-    exempt = watched + sum(block.waiting.total for block in blocked)
-    allowed = releasable_count(progress, unblocked_progress, view.canary, view.pace, unstarted, exempt)
-    return allowed, frozenset(block.gate for block in blocked)
+    unstarted = max(0, unstarted - sum(group.unstarted for group in blocked))
+    exempt = watched + sum(group.total for group in blocked)
+    # Followers start when their keys unblock, whatever the rate, so there is at most one burst of them.
+    followers = view.pace.default_burst - sum(group.unstarted for group in awaiting_key)
+    return ReplayAllowance(
+        size=releasable_count(progress, unblocked_progress, view.canary, view.pace, unstarted, exempt),
+        blocked_scopes=frozenset(block.gate for block in limited),
+        unserved=frozenset((group.handler, group.route) for group in unserved),
+        followers=followers if since_resume.ended >= view.canary else 0,
+    )
+
+
+def _find_unserved(tx: Tx, now: int, groups: Sequence[QueuedGroup]) -> list[QueuedGroup]:
+    """Return the groups that none of the live workers runs. Without any worker, passing over them would not help."""
+    if not groups or not (coverage := Coverage(tx, now)).has_workers:
+        return []
+    routes_in = cache(coverage.routes_in)
+    return [group for group in groups if (group.handler, group.envelope_version) not in routes_in(group.pool)]
 
 
 def next_batch_at(view: RedriveView, full_ns: int) -> int:
@@ -204,21 +169,24 @@ def next_step(tx: Tx, now: int, view: RedriveView) -> tuple[int, int] | None:
     if not remaining:
         return None
     since_resume = progress.since(*view.resumed_from)
-    allowed, blocked_scopes = allowance(tx, now, view, progress, since_resume, count_watched(tx, view, progress))
-    if not allowed:
+    allowed = allowance(tx, now, view, progress, since_resume, count_watched(tx, view, progress))
+    if not allowed.size:
         return None
     if (batch_at := next_batch_at(view, view.full_ns)) > now:
-        return batch_at, allowed
-    is_blocked = blocked_scopes and not Scanner().next(tx, view, view.reached, blocked_scopes, 1).items
-    return None if is_blocked else (now, allowed)
+        return batch_at, allowed.size
+    return (now, allowed.size) if allowed.select(tx, Scanner(), view, view.reached, 1).items else None
 
 
-def list_live(tx: Tx) -> list[RedriveView]:
-    """List the replays that are running or have deliveries in flight."""
-    return [redrives.get_replay(tx, replay_id) for replay_id, _ in tx.rows(sql("redrive_live"))]
+def list_steppable(tx: Tx, now: int) -> list[RedriveView]:
+    """List the replays that are running, have deliveries in flight, or must take or release reservations."""
+    return [redrives.get_replay(tx, replay_id) for replay_id, _ in tx.rows(sql("redrive_steppable"), (now,))]
 
 
 def list_running(tx: Tx, tenant: str | None) -> list[RedriveView]:
     """List the running replays. With a tenant, list only those that are limited to it."""
-    running = [view for view in list_live(tx) if view.state is ReplayState.RELEASING]
+    running = [
+        redrives.get_replay(tx, replay_id)
+        for replay_id, state in tx.rows(sql("redrive_live"))
+        if state == ReplayState.RELEASING
+    ]
     return [view for view in running if tenant is None or set(view.shown.get("tenants", ())) == {tenant}]

@@ -85,6 +85,11 @@ class Coverage:
             for routes, pools in set(tx.rows(sql("worker_pools"), (now - LIVE_US, _MAX_WORKERS)))
         ]
 
+    @property
+    def has_workers(self) -> bool:
+        """Whether any worker is live."""
+        return bool(self._workers)
+
     def routes_in(self, pool: str | None) -> set[Route]:
         """Return the handlers and envelope versions that live workers run in a pool. None is the default pool."""
         return {route for routes, pools in self._workers if serves(pools, pool) for route in routes}

@@ -288,6 +288,14 @@ def other_replays(tx: Tx, now: int, redrive: int, seqs: Iterable[int]) -> list[R
     return tx.rows(sql("redrive_others"), (int_array(tx, seqs), now, redrive))
 
 
+def reserving_replays(tx: Tx, seqs: Collection[int]) -> dict[int, RedriveView]:
+    """Return, by seq, the replay for which each of these dead deliveries keeps its place in its sequence, if any."""
+    rows = tx.rows(sql("reservations_owners"), (int_array(tx, seqs),)) if seqs else []
+    owners = {seq: replay_id for seq, replay_id in rows if replay_id is not None}
+    views = {replay_id: get_replay(tx, replay_id) for replay_id in set(owners.values())}
+    return {seq: views[replay_id] for seq, replay_id in owners.items()}
+
+
 def group_errors(tx: Tx, redrive: int, limit: int) -> list[ErrorGroup]:
     """Group up to ``limit`` of a replay's failed items by the exception that they raised, largest group first."""
     groups: dict[Row, ErrorGroup] = {}

@@ -10,7 +10,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.message_copy import ConfiguredQueue
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.stats.replays import ReleaseCandidate
+from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx
 from redrive.recovery.copy_plans import FindQueues
@@ -60,12 +60,6 @@ class PlanKind(ABC, Generic[_SelectionT, _PreviewT]):
     @abstractmethod
     def matches_digest(self, tx: Tx, view: RedriveView) -> bool:
         """Return whether a plan's stored items still match its digest."""
-
-    def order(
-        self, tx: Tx, view: RedriveView, rows: Sequence[ReleaseCandidate]
-    ) -> tuple[Sequence[ReleaseCandidate], int | None]:
-        """Return the items to release in place of a batch, and the lowest number of a displaced item, if any."""
-        return rows, None
 
     @abstractmethod
     def release(

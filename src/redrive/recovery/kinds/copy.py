@@ -8,7 +8,7 @@ from typing import Any
 from redrive.domain.message_copy import ConfiguredQueue
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.replays import ReleaseCandidate
+from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables import resends
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx

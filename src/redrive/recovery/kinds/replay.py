@@ -7,18 +7,15 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from redrive.domain.delivery import DeadLetterState, Disposition
-from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
-from redrive.domain.recovery import ExclusionReason
-from redrive.domain.release import ReplayState
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.dead_letters import requeue
+from redrive.ledger.lifecycle.eligibility import find_skip_reason, find_withdrawn, skip_reasons
 from redrive.ledger.queries import timeline
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.replays import ReleaseCandidate
-from redrive.ledger.tables import destinations, message_copies, redrives
+from redrive.ledger.stats.replay_scan import ReleaseCandidate
+from redrive.ledger.tables import redrives
 from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.copy_plans import CopyPlanPreview, FindQueues
@@ -32,7 +29,6 @@ from redrive.recovery.kinds.base import (
 )
 from redrive.recovery.preview import PlanPreview, Selection, build_preview, check_names, selection_digest
 from redrive.recovery.resend import Resend, ResendPlanPreview
-from redrive.recovery.sequence_order import in_sequence_order
 
 _PAGE_SIZE: Final = 2000
 
@@ -101,7 +97,9 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
                     (state.letter, state.seq): state
                     for state in redrives.dead_letter_states(tx, [dead_letter for dead_letter, _ in pending])
                 }
-                states = [states_by_item.get(item) for item in pending]
+                withdrawn = find_withdrawn(tx, [seq for _, seq in pending])
+                ineligible_counts.update(reason.value for reason in withdrawn.values())
+                states = [states_by_item.get((letter, seq)) for letter, seq in pending if seq not in withdrawn]
                 ineligible_counts.update(reason for state in states if (reason := find_skip_reason(state)) is not None)
                 if "deliveries" in view.selection:
                     eligible = [state for state in states if state is not None and find_skip_reason(state) is None]
@@ -129,47 +127,22 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
                 digest_entries.append((to_text("dlv", bytes(item.delivery_id)), item.generation, bool(item.in_doubt)))
         return selection_digest(digest_entries[::-1]) == view.digest
 
-    def order(
-        self, tx: Tx, view: RedriveView, rows: Sequence[ReleaseCandidate]
-    ) -> tuple[Sequence[ReleaseCandidate], int | None]:
-        return in_sequence_order(tx, view.number, rows)
-
     def release(
         self, tx: Tx, now: int, ledger: Ledger | None, view: RedriveView, rows: Sequence[ReleaseCandidate]
     ) -> int:
         """Requeue each dead letter that can still be replayed, with a new retry budget, and return the count."""
-        states_by_item = {
-            (letter_state.letter, letter_state.seq): letter_state
-            for letter_state in redrives.lock_dead_letters(tx, [row.number for row in rows])
-        }
-        # A halted replay keeps its claim on unsent deliveries. Between two running replays, the older one wins.
-        claimed_seqs = {
-            seq
-            for seq, other_number, state in redrives.other_replays(tx, now, view.number, [row.seq for row in rows])
-            if state == ReplayState.HALTED or (state == ReplayState.RELEASING and other_number < view.number)
-        }
-        if any(row.handler.startswith(QUEUE_PREFIX) for row in rows) and (copied := message_copies.in_flight(tx)):
-            claimed_seqs |= {
-                status.seq for status in states_by_item.values() if to_text("dlv", bytes(status.delivery_id)) in copied
-            }
-        destination_rows = (destinations.find(tx, destination) for destination in {row.destination for row in rows})
-        removed_ids = {
-            destination_row.destination_id
-            for destination_row in destination_rows
-            if destination_row is not None and destination_row.removed
-        }
+        planned = {(row.number, row.seq) for row in rows}
+        locked = redrives.lock_dead_letters(tx, [row.number for row in rows])
+        statuses = {status.seq: status for status in locked if (status.letter, status.seq) in planned}
+        reasons = skip_reasons(tx, now, list(statuses.values()), view.number)
         letters_by_reason: dict[str | None, list[int]] = {}
         eligible: list[DeadLetterStatus] = []
-        for letter_number, seq, was_in_doubt, _, destination, *_ in rows:
-            dead_letter = states_by_item.get((letter_number, seq))
-            skip_reason = find_skip_reason(dead_letter) or (
-                ExclusionReason.ELSEWHERE.value if seq in claimed_seqs else None
-            )
-            if destination in removed_ids:
-                skip_reason = ExclusionReason.DESTINATION_REMOVED.value
-            letters_by_reason.setdefault(skip_reason, []).append(letter_number)
+        for row in rows:
+            dead_letter = statuses.get(row.seq)
+            skip_reason = reasons.get(row.seq) if dead_letter else find_skip_reason(None)
+            letters_by_reason.setdefault(skip_reason, []).append(row.number)
             if skip_reason is None and dead_letter is not None:
-                eligible.append(dead_letter._replace(ambiguous=dead_letter.ambiguous or was_in_doubt))
+                eligible.append(dead_letter._replace(ambiguous=dead_letter.ambiguous or row.in_doubt))
         requeue(tx, now, eligible, view.attempts, view.number)
         at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
         for skip_reason, letter_numbers in letters_by_reason.items():
@@ -185,22 +158,6 @@ def has_same_options(selection: Selection | Resend, preview: PlanPreview) -> boo
         and preview.to == selection.to
         and (selection.include_retryable or not preview.retryable)
     )
-
-
-def find_skip_reason(standing: DeadLetterStatus | None) -> str | None:
-    """Return the reason to skip a planned dead letter, or None if it can be replayed.
-
-    ``standing`` is None if ledger retention has deleted the dead letter.
-    """
-    if standing is None:
-        return "purged"
-    if standing.succeeded_late or standing.disposition in (Disposition.DELIVERED, Disposition.NO_OP):
-        return "took_effect"
-    if standing.letter_state == DeadLetterState.REDRIVEN:
-        return "brought_back"
-    if standing.disposition != Disposition.DEAD:
-        return Disposition(standing.disposition).label
-    return None if standing.letter_state == DeadLetterState.OPEN else "closed"
 
 
 def _cursor_dead_letter(tx: Tx, number: int, delivery: str) -> int:

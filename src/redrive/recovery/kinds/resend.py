@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.replays import ReleaseCandidate
+from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables import resends
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx

@@ -118,6 +118,41 @@ BEGIN
 END
 $$;
 
+-- Release the reservation of a replay's item that no replay will send, whichever release changed the item.
+CREATE OR REPLACE FUNCTION {schema}.reservation_lapsed() RETURNS trigger LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+BEGIN
+  PERFORM FROM {schema}.delivery_state s WHERE s.seq = NEW.seq AND s.disposition + 0 = 4 AND s.blocked_us IS NOT NULL FOR UPDATE;
+  IF NOT FOUND THEN
+    RETURN NULL;  -- unordered work needs no privileges on the order_ tables
+  END IF;
+  IF (SELECT max(m.blocks_when_dead) FROM {schema}.order_member m WHERE m.seq = NEW.seq) = 0
+    AND (SELECT count(*) FROM {schema}.redrive_item i
+         WHERE i.seq = NEW.seq AND i.state || '' = 'to_go'
+           AND i.dead_letter <= (SELECT r.reserved_to FROM {schema}.redrive r WHERE r.redrive = i.redrive)
+           AND (SELECT x.state FROM {schema}.dead_letter x WHERE x.dead_letter = i.dead_letter) = 'open') = 0 THEN
+    WITH gone AS (DELETE FROM {schema}.order_queue q WHERE q.seq = NEW.seq RETURNING q.key_id)
+    INSERT INTO {schema}.order_wakeup (key_id) SELECT g.key_id FROM gone g;
+  END IF;
+  RETURN NULL;
+END
+$$;
+
+-- Reserve the place of a delivery that a halt has returned to its dead letter. order_changed() has woken its key.
+CREATE OR REPLACE FUNCTION {schema}.reservation_restored() RETURNS trigger LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+BEGIN
+  IF (SELECT count(*) FROM {schema}.redrive_item i
+       WHERE i.seq = NEW.seq AND i.dead_letter + 0 = NEW.dead_letter AND i.state || '' = 'under_way'
+         AND (SELECT r.state = 'halted' AND i.dead_letter <= r.reserved_to FROM {schema}.redrive r WHERE r.redrive = i.redrive)) > 0 THEN
+    INSERT INTO {schema}.order_queue (seq, key_id, place)
+    SELECT m.seq, m.key_id, m.place FROM {schema}.order_member m WHERE m.seq = NEW.seq AND m.key_id & 1 = 1
+    ON CONFLICT DO NOTHING;
+  END IF;
+  RETURN NULL;
+END
+$$;
+
 -- Return a number that sorts versions, as features.release_rank does. An unparsable version is the oldest.
 CREATE OR REPLACE FUNCTION {schema}.release_rank(version text) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
   SELECT coalesce(((part[1]::bigint * 1000 + part[2]::bigint) * 1000 + part[3]::bigint) * 1000
