@@ -35,7 +35,7 @@ def test_every_worker_maintenance_task_recovers_from_an_unexpected_exception(
     for name in ("overdue", "report", "peek_sync", "read_sync", "transact_sync"):
         monkeypatch.setattr(SqliteLedger, name, failing(getattr(SqliteLedger, name)))
     hurry_duties(monkeypatch)
-    with make_app(tmp_path, retention={"delivered": "1d"}) as app:
+    with make_app(tmp_path, retention={"delivered": "1d"}, alerts="job") as app:
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
