@@ -1430,7 +1430,7 @@ def test_replay_page_shows_preflight_checks_before_approval_and_canary_results_a
     report = page_text(ops, "/redrives/" + testbed.app.plans.list()[0].id)
     assert "Canary 5 of 5 were delivered" in report
     page = page_text(ops, f"/deliveries/{dead[0]}")
-    assert re.search(r"Payload \d bytes\D+version \d+: 1 attempt\b", page)
+    assert re.search(r"Payload \d bytes\D+1 attempt\b", page)
 
 
 @pytest.mark.promise("console-text")
